@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	root "roost"
+	"roost/internal/core"
 )
 
 // joinTimeout is the timeout for balancers to form a cluster and agree on its tables.
@@ -57,7 +57,7 @@ func (r *runner) agrees(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the members: %w: %s", err, firstLine(said))
 	}
-	var status root.MembersStatus
+	var status core.MembersStatus
 	if err := json.Unmarshal([]byte(said), &status); err != nil {
 		return fmt.Errorf("list the members: %w", err)
 	}

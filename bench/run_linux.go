@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	root "roost"
+	"roost/internal/core"
 )
 
 // Report is the output of -json.
@@ -257,7 +257,8 @@ func (h *harness) build(ctx context.Context) (string, error) {
 		return h.built, nil
 	}
 	path := filepath.Join(h.dir, "roost")
-	if said, err := say(ctx, "go", "build", "-o", path, reflect.TypeFor[root.Table]().PkgPath()+"/cmd/roost"); err != nil {
+	module := strings.TrimSuffix(reflect.TypeFor[core.Table]().PkgPath(), "/internal/core")
+	if said, err := say(ctx, "go", "build", "-o", path, module+"/cmd/roost"); err != nil {
 		return "", fmt.Errorf("build roost: %w:\n%s", err, strings.TrimSpace(said))
 	}
 	h.built = path

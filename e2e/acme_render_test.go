@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/cluster/certs/acmetest"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -41,7 +41,7 @@ func TestRenderedProgramsServeAutomaticCertificates(t *testing.T) {
 			await("b.test", nil)
 			f.must(t, "certs", "renew", "A.test")
 			await("a.test", first)
-			if s := f.await(t, roost.RenderInForce, ""); s.Failures > 0 || authority.Orders() != 3 {
+			if s := f.await(t, core.RenderInForce, ""); s.Failures > 0 || authority.Orders() != 3 {
 				t.Errorf("%d orders, want 3, and %+v", authority.Orders(), s)
 			}
 
@@ -89,7 +89,7 @@ func TestRenewedCertificateFileReloadsRenderedPrograms(t *testing.T) {
 			}
 			f.listeners = fmt.Sprintf("web: { address: %q, tls: { certificates: [ { cert: %q, key: %q } ] } }", f.addr, p.cert, p.key)
 			f.configure(t, onlyNode, nodeThatSays(t, "a"))
-			f.await(t, roost.RenderInForce, "")
+			f.await(t, core.RenderInForce, "")
 			authority.issue(t, 2, "a.test")
 			eventually(t, patience, func() string {
 				if got, err := serialOf(f.addr, "a.test", authority.trust()); got != "2" {

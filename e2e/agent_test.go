@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // TestNodesOfAgentsComeAndGoUnderLoad has balancers of a cluster know of nodes by nothing but the agent beside them.
@@ -56,7 +56,7 @@ func TestNodesOfAgentsComeAndGoUnderLoad(t *testing.T) {
 	known("n1", "n3")
 	eventually(t, patience, func() string { // that the other one is dead is noticed after 3 s
 		for _, m := range ms {
-			if s := m.status(t); !slices.ContainsFunc(s.Members.Members, func(m roost.MemberStatus) bool { return m.ID == "beside-n3" && !m.Heard }) {
+			if s := m.status(t); !slices.ContainsFunc(s.Members.Members, func(m core.MemberStatus) bool { return m.ID == "beside-n3" && !m.Heard }) {
 				return fmt.Sprintf("%s: %+v", m.name, s.Members.Members)
 			}
 		}

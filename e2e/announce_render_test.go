@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/wire"
@@ -38,13 +38,13 @@ func TestAnnouncementsReachNginxAndHAProxyAndBreakNeither(t *testing.T) {
 				return text
 			}
 			for round := range 5 {
-				last := roost.Announcement{Service: "last", Domains: []string{fmt.Sprintf("round%d.test", round)}, Protocol: "http", Addr: node, Weight: roost.WeightOne, Since: 1 << 62}
-				say := control.Announcements{Services: []roost.Announcement{last}}
+				last := core.Announcement{Service: "last", Domains: []string{fmt.Sprintf("round%d.test", round)}, Protocol: "http", Addr: node, Weight: core.WeightOne, Since: 1 << 62}
+				say := control.Announcements{Services: []core.Announcement{last}}
 				for range 100 {
 					a, n := last, fmt.Sprint(rnd.IntN(60))
-					a.Service, a.Protocol, a.Addr = roost.ServiceID(one("s"+n, "S"+n, "s-"+n, "s."+n, "s_"+n, n)), one("http", "http", "h2c"), one(node)
+					a.Service, a.Protocol, a.Addr = core.ServiceID(one("s"+n, "S"+n, "s-"+n, "s."+n, "s_"+n, n)), one("http", "http", "h2c"), one(node)
 					a.Domains = []string{one(n+".test", "*."+n+".test", "shop.test", "roost.invalid", "*.invalid", "::"+n, "_"+n, "-"+n, strings.Repeat(n+".", 80)+"test")}
-					a.Key, a.Weight = one("", "none", "header:x-a", "cookie:a.b", "query:a", "{path[1]}-"), 1+rnd.Uint32N(roost.MaxWeight)
+					a.Key, a.Weight = one("", "none", "header:x-a", "cookie:a.b", "query:a", "{path[1]}-"), 1+rnd.Uint32N(core.MaxWeight)
 					say.Services = append(say.Services, a)
 				}
 				if err := stranger.Tell(wire.Encode(say)); err != nil {
@@ -52,7 +52,7 @@ func TestAnnouncementsReachNginxAndHAProxyAndBreakNeither(t *testing.T) {
 				}
 				f.serves(t, last.Domains[0], "shop")
 				f.serves(t, "shop.test", "shop")
-				if s := f.await(t, roost.RenderInForce, ""); s.Failures > 0 {
+				if s := f.await(t, core.RenderInForce, ""); s.Failures > 0 {
 					t.Errorf("%+v", s)
 				}
 				for line := range strings.Lines(f.text(t)) {
@@ -72,7 +72,7 @@ func joinAsAgent(t *testing.T, to *member) *gossip.Cluster {
 	t.Helper()
 	text, _ := os.ReadFile(to.key)
 	key, _ := base64.StdEncoding.DecodeString(string(text)) // New says if it is none
-	c, err := gossip.New(gossip.Options{Self: roost.Member{ID: "stranger", Roles: roost.Agent, Incarnation: roost.Incarnation{1}}, Cluster: "roost",
+	c, err := gossip.New(gossip.Options{Self: core.Member{ID: "stranger", Roles: core.Agent, Incarnation: core.Incarnation{1}}, Cluster: "roost",
 		Bind: "127.0.0.1:0", Keys: [][]byte{key}, Seeds: func(context.Context) []string { return []string{to.gossip} }})
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -176,10 +176,10 @@ func (b *balancer) call(limit time.Duration, method, path, json string) (status 
 	return resp.StatusCode, resp.Header, string(text), err
 }
 
-func (b *balancer) status(t testing.TB) roost.Status {
+func (b *balancer) status(t testing.TB) core.Status {
 	t.Helper()
 	code, _, body := b.ask(t, "/api/v1/status")
-	var s roost.Status
+	var s core.Status
 	if err := json.Unmarshal([]byte(body), &s); code != http.StatusOK || err != nil {
 		t.Fatalf("admin: status: %d %v\n%s", code, err, body)
 	}
@@ -187,7 +187,7 @@ func (b *balancer) status(t testing.TB) roost.Status {
 }
 
 // nodeStatus is what the balancer says of one node.
-func (b *balancer) nodeStatus(t testing.TB, id string) roost.NodeStatus {
+func (b *balancer) nodeStatus(t testing.TB, id string) core.NodeStatus {
 	t.Helper()
 	for _, p := range b.status(t).Pools {
 		for _, n := range p.Nodes {
@@ -197,13 +197,13 @@ func (b *balancer) nodeStatus(t testing.TB, id string) roost.NodeStatus {
 		}
 	}
 	t.Fatalf("admin: the status knows no node %q", id)
-	return roost.NodeStatus{}
+	return core.NodeStatus{}
 }
 
 // awaitNode waits until the balancer gives a node all of its weight, or none.
-func (b *balancer) awaitNode(t testing.TB, id string, whole bool) roost.NodeStatus {
+func (b *balancer) awaitNode(t testing.TB, id string, whole bool) core.NodeStatus {
 	t.Helper()
-	var n roost.NodeStatus
+	var n core.NodeStatus
 	eventually(t, patience, func() string {
 		n = b.nodeStatus(t, id)
 		if whole && n.Effective >= n.Weight || !whole && n.Effective == 0 {

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -161,7 +161,7 @@ func boot(t testing.TB, ms ...*member) {
 // apart says in what members differ: each hears all of them and nobody is missing, and they serve by the same tables.
 func apart(t testing.TB, ms []*member, agents int) string {
 	t.Helper()
-	var first roost.Status
+	var first core.Status
 	for i, m := range ms {
 		s := m.status(t)
 		if silent, behind, _ := s.Members.Apart(); len(silent)+len(behind) > 0 || len(s.Members.Members) != len(ms)+agents || s.Members.Leader == "" {

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -90,7 +90,7 @@ func (f *frontProxy) configure(t *testing.T, format string, args ...any) {
 }
 
 // await waits for a state whose problem has some words.
-func (f *frontProxy) await(t *testing.T, state, words string) (s roost.RenderStatus) {
+func (f *frontProxy) await(t *testing.T, state, words string) (s core.RenderStatus) {
 	t.Helper()
 	eventually(t, patience, func() string {
 		if all := f.status(t).Render; len(all) > 0 {
@@ -105,7 +105,7 @@ func (f *frontProxy) await(t *testing.T, state, words string) (s roost.RenderSta
 }
 
 // change waits until what do changes is in force.
-func (f *frontProxy) change(t *testing.T, do func()) roost.RenderStatus {
+func (f *frontProxy) change(t *testing.T, do func()) core.RenderStatus {
 	t.Helper()
 	before := f.text(t)
 	do()
@@ -115,7 +115,7 @@ func (f *frontProxy) change(t *testing.T, do func()) roost.RenderStatus {
 		}
 		return ""
 	})
-	return f.await(t, roost.RenderInForce, "")
+	return f.await(t, core.RenderInForce, "")
 }
 
 // serves waits for an answer: the workers from before a reload accept for a moment longer.
@@ -164,7 +164,7 @@ func TestAHundredRenderedChangesLoseNoRequest(t *testing.T) {
 			f := startFrontProxy(t, name)
 			addrs := strings.NewReplacer("A", nodeThatSays(t, "A"), "B", nodeThatSays(t, "B"), "C", nodeThatSays(t, "C"))
 			steps := []string{"a=A", "a=A, b=B", "a=A, b=B*3", "b=B", "b=C", "b=C, a=A", "c=B", "c=B, a=A*2", "c=B, a=A, b=C", "a=A"}
-			change := func(i int) roost.RenderStatus {
+			change := func(i int) core.RenderStatus {
 				nodes := steps[i%10]
 				s := f.change(t, func() {
 					f.configure(t, "routes: [ { match: { host: app%d.test } }, { key: path } ]\npools: { fn: { nodes: [ %s ], health: { fall: 20 } } }", i/10, addrs.Replace(nodes))
@@ -259,7 +259,7 @@ func TestHAProxyDrainsANodeWithoutAReload(t *testing.T) {
 	f.settings = strings.Replace(f.settings, "socket: sock", "socket: missing", 1)
 	f.configure(t, "pools: { fn: {} }")
 	f.must(t, "nodes", "drain", "--force", "b")
-	f.await(t, roost.RenderInForce, "level admin")
+	f.await(t, core.RenderInForce, "level admin")
 	f.serves(t, "a.test", "503")
 }
 
@@ -271,7 +271,7 @@ func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 	fails := func(words string) {
 		t.Helper()
 		f.configure(t, onlyNode, b)
-		f.await(t, roost.RenderFailed, words)
+		f.await(t, core.RenderFailed, words)
 		f.serves(t, "a.test", "a")
 		eventually(t, patience, func() string { // it may be trying again
 			if f.text(t) != good {
@@ -306,7 +306,7 @@ func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 	f.write(t, "own.tmpl", `{{range .Listeners}}server { listen {{.Address}};
 		{{range .Routes}}location / { proxy_pass http://{{(index .Pool.Nodes 0).Address}}; }{{end}} }{{end}}`)
 	f.configure(t, onlyNode, b)
-	f.await(t, roost.RenderInForce, "")
+	f.await(t, core.RenderInForce, "")
 	f.serves(t, "a.test", "b")
 	if printed := f.must(t, "render", "template", "nginx"); printed != f.text(t) {
 		t.Errorf("roost render prints %s", printed)
@@ -329,10 +329,10 @@ func TestNginxIsLeftAloneWhileRoostComesAndGoes(t *testing.T) {
 
 	f.child = nil
 	f.configure(t, onlyNode, a)
-	restarted := f.await(t, roost.RenderInForce, "")
+	restarted := f.await(t, core.RenderInForce, "")
 	f.upgrade(t)
 	http.DefaultClient.CloseIdleConnections()
-	if upgraded := f.await(t, roost.RenderInForce, ""); restarted.Reloads+upgraded.Reloads != 0 {
+	if upgraded := f.await(t, core.RenderInForce, ""); restarted.Reloads+upgraded.Reloads != 0 {
 		t.Errorf("%+v, %+v", restarted, upgraded)
 	}
 	f.change(t, func() { f.configure(t, onlyNode, b) })
@@ -353,7 +353,7 @@ func TestRenderRunsCustomTestAndReloadCommands(t *testing.T) {
 	f.settings = fmt.Sprintf("template: third.tmpl, test: sh test.sh %[1]s, reload: sh reload.sh %[1]s %[2]s, check: %[1]s status -q --socket %[2]s",
 		roostBinary(t), filepath.Join(third.state, "roost.sock"))
 	f.configure(t, onlyNode, nodeThatSays(t, "a"))
-	f.await(t, roost.RenderInForce, "")
+	f.await(t, core.RenderInForce, "")
 	f.serves(t, "a.test", "a")
 
 	good := f.text(t)
@@ -364,7 +364,7 @@ func TestRenderRunsCustomTestAndReloadCommands(t *testing.T) {
 	}
 	f.child = nil
 	f.configure(t, onlyNode, nodeThatSays(t, "b"))
-	f.await(t, roost.RenderFailed, `unknown setting "nonsense"`)
+	f.await(t, core.RenderFailed, `unknown setting "nonsense"`)
 	if f.term(t); f.text(t) != good {
 		t.Errorf("the file is %s", f.text(t))
 	}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
 	"roost/internal/store/etcdtest"
@@ -185,8 +185,8 @@ func awayFor(t *testing.T, seconds int, url string, end, restart func()) {
 	for _, m := range ms { // at once: each may wait for as long as a store may take
 		refused.Go(func() {
 			status, _, body, err := m.call(patience, http.MethodPut, "/api/v1/pools/default/pins", `{"key": "/never", "nodes": ["n2"]}`)
-			if status != http.StatusServiceUnavailable || !strings.Contains(body, roost.CodeStoreAway) {
-				t.Errorf("%s answers a change: %d %s %v, want 503 %s", m.name, status, body, err, roost.CodeStoreAway)
+			if status != http.StatusServiceUnavailable || !strings.Contains(body, core.CodeStoreAway) {
+				t.Errorf("%s answers a change: %d %s %v, want 503 %s", m.name, status, body, err, core.CodeStoreAway)
 			}
 		})
 	}
@@ -336,7 +336,7 @@ func TestPausedLeaderMakesNoStaleWrites(t *testing.T) {
 			if err := log.QueryRow("SELECT count(*) FROM accepted").Scan(&now); err != nil {
 				t.Fatal(err)
 			}
-			says := map[roost.MemberID]bool{}
+			says := map[core.MemberID]bool{}
 			for _, m := range ms {
 				says[m.status(t).Members.Leader] = true
 			}
@@ -344,7 +344,7 @@ func TestPausedLeaderMakesNoStaleWrites(t *testing.T) {
 				return fmt.Sprintf("%v lead, and %d changes are in force", says, now-before)
 			}
 			for _, m := range ms {
-				if says[roost.MemberID(m.name)] {
+				if says[core.MemberID(m.name)] {
 					leader = m
 				}
 			}
@@ -364,7 +364,7 @@ func TestPausedLeaderMakesNoStaleWrites(t *testing.T) {
 	end()
 	agree(t, ms)
 
-	var last *roost.Manifest
+	var last *core.Manifest
 	terms := map[uint64]int{}
 	rows, err := log.Query(`SELECT manifest, holder, term FROM accepted ORDER BY n`)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // groupsConfig has the arguments of memberConfig. The last one continues the pool.
@@ -306,7 +306,7 @@ func (s *deviceSite) moving(t testing.TB) string {
 	t.Helper()
 	for _, m := range s.members {
 		if moves := m.status(t).Pools[0].Moves; moves == nil || moves.Rebalance != "idle" || moves.Strays+moves.Waiting > 0 || moves.Paused ||
-			slices.ContainsFunc(moves.Nodes, func(n roost.NodeLoad) bool { return n.Returning > 0 }) {
+			slices.ContainsFunc(moves.Nodes, func(n core.NodeLoad) bool { return n.Returning > 0 }) {
 			return fmt.Sprintf("%s says %+v", m.name, moves)
 		}
 	}

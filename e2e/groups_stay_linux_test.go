@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -37,7 +37,7 @@ func TestGroupsStayWithTheirBrokers(t *testing.T) {
 		t.Helper()
 		for _, m := range s.members {
 			eventually(t, patience, func() string {
-				if n := loadOf(m.status(t), node); n.Unhealthy != roost.UnhealthyInGrace {
+				if n := loadOf(m.status(t), node); n.Unhealthy != core.UnhealthyInGrace {
 					return fmt.Sprintf("%s has %+v", m.name, n)
 				}
 				return ""
@@ -69,13 +69,13 @@ func TestGroupsStayWithTheirBrokers(t *testing.T) {
 	check("a rolling restart")
 }
 
-func loadOf(s roost.Status, node string) roost.NodeLoad {
+func loadOf(s core.Status, node string) core.NodeLoad {
 	for _, n := range s.Pools[0].Moves.Nodes {
 		if string(n.ID) == node {
 			return n
 		}
 	}
-	return roost.NodeLoad{}
+	return core.NodeLoad{}
 }
 
 // lineNode answers each line with its name. While it is full it closes new connections, as mosquitto does without descriptors.

@@ -16,7 +16,7 @@ import (
 
 	_ "modernc.org/sqlite"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -317,7 +317,7 @@ func storeFails(t *testing.T, b *balancer, says string) {
 		}
 		resp.Body.Close()
 	}
-	var s roost.Status
+	var s core.Status
 	eventually(t, patience, func() string {
 		if s = b.status(t); !strings.Contains(s.Store.Fault, says) {
 			return fmt.Sprintf("the status says %q of the store", s.Store.Fault)

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/certs/acmetest"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
 	"roost/internal/store/etcdtest"
@@ -335,7 +335,7 @@ func loseSharedStore(t *testing.T) *balancer {
 	for _, m := range []*member{ms[1], ms[0]} { // in turn, so that each makes its own tables
 		boot(t, m)
 		eventually(t, patience, func() string {
-			if m.status(t).Members.Epoch == (roost.Epoch{}).String() {
+			if m.status(t).Members.Epoch == (core.Epoch{}).String() {
 				return m.name + " has no tables"
 			}
 			return ""

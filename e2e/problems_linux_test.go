@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/e2e/releasetest"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -153,7 +153,7 @@ func (s problemScenario) run(t *testing.T, idle chan *tab) {
 	if s.want[0].code == "not_ready" {
 		return // a balancer that waits for its store serves neither metrics nor views
 	}
-	b.awaitProblems(t, s.want, func(found []roost.Problem) string {
+	b.awaitProblems(t, s.want, func(found []core.Problem) string {
 		_, _, metrics := b.ask(t, "/metrics")
 		for _, p := range found {
 			series := fmt.Sprintf("\nroost_problems{code=%q,kind=%q,name=%q,severity=%q} 1\n", p.Code, p.Subject.Kind, p.Subject.Name, p.Severity)
@@ -180,17 +180,17 @@ func (s problemScenario) run(t *testing.T, idle chan *tab) {
 
 // awaitProblems waits until 'roost status -o json' has the wanted problems, and check returns "" for
 // them.
-func (b *balancer) awaitProblems(t *testing.T, want []wantedProblem, check func(found []roost.Problem) string) {
+func (b *balancer) awaitProblems(t *testing.T, want []wantedProblem, check func(found []core.Problem) string) {
 	t.Helper()
 	pause := time.After(0)
 	eventually(t, 2*patience, func() string {
 		<-pause
 		pause = time.After(500 * time.Millisecond) // each attempt starts processes
-		var status roost.Status
+		var status core.Status
 		if err := json.Unmarshal([]byte(b.must(t, "status", "-o", "json")), &status); err != nil {
 			t.Fatal(err)
 		}
-		var found []roost.Problem
+		var found []core.Problem
 		for _, w := range want {
 			i := slices.IndexFunc(status.Problems, w.matches)
 			if i < 0 {
@@ -211,7 +211,7 @@ func (b *balancer) awaitSentences(t *testing.T, want []wantedProblem, where stri
 	plain := func(text string) string {
 		return numbers.ReplaceAllString(strings.Join(strings.Fields(text), " "), "0")
 	}
-	b.awaitProblems(t, want, func(found []roost.Problem) string {
+	b.awaitProblems(t, want, func(found []core.Problem) string {
 		text := read()
 		for _, p := range found {
 			if !strings.Contains(plain(text), plain(p.Text)) {
@@ -225,7 +225,7 @@ func (b *balancer) awaitSentences(t *testing.T, want []wantedProblem, where stri
 	})
 }
 
-func (w wantedProblem) matches(p roost.Problem) bool {
+func (w wantedProblem) matches(p core.Problem) bool {
 	like := func(pattern, text string) bool {
 		pattern = strings.ReplaceAll(regexp.QuoteMeta(pattern), `\.\.\.`, ".*")
 		return regexp.MustCompile("^" + pattern + "$").MatchString(strings.Join(strings.Fields(text), " "))

@@ -18,8 +18,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 const relayConfig = `
@@ -125,7 +125,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 		all = append(all, serveOn(t, s.hosts[name], key))
 	}
 	lb := all[0]
-	status := func(b *balancer) (st roost.Status) {
+	status := func(b *balancer) (st core.Status) {
 		if err := json.Unmarshal([]byte(b.must(t, "status", "-o", "json")), &st); err != nil {
 			t.Fatal(err)
 		}

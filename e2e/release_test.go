@@ -158,18 +158,18 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 		t.Errorf("not formatted:\n%s", got)
 	}
 
-	must(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "arch_test.go")
+	must(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "guards/arch_test.go", "guards/main_test.go")
 	breach := files(source).write(t, "internal/traffic/pick/breach.go", []byte(`package pick; import _ "`+name+`/internal/plan/place"`))
-	if out, code := goCommand(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "arch_test.go"); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/place") {
+	if out, code := goCommand(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "guards/arch_test.go", "guards/main_test.go"); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/place") {
 		t.Errorf("a breach is not found:\n%s", out)
 	}
 	os.Remove(breach)
 
 	user := files(t.TempDir())
-	user.write(t, "go.mod", []byte("module user\ngo 1.26.0\nrequire roost v0.0.0\nreplace roost => "+source+"\n"))
-	user.write(t, "main.go", []byte(`package main; import "roost"; func main() { print(roost.WhyHome.String()) }`))
+	user.write(t, "go.mod", []byte("module user\ngo 1.26.0\nrequire "+name+" v0.0.0\nreplace "+name+" => "+source+"\n"))
+	user.write(t, "main.go", []byte(`package main; import "`+name+`"; func main() { print(roost.WhyHome.String()) }`))
 	if got := must(string(user), nil, "run", "."); got != "home" {
-		t.Errorf("a program with the old name says %q", got)
+		t.Errorf("a program that imports the new name printed %q", got)
 	}
 
 	// Dependencies come from this machine's cache, which has the layout of a proxy, too. The new module must not get into it.

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/e2e/releasetest"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // featuresConfig uses the features that the first release lacks: named ports, groups that move, services and announcements. It has the
@@ -127,7 +127,7 @@ func (s *featureSite) moveGroups(t *testing.T, m *member) {
 		s.awaitCount(t, open)
 	}
 	m.by(t, m.bin, "nodes", "drain", string(before), "--pool", "default", "--wait")
-	if at := m.largeRoomAt(t); at.Homes[0] == before || at.Exception != roost.MovedGroup.String() {
+	if at := m.largeRoomAt(t); at.Homes[0] == before || at.Exception != core.MovedGroup.String() {
 		t.Fatalf("the drain of %s did not move the large group by an exception: %+v", before, at)
 	}
 }
@@ -138,7 +138,7 @@ func (s *featureSite) awaitCount(t *testing.T, want int) {
 	eventually(t, patience, func() string {
 		for _, m := range s.members {
 			pools := m.status(t).Pools
-			moves := pools[slices.IndexFunc(pools, func(p roost.PoolStatus) bool { return p.ID == "default" })].Moves
+			moves := pools[slices.IndexFunc(pools, func(p core.PoolStatus) bool { return p.ID == "default" })].Moves
 			if moves == nil || moves.Connections != want {
 				return fmt.Sprintf("%s counts %+v, want %d connections", m.name, moves, want)
 			}
@@ -353,7 +353,7 @@ func TestReleasedAndCurrentBalancersShareAllFeaturesByGossip(t *testing.T) {
 				agreeBeside(t, ms, 2)
 				for _, m := range ms {
 					members := m.status(t).Members
-					if _, _, other := members.Apart(); len(other) > 0 || !slices.ContainsFunc(members.Members, func(o roost.MemberStatus) bool { return o.ID != members.Self && o.Config != "" }) {
+					if _, _, other := members.Apart(); len(other) > 0 || !slices.ContainsFunc(members.Members, func(o core.MemberStatus) bool { return o.ID != members.Self && o.Config != "" }) {
 						t.Errorf("%s: the versions make different digests of one configuration: %s", m.name, members.Summary)
 					}
 				}

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -137,7 +137,7 @@ func TestAReloadWithThreeMistakesChangesNothingAndNamesThemEverywhere(t *testing
 			t.Errorf("the command line does not say %s: %s\n%s", m.at, m.says, stderr)
 		}
 	}
-	judge := func(where string, got []roost.Mistake) {
+	judge := func(where string, got []core.Mistake) {
 		t.Helper()
 		if len(got) != len(mistakes) {
 			t.Errorf("%s: %d mistakes: %+v", where, len(got), got)

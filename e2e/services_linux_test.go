@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -286,10 +286,10 @@ func (s *running) roost(t *testing.T, args ...string) (stdout, stderr string, co
 	return command(t, patience, "", s.bin, append(args, "--socket", s.socket)...)
 }
 
-func (s *running) status(t *testing.T) roost.ServiceStatus {
+func (s *running) status(t *testing.T) core.ServiceStatus {
 	t.Helper()
 	out, errs, code := s.roost(t, "services", "-o", "json")
-	var all []roost.ServiceStatus
+	var all []core.ServiceStatus
 	if err := json.Unmarshal([]byte(out), &all); err != nil || len(all) != 1 {
 		t.Fatalf("services: exit %d, %v: %s%s", code, err, out, errs)
 	}

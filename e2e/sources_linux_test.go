@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var sourceAway = flag.Duration("source-away", time.Second, "how long the servers of node sources stay away")
@@ -184,7 +184,7 @@ func TestDocumentedKubernetesRoleIsSufficient(t *testing.T) {
 
 	r.call(t, "POST", endpointSlices, strings.Replace(endpointSlice(r.nodes[0], true), `"conditions"`, `"targetRef":{"kind":"Pod","name":"api-0"},"conditions"`, 1))
 	b.awaitListed(t, "with a pod of a StatefulSet", slices.Concat(r.nodes[:1], r.nodes[2:])...)
-	if nodes := b.status(t).Pools[0].Nodes; !slices.ContainsFunc(nodes, func(n roost.NodeStatus) bool { return n.ID == "api-0" }) {
+	if nodes := b.status(t).Pools[0].Nodes; !slices.ContainsFunc(nodes, func(n core.NodeStatus) bool { return n.ID == "api-0" }) {
 		t.Errorf("no node has the pod's name: %+v", nodes)
 	}
 }

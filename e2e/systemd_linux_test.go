@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // restrictFamilies does to this thread, and to the programs that it starts, what RestrictAddressFamilies does.
@@ -50,7 +50,7 @@ func TestUnderItsUnitABalancerFindsItsAddressWithoutADefaultRoute(t *testing.T) 
 	t.Run("as the unit is", func(t *testing.T) {
 		b := launch(t, allowed)
 		b.serving(t, 1)
-		var status roost.Status
+		var status core.Status
 		if err := json.Unmarshal([]byte(b.must(t, "status", "-o", "json")), &status); err != nil {
 			t.Fatal(err)
 		}

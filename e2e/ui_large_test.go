@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin"
 	"roost/internal/admin/api"
 	"roost/internal/admin/view"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
@@ -24,7 +24,7 @@ import (
 
 // largePool is a balancer whose requests need no sockets. Its table, tracker, view and admin listener are the real ones.
 type largePool struct {
-	snapshot   atomic.Pointer[roost.Snapshot]
+	snapshot   atomic.Pointer[core.Snapshot]
 	served     atomic.Uint64
 	tracker    *warm.Tracker
 	input      place.Input
@@ -32,21 +32,21 @@ type largePool struct {
 }
 
 func startLargePool(t *testing.T, nodes int) *largePool {
-	l := &largePool{tracker: warm.New(), input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}}}
+	l := &largePool{tracker: warm.New(), input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: 4}}}
 	for i := range nodes {
 		id := fmt.Sprintf("node-%04d", i)
-		l.input.Nodes = append(l.input.Nodes, roost.Node{ID: roost.NodeID(id), Addr: id + ":80", Weight: roost.WeightOne})
+		l.input.Nodes = append(l.input.Nodes, core.Node{ID: core.NodeID(id), Addr: id + ":80", Weight: core.WeightOne})
 	}
 	table, err := place.Build(nil, l.input)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := roost.PoolView{ID: "web", Live: new(roost.PoolLive), Table: table, Takers: nodes}
+	pool := core.PoolView{ID: "web", Live: new(core.PoolLive), Table: table, Takers: nodes}
 	for _, n := range table.Roster {
-		pool.Nodes = append(pool.Nodes, roost.NodeView{ID: n.ID, Weight: n.Share, Verdict: roost.Well, Live: new(roost.Live)})
+		pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, Weight: n.Share, Verdict: core.Well, Live: new(core.Live)})
 		pool.Weight += uint64(n.Share)
 	}
-	l.snapshot.Store(&roost.Snapshot{Pools: []roost.PoolView{pool}})
+	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 
 	file := filepath.Join(t.TempDir(), "admin.token")
 	token, _, err := admin.OpenToken(file)
@@ -59,15 +59,15 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	}
 	var monitor *view.Monitor
 	monitor = view.New(view.Options{Snapshot: &l.snapshot, Warm: l.tracker, Counters: l,
-		Status: func() roost.Status {
+		Status: func() core.Status {
 			s := l.status()
 			s.Ready = true
 			monitor.Describe(&s)
 			return s
 		},
-		Settings: func() roost.Admin { return roost.Admin{} },
+		Settings: func() core.Admin { return core.Admin{} },
 		Events:   func(int) []api.Event { return nil },
-		Lookups:  func() []roost.SourceStatus { return nil }})
+		Lookups:  func() []core.SourceStatus { return nil }})
 	server := admin.New(admin.Options{Token: func() admin.Token { return token }, View: monitor.View, FollowView: monitor.Follow})
 	ln := listenOn(t, "127.0.0.1:0")
 	var wg sync.WaitGroup
@@ -78,38 +78,38 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	return l
 }
 
-func (l *largePool) Outcomes(roost.PoolID) roost.Outcomes {
-	return roost.Outcomes{Served: l.served.Load()}
+func (l *largePool) Outcomes(core.PoolID) core.Outcomes {
+	return core.Outcomes{Served: l.served.Load()}
 }
 func (l *largePool) EachRoute(func(string, string, uint64, uint64)) {}
 func (l *largePool) EachRefusal(func(string, string, uint64))       {}
 
-func (l *largePool) status() roost.Status {
-	pool := roost.PoolStatus{ID: "web"}
+func (l *largePool) status() core.Status {
+	pool := core.PoolStatus{ID: "web"}
 	for _, n := range l.snapshot.Load().Pools[0].Nodes {
-		pool.Nodes = append(pool.Nodes, roost.NodeStatus{ID: n.ID, Verdict: n.Verdict.String(), Duty: n.Duty.String(), Weight: 1, Effective: float64(min(n.Weight, 1))})
+		pool.Nodes = append(pool.Nodes, core.NodeStatus{ID: n.ID, Verdict: n.Verdict.String(), Duty: n.Duty.String(), Weight: 1, Effective: float64(min(n.Weight, 1))})
 	}
-	members := roost.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true}
-	for _, id := range []roost.MemberID{"lb1", "lb2", "lb3"} {
-		members.Members = append(members.Members, roost.MemberStatus{ID: id, Roles: "balancer", Heard: true, Voter: true})
+	members := core.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true}
+	for _, id := range []core.MemberID{"lb1", "lb2", "lb3"} {
+		members.Members = append(members.Members, core.MemberStatus{ID: id, Roles: "balancer", Heard: true, Voter: true})
 	}
-	return roost.Status{Members: members, Pools: []roost.PoolStatus{pool}, Reload: roost.ReloadStatus{OK: true}}
+	return core.Status{Members: members, Pools: []core.PoolStatus{pool}, Reload: core.ReloadStatus{OK: true}}
 }
 
 func (l *largePool) kill(node int) {
 	pool := l.snapshot.Load().Pools[0]
 	pool.Nodes = slices.Clone(pool.Nodes)
-	pool.Nodes[node].Weight, pool.Nodes[node].Verdict = 0, roost.Dead
-	l.snapshot.Store(&roost.Snapshot{Pools: []roost.PoolView{pool}})
+	pool.Nodes[node].Weight, pool.Nodes[node].Verdict = 0, core.Dead
+	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 }
 
 // round makes one request for each key.
 func (l *largePool) round(keys int) {
-	pool, record := &l.snapshot.Load().Pools[0], roost.Record{Route: new(roost.Route), Nanos: 1e6}
+	pool, record := &l.snapshot.Load().Pools[0], core.Record{Route: new(core.Route), Nanos: 1e6}
 	for key := range keys {
 		now := time.Now().UnixNano()
 		record.Key = strconv.AppendInt(record.Key[:0], int64(key), 10)
-		a, _ := pick.Begin(pool, &roost.Key{Hash: l.input.Hash.Sum(record.Key)}, new(roost.Tried), 0, now)
+		a, _ := pick.Begin(pool, &core.Key{Hash: l.input.Hash.Sum(record.Key)}, new(core.Tried), 0, now)
 		pick.Release(&a)
 		l.tracker.Observe(&a, &record, rand.Uint64(), now)
 		pool.Nodes[a.Node].Live.Requests.Add(1)

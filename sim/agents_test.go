@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 	"roost/internal/plan/control"
 )
@@ -34,20 +34,20 @@ func TestAHundredAgentsWithTenServicesAgreeWithinTenSeconds(t *testing.T) {
 	sim.loss = 0.1
 	nodes := 0
 	for i := range agents {
-		member := roost.Member{ID: roost.MemberID(fmt.Sprint("app", i)), Roles: roost.Agent, Incarnation: roost.Incarnation{1, byte(i)}}
+		member := core.Member{ID: core.MemberID(fmt.Sprint("app", i)), Roles: core.Agent, Incarnation: core.Incarnation{1, byte(i)}}
 		start := sim.randomTime(0, 2*time.Second)
 		var say control.Announcements
 		for j := range each {
 			n := (i*each + j) % services
-			a := roost.Announcement{Service: roost.ServiceID(fmt.Sprint("s", n)), Domains: []string{fmt.Sprintf("s%d.example.com", n)}, Protocol: "http",
-				Addr: fmt.Sprintf("10.1.0.%d:%d", i+1, 3000+j), Weight: roost.WeightOne, Since: int64(start)}
+			a := core.Announcement{Service: core.ServiceID(fmt.Sprint("s", n)), Domains: []string{fmt.Sprintf("s%d.example.com", n)}, Protocol: "http",
+				Addr: fmt.Sprintf("10.1.0.%d:%d", i+1, 3000+j), Weight: core.WeightOne, Since: int64(start)}
 			if n%7 == 0 && i*each < services {
 				a.Protocol = "h2c"
 			} else {
 				nodes++
 			}
 			say.Services = append(say.Services, a)
-			sim.nodes = append(sim.nodes, &node{id: roost.NodeID(a.Addr), site: sim.nodes[0].site, up: true})
+			sim.nodes = append(sim.nodes, &node{id: core.NodeID(a.Addr), site: sim.nodes[0].site, up: true})
 		}
 		for _, b := range sim.balancers { // a member is news that is passed on; so large a topic then comes by a connection
 			heard := start + sim.latency() + sim.randomTime(0, 2*forwardEvery)
@@ -92,9 +92,9 @@ func serveAnnounced(t *testing.T, b *balancer) {
 	}
 	b.step(control.Configured{Config: cfg})
 	base := config.NewBase(cfg)
-	var heard []roost.Announcer
+	var heard []core.Announcer
 	var served apps.Outcome
-	b.announced = func(all []roost.Announcer) { heard = all }
+	b.announced = func(all []core.Announcer) { heard = all }
 	b.every(tickEvery, tickEvery/10, func() {
 		if heard != nil {
 			next := base.Extend(heard)

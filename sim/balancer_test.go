@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/moves"
 	"roost/internal/store"
@@ -15,7 +15,7 @@ import (
 // balancer is a process, or the next one in its place. Its world is the production code; what is around it is a model.
 type balancer struct {
 	sim           *simulation
-	id            roost.MemberID
+	id            core.MemberID
 	site          int
 	life          int // how many processes there were
 	up            bool
@@ -24,39 +24,39 @@ type balancer struct {
 	hadRequest    bool     // since the last tick
 	backlog       []func() // waits for a paused process
 	clockOffset   int64    // how much its clock is ahead
-	member        roost.Member
-	listed        []roost.NodeID // nodes that its configuration lists
-	configVersion uint64         // how often that changed
+	member        core.Member
+	listed        []core.NodeID // nodes that its configuration lists
+	configVersion uint64        // how often that changed
 	store         *sharedStore
 
 	world      *control.World
 	engine     *engine // nil without a fleet
 	disk       disk
 	backup     disk // as of some time
-	snap       *roost.Snapshot
-	lastPool   *roost.PoolView // of the last snapshot, also of an earlier process; only with a fleet
-	ready      bool            // it has a configuration, and may serve
+	snap       *core.Snapshot
+	lastPool   *core.PoolView // of the last snapshot, also of an earlier process; only with a fleet
+	ready      bool           // it has a configuration, and may serve
 	targets    map[nodeKey]*target
-	heardUntil map[roost.MemberID]int64 // if nothing more comes
-	members    []roost.MemberID         // that the world was last told of
-	lives      map[roost.MemberID]int   // of members
-	topics     map[topic]message        // the latest message on each
+	heardUntil map[core.MemberID]int64 // if nothing more comes
+	members    []core.MemberID         // that the world was last told of
+	lives      map[core.MemberID]int   // of members
+	topics     map[topic]message       // the latest message on each
 	version    uint64
 
-	agents         []roost.Member          // that it hears
-	agentsReported int                     // to the world
-	announced      func([]roost.Announcer) // needed once there are agents
+	agents         []core.Member          // that it hears
+	agentsReported int                    // to the world
+	announced      func([]core.Announcer) // needed once there are agents
 
 	lease      store.Lease
-	leaseUntil int64       // the lease is used
-	storeEpoch roost.Epoch // of the store, as last looked at
-	rev        uint64      // of the store's edits
+	leaseUntil int64      // the lease is used
+	storeEpoch core.Epoch // of the store, as last looked at
+	rev        uint64     // of the store's edits
 }
 
 // disk is what outlives a process.
 type disk struct {
-	manifest  *roost.Manifest
-	tables    map[roost.PoolID]*roost.Table
+	manifest  *core.Manifest
+	tables    map[core.PoolID]*core.Table
 	edits     editLog
 	histories []moves.History
 }
@@ -67,12 +67,12 @@ func (d *disk) copy() disk {
 
 // nodeKey names a node in a pool.
 type nodeKey struct {
-	pool roost.PoolID
-	node roost.NodeID
+	pool core.PoolID
+	node core.NodeID
 }
 
 type target struct {
-	roost.Target
+	core.Target
 	scheduled   int   // of the probe that is planned
 	running     bool  // one is under way
 	urged       int   // probes that are still to come at once
@@ -115,7 +115,7 @@ func (b *balancer) boot() {
 	b.life++
 	b.up, b.paused, b.backlog, b.ready = true, false, nil, false
 	b.clockOffset = int64(time.Hour) + int64(sim.randomTime(0, 2*time.Hour))
-	b.member = roost.Member{ID: b.id, Roles: roost.Balancer, Addr: string(b.id) + ":7946"}
+	b.member = core.Member{ID: b.id, Roles: core.Balancer, Addr: string(b.id) + ":7946"}
 	for i := range b.member.Incarnation {
 		b.member.Incarnation[i] = byte(sim.rnd.Uint32())
 	}
@@ -129,9 +129,9 @@ func (b *balancer) boot() {
 	if b.disk.edits == nil {
 		b.disk.edits = editLog{}
 	}
-	b.snap, b.targets, b.heardUntil, b.members, b.topics = nil, map[nodeKey]*target{}, map[roost.MemberID]int64{}, nil, map[topic]message{}
-	b.lives = map[roost.MemberID]int{}
-	b.lease, b.leaseUntil, b.storeEpoch, b.rev = store.Lease{}, 0, roost.Epoch{}, 0
+	b.snap, b.targets, b.heardUntil, b.members, b.topics = nil, map[nodeKey]*target{}, map[core.MemberID]int64{}, nil, map[topic]message{}
+	b.lives = map[core.MemberID]int{}
+	b.lease, b.leaseUntil, b.storeEpoch, b.rev = store.Lease{}, 0, core.Epoch{}, 0
 	b.world = control.NewWorld(o)
 	sim.logf("%s starts, life %d, %s", b.id, b.life, b.member.Incarnation)
 	sim.check.resetBalancer(b)
@@ -271,7 +271,7 @@ func (b *balancer) log(l control.Log) {
 // keep writes what is in force to the disk.
 func (b *balancer) keep(e control.Event, k control.Keep) {
 	b.sim.check.checkManifest(b, e, k)
-	tables := map[roost.PoolID]*roost.Table{}
+	tables := map[core.PoolID]*core.Table{}
 	for id, digest := range k.Manifest.Tables {
 		if was := b.disk.tables[id]; was != nil && was.Digest == digest {
 			tables[id] = was
@@ -289,7 +289,7 @@ func (b *balancer) keep(e control.Event, k control.Keep) {
 }
 
 // setTargets changes which nodes are probed.
-func (b *balancer) setTargets(nodes []roost.Target) {
+func (b *balancer) setTargets(nodes []core.Target) {
 	was := b.targets
 	b.targets = make(map[nodeKey]*target, len(nodes))
 	for _, n := range nodes {
@@ -322,10 +322,10 @@ func (b *balancer) probe(key nodeKey, o *target) {
 	if !ok && !refused {
 		delay = o.Settings.Timeout
 	}
-	r := roost.ProbeResult{Pool: o.Pool, Node: o.Node, Addr: o.Addr, OK: ok, Refused: refused}
+	r := core.ProbeResult{Pool: o.Pool, Node: o.Node, Addr: o.Addr, OK: ok, Refused: refused}
 	if !ok {
 		r.Reason = "no answer"
-	} else if o.Settings.Kind == roost.HealthHTTP {
+	} else if o.Settings.Kind == core.HealthHTTP {
 		r.Memory = b.sim.node(o.Node).memory()
 	}
 	o.running = true

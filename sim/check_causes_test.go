@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // No group changes its owner without a cause that DEVICES.md lists. The checker keeps its own account of what has happened to each
@@ -41,7 +41,7 @@ func (sim *simulation) loseDisk() {
 }
 
 // excuseNode notes an operator's change to a node. A join starts a rebalance, and so does the return of a node without groups.
-func (sim *simulation) excuseNode(id roost.NodeID, joins bool) {
+func (sim *simulation) excuseNode(id core.NodeID, joins bool) {
 	if f, n := sim.fleet, sim.node(id); f != nil {
 		n.excuses.held = true
 		f.rebalanced = f.rebalanced || joins || !f.wasFirstOwner(n)
@@ -105,15 +105,15 @@ func (f *fleet) setKnown(b *balancer, g *group) {
 	}
 }
 
-func (f *fleet) ownerIn(p *roost.PoolView, g *group) *node {
-	if ref := p.Table.Owner(p.Liveness, g.key.Hash); ref != roost.NoNode {
+func (f *fleet) ownerIn(p *core.PoolView, g *group) *node {
+	if ref := p.Table.Owner(p.Liveness, g.key.Hash); ref != core.NoNode {
 		return f.node(p.Table.Roster[ref].ID)
 	}
 	return nil
 }
 
 // checkOwners checks a snapshot before it is in use.
-func (f *fleet) checkOwners(b *balancer, next *roost.Snapshot) {
+func (f *fleet) checkOwners(b *balancer, next *core.Snapshot) {
 	was, is := b.lastPool, &next.Pools[0]
 	b.lastPool = is
 	if was == nil || f.disrupted || was.Table == is.Table && was.Liveness == is.Liveness {
@@ -134,7 +134,7 @@ func (f *fleet) checkOwners(b *balancer, next *roost.Snapshot) {
 	}
 }
 
-func (f *fleet) hasCause(g *group, from, to *node, t *roost.Table) bool {
+func (f *fleet) hasCause(g *group, from, to *node, t *core.Table) bool {
 	returns := slices.Contains(g.left, to) && (to.excuses.failed || to.excuses.held)
 	if from.excuses.failed || from.excuses.held || g.pinned || returns {
 		return true
@@ -150,7 +150,7 @@ func (f *fleet) checkReturned() {
 	}
 	p := f.balancers[0].devicePool()
 	for _, g := range f.allGroups() {
-		back := slices.ContainsFunc(p.Nodes, func(v roost.NodeView) bool { return g.first != nil && v.ID == g.first.id && v.Weight > 0 })
+		back := slices.ContainsFunc(p.Nodes, func(v core.NodeView) bool { return g.first != nil && v.ID == g.first.id && v.Weight > 0 })
 		if owner := f.ownerIn(p, g); back && g.neverLeft && owner != g.first {
 			f.check.fail("after all trouble: %v began on %s, and is on %s", g, g.first.id, owner.id)
 		}

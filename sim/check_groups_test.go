@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
@@ -74,7 +74,7 @@ func (f *fleet) leaderPlaces(b *balancer, g *group) bool {
 func (f *fleet) watchGroups() {
 	f.after(time.Second/4, f.watchGroups)
 	f.watchNodes()
-	if f.owner == roost.Strict {
+	if f.owner == core.Strict {
 		f.checkSides()
 	}
 	if !f.gentle {
@@ -98,7 +98,7 @@ func (f *fleet) watchGroups() {
 
 // roomBeside reports whether another node takes new groups.
 func (f *fleet) roomBeside(n *node) bool {
-	return slices.ContainsFunc(f.balancers[0].devicePool().Nodes, func(v roost.NodeView) bool {
+	return slices.ContainsFunc(f.balancers[0].devicePool().Nodes, func(v core.NodeView) bool {
 		return v.ID != n.id && v.Weight > 0 && !f.failedLately(f.node(v.ID))
 	})
 }
@@ -140,11 +140,11 @@ func (f *fleet) takesDevices(b *balancer) bool {
 	if !b.serves() {
 		return false
 	}
-	a, refusal := pick.Begin(b.devicePool(), &f.groups[0].key, &roost.Tried{}, 0, b.clock())
-	if refusal == roost.NotRefused {
+	a, refusal := pick.Begin(b.devicePool(), &f.groups[0].key, &core.Tried{}, 0, b.clock())
+	if refusal == core.NotRefused {
 		pick.Release(&a)
 	}
-	return refusal == roost.NotRefused
+	return refusal == core.NotRefused
 }
 
 // checkSettled checks where devices are a minute after all trouble. That drained nodes are closed by then, allAgree has checked.
@@ -188,7 +188,7 @@ func (f *fleet) checkAtHome(g *group) {
 		f.check.fail("after all trouble: %v is split", g)
 	}
 	ref := p.Table.Owner(p.Liveness, g.key.Hash)
-	if ref == roost.NoNode {
+	if ref == core.NoNode {
 		return // all nodes are drained or dead
 	}
 	owner := f.node(p.Nodes[ref].ID)
@@ -199,7 +199,7 @@ func (f *fleet) checkAtHome(g *group) {
 			f.check.fail("after all trouble: %v is on %s, and its owner is %s", g, d.node.id, owner.id)
 		}
 	}
-	if ex := p.Table.Exception(g.key.Hash); owner.memory() > maxMemory && f.roomBeside(owner) && (ex == nil || ex.Cause != roost.Pin) {
+	if ex := p.Table.Exception(g.key.Hash); owner.memory() > maxMemory && f.roomBeside(owner) && (ex == nil || ex.Cause != core.Pin) {
 		f.check.fail("after all trouble: %s uses %.2f of its memory, and keeps %v", owner.id, owner.memory(), g)
 	}
 }

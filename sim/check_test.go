@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -16,27 +16,27 @@ import (
 type checker struct {
 	sim          *simulation
 	failure      string
-	started      bool                     // the cluster had time to form
-	quiet        bool                     // nothing may happen any more
-	allowed      map[roost.PoolID]float64 // share of the key space that changes which were asked for may move
+	started      bool                    // the cluster had time to form
+	quiet        bool                    // nothing may happen any more
+	allowed      map[core.PoolID]float64 // share of the key space that changes which were asked for may move
 	settled      time.Duration
-	storesDiffer bool                   // a balancer logged that there are two stores
-	tables       map[roost.Epoch]string // what each epoch names
-	records      map[roost.MemberID]*record
+	storesDiffer bool                  // a balancer logged that there are two stores
+	tables       map[core.Epoch]string // what each epoch names
+	records      map[core.MemberID]*record
 }
 
 // record is what the checker knows of one balancer.
 type record struct {
-	epoch        roost.Epoch // of its last manifest in this life
-	tables       map[roost.PoolID]*roost.Table
-	moved        map[roost.PoolID]float64
+	epoch        core.Epoch // of its last manifest in this life
+	tables       map[core.PoolID]*core.Table
+	moved        map[core.PoolID]float64
 	alone        bool       // it began without a disk: moves do not count while it serves by tables of its own
 	wronglyDead  wrongSince // nodes that it calls dead
 	wronglyAlive wrongSince // and alive
 }
 
 func newChecker(sim *simulation) checker {
-	return checker{sim: sim, allowed: map[roost.PoolID]float64{}, tables: map[roost.Epoch]string{}, records: map[roost.MemberID]*record{}}
+	return checker{sim: sim, allowed: map[core.PoolID]float64{}, tables: map[core.Epoch]string{}, records: map[core.MemberID]*record{}}
 }
 
 func (c *checker) fail(format string, args ...any) {
@@ -47,13 +47,13 @@ func (c *checker) fail(format string, args ...any) {
 }
 
 // addBalancer prepares the record of a balancer, or of one that lost its disk.
-func (c *checker) addBalancer(id roost.MemberID) {
-	c.records[id] = &record{moved: map[roost.PoolID]float64{}, tables: map[roost.PoolID]*roost.Table{}}
+func (c *checker) addBalancer(id core.MemberID) {
+	c.records[id] = &record{moved: map[core.PoolID]float64{}, tables: map[core.PoolID]*core.Table{}}
 }
 
 func (c *checker) resetBalancer(b *balancer) {
 	r := c.records[b.id]
-	r.epoch, r.wronglyDead, r.wronglyAlive = roost.Epoch{}, wrongSince{}, wrongSince{}
+	r.epoch, r.wronglyDead, r.wronglyAlive = core.Epoch{}, wrongSince{}, wrongSince{}
 	r.alone = b.disk.manifest == nil
 	if !r.alone {
 		r.epoch = b.disk.manifest.Epoch
@@ -112,7 +112,7 @@ func (c *checker) checkManifest(b *balancer, e control.Event, k control.Keep) {
 }
 
 // checkWrite checks what a store accepts.
-func (c *checker) checkWrite(s *sharedStore, by store.Lease, m *roost.Manifest) {
+func (c *checker) checkWrite(s *sharedStore, by store.Lease, m *core.Manifest) {
 	if m.Epoch.Term < s.maxWritten {
 		c.fail("the store takes a write of term %d after one of term %d", m.Epoch.Term, s.maxWritten)
 	}
@@ -123,14 +123,14 @@ func (c *checker) checkWrite(s *sharedStore, by store.Lease, m *roost.Manifest) 
 }
 
 // checkSnapshot checks a snapshot before it is in use.
-func (c *checker) checkSnapshot(b *balancer, e control.Event, s *roost.Snapshot) {
+func (c *checker) checkSnapshot(b *balancer, e control.Event, s *core.Snapshot) {
 	if c.quiet {
 		c.fail("%s publishes at rest, by %T", b.id, e)
 	}
 	switch e.(type) {
 	case control.Configured, control.ConfiguredAndListed, control.Edited, control.Listed:
 	default:
-		if b.snap != nil && slices.EqualFunc(b.snap.Pools, s.Pools, func(p, q roost.PoolView) bool {
+		if b.snap != nil && slices.EqualFunc(b.snap.Pools, s.Pools, func(p, q core.PoolView) bool {
 			return p.Table == q.Table && p.Liveness == q.Liveness && p.Pace == q.Pace && p.Minority == q.Minority && slices.Equal(p.Nodes, q.Nodes)
 		}) {
 			c.fail("%s publishes what it had published, by %T", b.id, e)
@@ -163,7 +163,7 @@ func (c *checker) checkSnapshot(b *balancer, e control.Event, s *roost.Snapshot)
 
 // allowMove allows for the keys of one node that is listed from now on, or not any more. They may move three times at one
 // balancer: by its side of a split, back when that ends, and by the other side.
-func (c *checker) allowMove(pool roost.PoolID) {
+func (c *checker) allowMove(pool core.PoolID) {
 	c.allowed[pool] += 3 * (1/float64(len(c.sim.nodes)-3) + 0.05)
 }
 
@@ -181,15 +181,15 @@ func (c *checker) checkStep(b *balancer) {
 }
 
 // awaitsFirstTable reports whether an announced service is served by a table of this balancer's own, as the leader has made none yet.
-func (b *balancer) awaitsFirstTable(p *roost.PoolView) bool {
+func (b *balancer) awaitsFirstTable(p *core.PoolView) bool {
 	_, inForce := b.disk.manifest.Tables[p.ID]
 	return !inForce && !slices.Contains(b.sim.pools(), p.ID)
 }
 
 // movedShare returns the share of the key space whose first home has changed though the one before is still listed.
-func (c *checker) movedShare(a, b *roost.Table) float64 {
+func (c *checker) movedShare(a, b *core.Table) float64 {
 	n, bits := 0, max(a.SlotBits, b.SlotBits)
-	left := map[roost.NodeID]bool{}
+	left := map[core.NodeID]bool{}
 	for _, o := range c.sim.balancers {
 		for _, id := range o.listed {
 			left[id] = true
@@ -197,7 +197,7 @@ func (c *checker) movedShare(a, b *roost.Table) float64 {
 	}
 	for slot := range uint32(1) << bits {
 		x, y := a.Row(slot >> (bits - a.SlotBits))[0], b.Row(slot >> (bits - b.SlotBits))[0]
-		if x != roost.NoNode && left[a.Roster[x].ID] && (y == roost.NoNode || a.Roster[x].ID != b.Roster[y].ID) {
+		if x != core.NoNode && left[a.Roster[x].ID] && (y == core.NoNode || a.Roster[x].ID != b.Roster[y].ID) {
 			n++
 		}
 	}
@@ -205,13 +205,13 @@ func (c *checker) movedShare(a, b *roost.Table) float64 {
 }
 
 // checkDeaths checks that nodes that die or return move only their own keys.
-func (c *checker) checkDeaths(b *balancer, was, is *roost.PoolView) {
+func (c *checker) checkDeaths(b *balancer, was, is *core.PoolView) {
 	if was.Table != is.Table || was.Liveness == is.Liveness {
 		return
 	}
-	var x, y [roost.MaxHomes]roost.NodeRef
+	var x, y [core.MaxHomes]core.NodeRef
 	for i := range uint64(16) {
-		k := roost.KeyHash(i << 60)
+		k := core.KeyHash(i << 60)
 		old, now := is.Table.Homes(was.Liveness, k, x[:0]), is.Table.Homes(is.Liveness, k, y[:0])
 		if len(old) > 0 && len(now) > 0 && old[0] != now[0] && !is.Liveness.IsDead(old[0]) && !was.Liveness.IsDead(now[0]) {
 			c.fail("%s: a death elsewhere moves a key from %s to %s", b.id, is.Nodes[old[0]].ID, is.Nodes[now[0]].ID)
@@ -237,8 +237,8 @@ func (c *checker) checkVerdicts() {
 		for i := range b.snap.Pools {
 			p := &b.snap.Pools[i]
 			for ref := range p.Nodes {
-				if key := (nodeKey{p.ID, p.Nodes[ref].ID}); p.Nodes[ref].Duty != roost.DutyDown {
-					c.checkVerdict(b, key, p.Liveness.IsDead(roost.NodeRef(ref)))
+				if key := (nodeKey{p.ID, p.Nodes[ref].ID}); p.Nodes[ref].Duty != core.DutyDown {
+					c.checkVerdict(b, key, p.Liveness.IsDead(core.NodeRef(ref)))
 				} else {
 					delete(c.records[b.id].wronglyDead, key)
 					delete(c.records[b.id].wronglyAlive, key)
@@ -321,8 +321,8 @@ func (c *checker) allAgree(must bool) bool {
 				return fail("the table of %s is of %s, not %s", p.ID, got, want[p.ID])
 			}
 			for ref := range p.Nodes {
-				if n := &p.Nodes[ref]; n.Duty != roost.DutyDown && p.Liveness.IsDead(roost.NodeRef(ref)) == sim.node(n.ID).up {
-					return fail("%s holds %s of %s for dead: %v", b.id, n.ID, p.ID, p.Liveness.IsDead(roost.NodeRef(ref)))
+				if n := &p.Nodes[ref]; n.Duty != core.DutyDown && p.Liveness.IsDead(core.NodeRef(ref)) == sim.node(n.ID).up {
+					return fail("%s holds %s of %s for dead: %v", b.id, n.ID, p.ID, p.Liveness.IsDead(core.NodeRef(ref)))
 				}
 			}
 		}
@@ -332,9 +332,9 @@ func (c *checker) allAgree(must bool) bool {
 
 // wantedTables returns which nodes and pins tables should have: those that any configuration lists, and those that operators
 // asked for.
-func (c *checker) wantedTables(by *balancer) map[roost.PoolID]string {
+func (c *checker) wantedTables(by *balancer) map[core.PoolID]string {
 	edits := by.disk.edits.edits()
-	want := map[roost.PoolID]string{}
+	want := map[core.PoolID]string{}
 	for _, id := range c.sim.pools() {
 		e := edits.Pools[id]
 		nodes := map[string]bool{}
@@ -358,7 +358,7 @@ func (c *checker) wantedTables(by *balancer) map[roost.PoolID]string {
 }
 
 // describeTable returns which nodes and pins a table has.
-func describeTable(t *roost.Table) string {
+func describeTable(t *core.Table) string {
 	var nodes []string
 	for _, n := range t.Roster {
 		switch {
@@ -372,7 +372,7 @@ func describeTable(t *roost.Table) string {
 	pins := 0
 	for _, p := range t.Pages {
 		for _, ex := range p.Exceptions {
-			if ex.Cause != roost.MovedGroup {
+			if ex.Cause != core.MovedGroup {
 				pins++
 			}
 		}

@@ -3,14 +3,14 @@ package sim
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
 // client sends requests with one key to any balancer, again and again.
 type client struct {
 	pool int
-	key  roost.Key
+	key  core.Key
 }
 
 // sendRequest sends a request as an engine would: by the snapshot, counting what it meets.
@@ -21,12 +21,12 @@ func (sim *simulation) sendRequest(c *client) {
 		return
 	}
 	p := &b.snap.Pools[c.pool]
-	var tried roost.Tried
+	var tried core.Tried
 	for range p.Settings.MaxTries {
 		k := c.key
 		b.hadRequest = true
 		a, refusal := pick.Begin(p, &k, &tried, sim.rnd.Uint64(), b.clock())
-		if refusal != roost.NotRefused {
+		if refusal != core.NotRefused {
 			return
 		}
 		ok, _ := sim.probe(b, sim.node(a.ID))

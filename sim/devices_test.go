@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
 // group is all devices with one key.
 type group struct {
-	key       roost.Key
+	key       core.Key
 	size      int
 	batches   []*batch
 	scattered bool  // by a death, or by a step while it first connected; until it is together
@@ -36,18 +36,18 @@ type batch struct {
 	at       *balancer // nil: not connected
 	via      *balancer // that relays, or nil
 	node     *node     // of this connection, or of the last one
-	live     *roost.Live
+	live     *core.Live
 	orphaned bool // the node's process has ended, and the balancer has not noticed
 
 	sentAway pick.Urgency // AtHome: it was not
-	sentBy   roost.Epoch  // of the table
+	sentBy   core.Epoch   // of the table
 	inVain   int          // how often it was sent away, and came to the same node
 	moves    int
 }
 
 // addGroup makes a group whose devices connect within a second.
 func (f *fleet) addGroup(size int) {
-	g := &group{key: roost.Key{Bytes: fmt.Append(nil, "key", len(f.groups))}, size: size, wholeAt: f.now}
+	g := &group{key: core.Key{Bytes: fmt.Append(nil, "key", len(f.groups))}, size: size, wholeAt: f.now}
 	if len(f.groups) >= pinnedKeys {
 		g.key.Bytes = fmt.Append(nil, "org", f.rnd.Uint32())
 	}
@@ -64,7 +64,7 @@ func (f *fleet) addGroup(size int) {
 
 // addSleeper makes a group with one device that connects for a moment now and then. No census ever counts it.
 func (f *fleet) addSleeper() {
-	g := &group{key: roost.Key{Bytes: fmt.Append(nil, "valve", f.rnd.Uint32())}, size: 1}
+	g := &group{key: core.Key{Bytes: fmt.Append(nil, "valve", f.rnd.Uint32())}, size: 1}
 	f.sleepers = append(f.sleepers, g)
 	f.after(f.randomTime(0, time.Second), func() { f.wake(g) })
 }
@@ -75,7 +75,7 @@ func (f *fleet) wake(g *group) {
 		f.after(time.Second, func() { f.wake(g) })
 		return
 	}
-	if a, refusal := pick.Begin(b.devicePool(), &g.key, &roost.Tried{}, 0, b.clock()); refusal == roost.NotRefused {
+	if a, refusal := pick.Begin(b.devicePool(), &g.key, &core.Tried{}, 0, b.clock()); refusal == core.NotRefused {
 		pick.Release(&a)
 		if ok, _ := f.probe(b, f.node(a.ID)); ok {
 			a.Pool.NoteUse(a.Key)
@@ -100,8 +100,8 @@ func (f *fleet) connect(d *batch) {
 }
 
 func (f *fleet) dial(b *balancer, d *batch) bool {
-	a, refusal := pick.Begin(b.devicePool(), &d.group.key, &roost.Tried{}, 0, b.clock())
-	if refusal != roost.NotRefused {
+	a, refusal := pick.Begin(b.devicePool(), &d.group.key, &core.Tried{}, 0, b.clock())
+	if refusal != core.NotRefused {
 		return false
 	}
 	pick.Release(&a)
@@ -119,7 +119,7 @@ func (f *fleet) dial(b *balancer, d *batch) bool {
 		return false
 	}
 	f.checkArrival(b, d, n)
-	isNew, flees := d.node == nil, a.Why == roost.WhyPanic || a.Node != b.devicePool().Table.Owner(nil, a.Key)
+	isNew, flees := d.node == nil, a.Why == core.WhyPanic || a.Node != b.devicePool().Table.Owner(nil, a.Key)
 	d.at, d.node, d.live, d.orphaned, d.sentAway = b, n, a.Live, false, pick.AtHome
 	d.group.scattered = d.group.scattered || flees || isNew && d.group.split()
 	a.Live.Conns.Add(int64(d.size))

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 )
 
@@ -14,13 +14,13 @@ type editLog map[string]editRecord
 
 // editRecord is about one node or key.
 type editRecord struct {
-	stamp roost.Stamp
+	stamp core.Stamp
 	set   bool // false: it was taken back
-	apply func(*roost.PoolEdits)
-	pool  roost.PoolID
+	apply func(*core.PoolEdits)
+	pool  core.PoolID
 }
 
-func isLater(a, b roost.Stamp) bool {
+func isLater(a, b core.Stamp) bool {
 	if a.Wall != b.Wall {
 		return a.Wall > b.Wall
 	}
@@ -33,8 +33,8 @@ func isLater(a, b roost.Stamp) bool {
 func (l editLog) copy() editLog { return maps.Clone(l) }
 
 // edits returns what the log comes to.
-func (l editLog) edits() *roost.Edits {
-	e := &roost.Edits{Rev: uint64(len(l)), Pools: map[roost.PoolID]roost.PoolEdits{}}
+func (l editLog) edits() *core.Edits {
+	e := &core.Edits{Rev: uint64(len(l)), Pools: map[core.PoolID]core.PoolEdits{}}
 	for _, name := range slices.Sorted(maps.Keys(l)) {
 		r := l[name]
 		e.Rev += r.stamp.Count
@@ -70,7 +70,7 @@ func (b *balancer) edit(name string, r editRecord) {
 	if !b.up || b.paused || !b.ready || b.diskFull {
 		return
 	}
-	r.stamp = roost.Stamp{Wall: uint64(b.clock()), By: b.id}
+	r.stamp = core.Stamp{Wall: uint64(b.clock()), By: b.id}
 	for _, o := range b.disk.edits {
 		if o.stamp.Wall >= r.stamp.Wall {
 			r.stamp.Wall = o.stamp.Wall + 1
@@ -99,67 +99,67 @@ func (b *balancer) edit(name string, r editRecord) {
 }
 
 // drainNode drains a node, or ends that.
-func (sim *simulation) drainNode(b *balancer, pool roost.PoolID, id roost.NodeID, set bool) {
+func (sim *simulation) drainNode(b *balancer, pool core.PoolID, id core.NodeID, set bool) {
 	sim.excuseNode(id, false)
-	b.edit("drain "+string(pool)+" "+string(id), editRecord{pool: pool, set: set, apply: func(e *roost.PoolEdits) {
-		e.Holds = put(e.Holds, id, roost.Hold{Kind: roost.Draining, Cause: "operator"})
+	b.edit("drain "+string(pool)+" "+string(id), editRecord{pool: pool, set: set, apply: func(e *core.PoolEdits) {
+		e.Holds = put(e.Holds, id, core.Hold{Kind: core.Draining, Cause: "operator"})
 	}})
 }
 
 // addNode lists a node by the API, or takes that back.
-func (sim *simulation) addNode(b *balancer, pool roost.PoolID, id roost.NodeID, set bool) {
+func (sim *simulation) addNode(b *balancer, pool core.PoolID, id core.NodeID, set bool) {
 	sim.excuseNode(id, true)
-	b.edit("add "+string(pool)+" "+string(id), editRecord{pool: pool, set: set, apply: func(e *roost.PoolEdits) {
+	b.edit("add "+string(pool)+" "+string(id), editRecord{pool: pool, set: set, apply: func(e *core.PoolEdits) {
 		e.Nodes = append(e.Nodes, listed(id))
 	}})
 }
 
 // pinKey places a key by hand, or takes that back.
-func (sim *simulation) pinKey(b *balancer, pool roost.PoolID, key string, id roost.NodeID, set bool) {
+func (sim *simulation) pinKey(b *balancer, pool core.PoolID, key string, id core.NodeID, set bool) {
 	sim.excusePin(key)
-	b.edit("pin "+string(pool)+" "+key, editRecord{pool: pool, set: set, apply: func(e *roost.PoolEdits) {
-		e.Pins = append(e.Pins, roost.PinIntent{Key: key, Nodes: []roost.NodeID{id}})
+	b.edit("pin "+string(pool)+" "+key, editRecord{pool: pool, set: set, apply: func(e *core.PoolEdits) {
+		e.Pins = append(e.Pins, core.PinIntent{Key: key, Nodes: []core.NodeID{id}})
 	}})
 }
 
-func put[V any](m map[roost.NodeID]V, id roost.NodeID, v V) map[roost.NodeID]V {
+func put[V any](m map[core.NodeID]V, id core.NodeID, v V) map[core.NodeID]V {
 	if m == nil {
-		m = map[roost.NodeID]V{}
+		m = map[core.NodeID]V{}
 	}
 	m[id] = v
 	return m
 }
 
-func listed(id roost.NodeID) roost.Node {
-	return roost.Node{ID: id, Addr: string(id) + ":80", Weight: roost.WeightOne}
+func listed(id core.NodeID) core.Node {
+	return core.Node{ID: id, Addr: string(id) + ":80", Weight: core.WeightOne}
 }
 
 const (
-	functions = roost.PoolID("functions") // any node may take any key
-	devices   = roost.PoolID("devices")   // a key has one owner
+	functions = core.PoolID("functions") // any node may take any key
+	devices   = core.PoolID("devices")   // a key has one owner
 )
 
-func (sim *simulation) pools() []roost.PoolID {
+func (sim *simulation) pools() []core.PoolID {
 	if sim.fleet != nil {
-		return []roost.PoolID{devices}
+		return []core.PoolID{devices}
 	}
-	return []roost.PoolID{devices, functions}
+	return []core.PoolID{devices, functions}
 }
 
 // configuration returns the configuration that flags would give.
-func configuration(nodes []roost.NodeID, version uint64) *roost.Config {
-	c := &roost.Config{Cluster: "town", Digest: roost.Digest{byte(version), byte(version >> 8)}}
-	for _, id := range []roost.PoolID{functions, devices} {
-		p := roost.Pool{ID: id, Health: roost.HealthSettings{Kind: roost.HealthTCP, Interval: 1500 * time.Millisecond, Timeout: time.Second, Rise: 2, Fall: 3,
+func configuration(nodes []core.NodeID, version uint64) *core.Config {
+	c := &core.Config{Cluster: "town", Digest: core.Digest{byte(version), byte(version >> 8)}}
+	for _, id := range []core.PoolID{functions, devices} {
+		p := core.Pool{ID: id, Health: core.HealthSettings{Kind: core.HealthTCP, Interval: 1500 * time.Millisecond, Timeout: time.Second, Rise: 2, Fall: 3,
 			SlowStart: 10 * time.Second, Burst: 5, Eject: time.Second}}
 		p.Settings.MaxTries = 3
-		p.Intent.Policy = roost.Policy{Homes: 3, WalkFloor: roost.DefaultWalkFloor}
+		p.Intent.Policy = core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}
 		if id == devices {
-			p.Intent.Policy.Homes, p.Intent.Policy.Owner = 1, roost.Available
+			p.Intent.Policy.Homes, p.Intent.Policy.Owner = 1, core.Available
 		}
 		for _, n := range nodes {
 			node := listed(n)
-			node.Sources = []roost.Source{{Kind: "flag"}}
+			node.Sources = []core.Source{{Kind: "flag"}}
 			p.Intent.Nodes = append(p.Intent.Nodes, node)
 		}
 		c.Pools = append(c.Pools, p)

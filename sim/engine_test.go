@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/census"
 	"roost/internal/traffic/pick"
@@ -20,9 +20,9 @@ const (
 type engine struct {
 	*balancer
 	batches  []*batch // in the order of their keys' hashes
-	searched *roost.Snapshot
+	searched *core.Snapshot
 	stale    int // counts that are needed even if nothing changes any more
-	counts   []roost.Census
+	counts   []core.Census
 	strays   bool
 }
 
@@ -36,7 +36,7 @@ func (b *balancer) startEngine() {
 func (b *balancer) serves() bool { return b.up && !b.paused && b.snap != nil }
 
 // devicePool returns the only pool of a history with a fleet.
-func (b *balancer) devicePool() *roost.PoolView { return &b.snap.Pools[0] }
+func (b *balancer) devicePool() *core.PoolView { return &b.snap.Pools[0] }
 
 func (e *engine) add(d *batch) {
 	at, _ := slices.BinarySearchFunc(e.batches, d, func(a, b *batch) int { return cmp.Compare(a.group.key.Hash, b.group.key.Hash) })
@@ -48,14 +48,14 @@ func (e *engine) remove(d *batch) {
 }
 
 // refOf returns NoNode if the snapshot lacks the node of a batch.
-func (e *engine) refOf(d *batch) roost.NodeRef {
+func (e *engine) refOf(d *batch) core.NodeRef {
 	nodes := e.devicePool().Nodes
 	for ref := range nodes {
 		if nodes[ref].Live == d.live {
-			return roost.NodeRef(ref)
+			return core.NodeRef(ref)
 		}
 	}
-	return roost.NoNode
+	return core.NoNode
 }
 
 // search ends the connections that are broken, and sends strays away.
@@ -95,7 +95,7 @@ func (e *engine) broken(d *batch) bool {
 }
 
 // mayMove takes places in this balancer's part of the rate.
-func (e *engine) mayMove(d *batch, to roost.NodeRef) bool {
+func (e *engine) mayMove(d *batch, to core.NodeRef) bool {
 	p, now := e.devicePool(), e.clock()
 	next, gap := &p.Nodes[to].Live.NextMove, int64(time.Second)/int64(p.Pace.Rate)
 	if burst := gap * int64(p.Settings.Moves.Rate) / 2; next.Load()-burst > now {
@@ -115,11 +115,11 @@ func (e *engine) count() {
 	e.step(control.Counted{Pools: e.counts})
 }
 
-func (e *engine) census() []roost.Census {
+func (e *engine) census() []core.Census {
 	if len(e.batches) == 0 {
 		return nil
 	}
-	var last roost.Census
+	var last core.Census
 	if len(e.counts) > 0 {
 		last = e.counts[0]
 	}
@@ -131,5 +131,5 @@ func (e *engine) census() []roost.Census {
 			counter.Add(d.group.key.Hash, urgency != pick.AtHome)
 		}
 	}
-	return []roost.Census{counter.End()}
+	return []core.Census{counter.End()}
 }

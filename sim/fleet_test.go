@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 )
 
 // fleet is what a history with long connections has beside the cluster.
 type fleet struct {
 	*simulation
-	owner    roost.Ownership
+	owner    core.Ownership
 	rate     int
 	backOff  time.Duration // the longest that devices wait before they come again
 	byAgent  bool          // memory is told by an agent, not to probes
@@ -32,7 +32,7 @@ type fleet struct {
 // RunGroups plays another history of a seed, in which devices hold long connections.
 func RunGroups(seed uint64, transcript bool) Result {
 	return playHistory(seed, transcript, func(sim *simulation) {
-		sim.fleet = &fleet{simulation: sim, owner: roost.Available, agreedAt: map[[2]int]int64{}}
+		sim.fleet = &fleet{simulation: sim, owner: core.Available, agreedAt: map[[2]int]int64{}}
 		sim.fleet.run()
 	})
 }
@@ -70,7 +70,7 @@ func (f *fleet) run() {
 	for range 1 + f.rnd.IntN(1+f.rnd.IntN(8)) { // often few, so that each answers for its own moves
 		f.after(f.randomTime(begin, f.end-time.Second), func() { f.startTrouble(kinds) })
 	}
-	if f.owner == roost.Strict && !f.gentle {
+	if f.owner == core.Strict && !f.gentle {
 		f.after(f.randomTime(begin, f.end-time.Second), func() { f.after(f.end-time.Duration(f.now), f.split()) })
 	}
 	f.runTrouble(begin)
@@ -83,11 +83,11 @@ func (f *fleet) chooseSettings() {
 	f.backOff = []time.Duration{20 * time.Millisecond, time.Second, time.Second, 8 * time.Second}[f.rnd.IntN(4)]
 	f.byAgent, f.gentle = f.chance(0.3), f.chance(0.25)
 	if f.chance(0.3) {
-		f.owner = roost.Strict
+		f.owner = core.Strict
 	}
 	f.grace = []time.Duration{0, 20 * time.Second, 30 * time.Second}[f.rnd.IntN(3)]
 	f.logf("%d balancers, %d stores, strict: %v, gentle: %v, %d moves a second, devices return within %v, grace %v",
-		len(f.balancers), len(f.stores), f.owner == roost.Strict, f.gentle, f.rate, f.backOff, f.grace)
+		len(f.balancers), len(f.stores), f.owner == core.Strict, f.gentle, f.rate, f.backOff, f.grace)
 }
 
 // addGroups makes many small groups, some of tens, and up to two that are large enough to move alone.
@@ -101,13 +101,13 @@ func (f *fleet) addGroups() {
 }
 
 // adapt leaves a configuration one pool, whose connections follow their owners.
-func (f *fleet) adapt(c *roost.Config) {
-	c.Pools = slices.DeleteFunc(c.Pools, func(p roost.Pool) bool { return p.ID != devices })
+func (f *fleet) adapt(c *core.Config) {
+	c.Pools = slices.DeleteFunc(c.Pools, func(p core.Pool) bool { return p.ID != devices })
 	p := &c.Pools[0]
 	p.Intent.Policy.Owner = f.owner
-	p.Settings.Moves = roost.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour}
+	p.Settings.Moves = core.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour}
 	if !f.byAgent {
-		p.Health.Kind = roost.HealthHTTP
+		p.Health.Kind = core.HealthHTTP
 	}
 }
 
@@ -122,13 +122,13 @@ func (f *fleet) balancerBooted(b *balancer) {
 	if !f.byAgent {
 		return
 	}
-	agent := roost.Member{ID: "agent", Roles: roost.Agent, Incarnation: roost.Incarnation{1}}
-	b.agents, b.agentsReported = []roost.Member{agent}, 0
+	agent := core.Member{ID: "agent", Roles: core.Agent, Incarnation: core.Incarnation{1}}
+	b.agents, b.agentsReported = []core.Member{agent}, 0
 	b.every(2*time.Second, time.Second, func() {
-		var reports []roost.MemoryReport
+		var reports []core.MemoryReport
 		for _, n := range f.nodes {
 			if ok, _ := f.probe(b, n); ok {
-				reports = append(reports, roost.MemoryReport{Pool: devices, Node: n.id, Used: n.memory()})
+				reports = append(reports, core.MemoryReport{Pool: devices, Node: n.id, Used: n.memory()})
 			}
 		}
 		b.step(control.PeerMessage{From: agent, Body: reports})

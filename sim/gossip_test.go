@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 )
 
@@ -25,12 +25,12 @@ const (
 
 // topic is one thing that a balancer tells all others.
 type topic struct {
-	from roost.MemberID
+	from core.MemberID
 	kind string
 }
 
 type message struct {
-	member  roost.Member
+	member  core.Member
 	life    int
 	version uint64
 	body    any
@@ -120,8 +120,8 @@ func (b *balancer) detectMembers() {
 
 // updateMembers tells the world which members are heard, when that has changed.
 func (b *balancer) updateMembers() {
-	var ids []roost.MemberID
-	members := append([]roost.Member{b.member}, b.agents...)
+	var ids []core.MemberID
+	members := append([]core.Member{b.member}, b.agents...)
 	changed := len(b.agents) != b.agentsReported
 	for _, o := range b.sim.balancers {
 		if until, ok := b.heardUntil[o.id]; !ok || until < b.sim.now {
@@ -168,9 +168,9 @@ func (b *balancer) sendTopics(o *balancer) {
 }
 
 // fetch asks another balancer for what it has in force.
-func (b *balancer) fetch(from roost.MemberID) {
+func (b *balancer) fetch(from core.MemberID) {
 	o := b.sim.balancer(from)
-	have := map[roost.Digest]bool{}
+	have := map[core.Digest]bool{}
 	for _, t := range b.disk.tables {
 		have[t.Digest] = true
 	}

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/pick"
 )
@@ -30,8 +30,8 @@ func (sim *simulation) sendLongRequests() {
 		return
 	}
 	b.hadRequest = true
-	a, refusal := pick.Begin(&b.snap.Pools[0], &roost.Key{Bytes: []byte(hotKey)}, &roost.Tried{}, sim.loadRnd.Uint64(), b.clock())
-	if refusal == roost.NotRefused {
+	a, refusal := pick.Begin(&b.snap.Pools[0], &core.Key{Bytes: []byte(hotKey)}, &core.Tried{}, sim.loadRnd.Uint64(), b.clock())
+	if refusal == core.NotRefused {
 		sim.after(time.Duration(sim.loadRnd.Int64N(int64(longRequest))), func() { pick.Release(&a) })
 	}
 }

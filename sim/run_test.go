@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Result is what came of one history.
@@ -66,7 +66,7 @@ func (sim *simulation) setUp(balancers, nodes int, shared, differ bool) {
 		sim.cut[i] = make([]int, sites)
 	}
 	for i := range nodes {
-		sim.nodes = append(sim.nodes, &node{id: roost.NodeID(fmt.Sprint("n", i)), site: balancers + i, up: true})
+		sim.nodes = append(sim.nodes, &node{id: core.NodeID(fmt.Sprint("n", i)), site: balancers + i, up: true})
 	}
 	if shared {
 		sim.addStore(sites - 1)
@@ -75,7 +75,7 @@ func (sim *simulation) setUp(balancers, nodes int, shared, differ bool) {
 		sim.addStore(sites - 2)
 	}
 	for i := range balancers {
-		b := &balancer{sim: sim, id: roost.MemberID(rune('a' + i)), site: i}
+		b := &balancer{sim: sim, id: core.MemberID(rune('a' + i)), site: i}
 		for j, n := range sim.nodes[:nodes-3] {
 			if !differ || j%balancers == i || sim.chance(0.5) {
 				b.listed = append(b.listed, n.id)
@@ -88,16 +88,16 @@ func (sim *simulation) setUp(balancers, nodes int, shared, differ bool) {
 		sim.check.addBalancer(b.id)
 	}
 	for i := range 4 {
-		sim.clients = append(sim.clients, &client{pool: i % 2, key: roost.Key{Bytes: fmt.Append(nil, "key", i)}})
+		sim.clients = append(sim.clients, &client{pool: i % 2, key: core.Key{Bytes: fmt.Append(nil, "key", i)}})
 	}
 }
 
 func (sim *simulation) addStore(site int) {
-	id := roost.StoreID{byte(len(sim.stores) + 1)}
-	sim.stores = append(sim.stores, &sharedStore{sim: sim, id: id, site: site, tables: map[roost.Digest]*roost.Table{}, edits: editLog{}})
+	id := core.StoreID{byte(len(sim.stores) + 1)}
+	sim.stores = append(sim.stores, &sharedStore{sim: sim, id: id, site: site, tables: map[core.Digest]*core.Table{}, edits: editLog{}})
 }
 
-func (sim *simulation) balancer(id roost.MemberID) *balancer {
+func (sim *simulation) balancer(id core.MemberID) *balancer {
 	return sim.balancers[slices.IndexFunc(sim.balancers, func(b *balancer) bool { return b.id == id })]
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // simulation is everything that exists in one history: balancers, nodes, stores, clients, the network between them, and the time.
@@ -133,7 +133,7 @@ func (sim *simulation) transcript() string { return strings.Join(sim.lines, "\n"
 
 // node is a server.
 type node struct {
-	id     roost.NodeID
+	id     core.NodeID
 	site   int
 	up     bool
 	silent bool // its machine is down with it: nobody refuses
@@ -158,7 +158,7 @@ func (sim *simulation) probe(b *balancer, n *node) (ok, refused bool) {
 	return n.up, !n.up && !n.silent
 }
 
-func (sim *simulation) node(id roost.NodeID) *node {
+func (sim *simulation) node(id core.NodeID) *node {
 	for _, n := range sim.nodes {
 		if n.id == id {
 			return n

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
@@ -58,4 +58,4 @@ func TestNewTableReachesAllBalancersQuickly(t *testing.T) {
 	}
 }
 
-func size(t *roost.Table) int { return len(place.Encode(t)) }
+func size(t *core.Table) int { return len(place.Encode(t)) }

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -12,15 +12,15 @@ import (
 // connection, and people who restore backups.
 type sharedStore struct {
 	sim         *simulation
-	id          roost.StoreID
+	id          core.StoreID
 	site        int
 	down        bool
 	lostAnswers float64       // how often a call is carried out and its answer is lost
 	slow        time.Duration // of each call
 	lease       store.Lease
 	until       int64
-	manifest    *roost.Manifest
-	tables      map[roost.Digest]*roost.Table
+	manifest    *core.Manifest
+	tables      map[core.Digest]*core.Table
 	rev         uint64
 	edits       editLog
 	maxWritten  uint64 // highest term that was written
@@ -64,7 +64,7 @@ func (b *balancer) renewLease() {
 	s, sent := b.store, b.sim.now
 	var got store.Lease
 	var err error
-	var epoch roost.Epoch
+	var epoch core.Epoch
 	bid := store.Bid{By: b.member.Incarnation, Above: b.maxTerm(), For: leaseFor}
 	b.callStore(func() {
 		if got, err = bid.Grant("store", s.lease, b.sim.now >= s.until); err == nil {
@@ -102,7 +102,7 @@ func (b *balancer) maxTerm() (term uint64) {
 }
 
 // leaseChanged tells the world of a lease, when it is another or the store went back.
-func (b *balancer) leaseChanged(l store.Lease, epoch roost.Epoch) {
+func (b *balancer) leaseChanged(l store.Lease, epoch core.Epoch) {
 	back := epoch.Compare(b.storeEpoch) < 0
 	b.storeEpoch = epoch
 	if l == b.lease && !(back && l.Term > 0) {
@@ -126,7 +126,7 @@ func (b *balancer) readStore() {
 	var offer *control.ManifestReceived
 	var edits editLog
 	rev := b.rev
-	at := roost.Epoch{}
+	at := core.Epoch{}
 	if b.disk.manifest != nil {
 		at = b.disk.manifest.Epoch
 	}
@@ -176,7 +176,7 @@ func (b *balancer) propose(p control.Propose) {
 }
 
 func (s *sharedStore) publish(by store.Lease, p control.Propose) error {
-	given := map[roost.Digest][]byte{}
+	given := map[core.Digest][]byte{}
 	for _, t := range p.Tables {
 		given[t.Digest] = []byte{}
 	}
@@ -198,7 +198,7 @@ func (s *sharedStore) publish(by store.Lease, p control.Propose) error {
 // backup takes a backup, and returns what restores it.
 func (s *sharedStore) backup() func() {
 	was := *s
-	was.tables = make(map[roost.Digest]*roost.Table, len(s.tables))
+	was.tables = make(map[core.Digest]*core.Table, len(s.tables))
 	for d, t := range s.tables {
 		was.tables[d] = t
 	}

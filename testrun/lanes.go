@@ -54,8 +54,8 @@ var (
 
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{
-		"./.": {"TestLinksInDocsResolve", "TestTheArchitecturePageHasEveryPackage", "TestTidy", "TestArchitecture",
-			"TestTheRootPackageImportsOnlyTheStandardLibrary", "TestOnlyClocktestStartsAFakeClock"},
+		"./guards": {"TestLinksInDocsResolve", "TestTheArchitecturePageHasEveryPackage", "TestTidy", "TestArchitecture",
+			"TestRootPackageDependsOnlyOnPurePackages", "TestOnlyClocktestStartsAFakeClock"},
 		"./internal/cli/top": {"FuzzScreen"},
 		"./internal/plan/control": {"TestProbesAreNotLeftToPeersThatDoNotReport", "TestPreviewMatchesTheAppliedChange",
 			"TestFailureReportsOfFiftyBalancersAreMergedOnce", "TestThousandNodeFailuresAreReportedTogether",

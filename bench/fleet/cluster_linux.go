@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // With "user root", mosquitto does not switch users, which would clear its parent-death signal.
@@ -239,7 +239,7 @@ func (c *cluster) startClients() error {
 }
 
 // checkBalancers applies check to the status of each balancer, and returns the first error.
-func (c *cluster) checkBalancers(ctx context.Context, check func(*roost.Status) error) error {
+func (c *cluster) checkBalancers(ctx context.Context, check func(*core.Status) error) error {
 	for _, b := range c.balancers {
 		status, err := b.api.Status(ctx)
 		if err != nil {
@@ -257,7 +257,7 @@ func (c *cluster) checkBalancers(ctx context.Context, check func(*roost.Status) 
 
 // checkReady returns an error until a balancer has the same tables as its peers and considers no
 // broker unhealthy.
-func (c *cluster) checkReady(s *roost.Status) error {
+func (c *cluster) checkReady(s *core.Status) error {
 	agreeing := 0
 	for _, m := range s.Members.Members {
 		if m.Heard && m.Epoch == s.Members.Epoch {
@@ -270,7 +270,7 @@ func (c *cluster) checkReady(s *roost.Status) error {
 	for _, n := range s.Pools[0].Nodes {
 		// Only three balancers check each broker. On the others it stays unproven until it gets a
 		// connection.
-		if n.Verdict != roost.Well.String() && n.Verdict != roost.Unproven.String() {
+		if n.Verdict != core.Well.String() && n.Verdict != core.Unproven.String() {
 			return fmt.Errorf("broker %s is %s", n.ID, n.Verdict)
 		}
 	}
@@ -278,7 +278,7 @@ func (c *cluster) checkReady(s *roost.Status) error {
 }
 
 // checkNoMoves fails while a balancer reports a rebalance, or connections that have yet to move.
-func checkNoMoves(s *roost.Status) error {
+func checkNoMoves(s *core.Status) error {
 	if m := s.Pools[0].Moves; m.Rebalance != "idle" || m.Strays+m.Waiting > 0 {
 		return fmt.Errorf("rebalance is %s, with %d stray and %d waiting connections", m.Rebalance, m.Strays, m.Waiting)
 	}

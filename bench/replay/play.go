@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // request is one request of a scene. Times are in seconds.
@@ -17,7 +17,7 @@ type request struct {
 	then     func()  // called when the request has ended; may be nil
 
 	balancer, node int
-	attempt        roost.Attempt
+	attempt        core.Attempt
 }
 
 // A model simulates the nodes. It calls [player.finish] once for each request that it starts.

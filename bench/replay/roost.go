@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"time"
 
-	"roost"
-	"roost/internal/format/choices"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/choices"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/place"
 	"roost/internal/plan/wire"
@@ -30,23 +30,23 @@ type roostSettings struct {
 type roostCluster struct {
 	*player
 	settings roostSettings
-	hashes   []roost.KeyHash // by key
+	hashes   []core.KeyHash // by key
 	members  []*member
 }
 
 // member is one balancer.
 type member struct {
-	id      roost.Incarnation
-	pool    *roost.PoolView
+	id      core.Incarnation
+	pool    *core.PoolView
 	loads   loads.Tracker
 	choices choices.Sharer
 }
 
 func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	in := place.Input{Pool: "p", Hash: place.HashFor(fmt.Sprint("replay", seed)),
-		Policy: roost.Policy{Homes: roost.DefaultHomes, WalkFloor: roost.DefaultWalkFloor}}
+		Policy: core.Policy{Homes: core.DefaultHomes, WalkFloor: core.DefaultWalkFloor}}
 	for i := range p.nodes {
-		in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprintf("n%04d", i)), Weight: roost.WeightOne})
+		in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%04d", i)), Weight: core.WeightOne})
 	}
 	table, err := place.Build(nil, in)
 	if err != nil {
@@ -57,12 +57,12 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		c.hashes = append(c.hashes, table.Hash.Sum([]byte(strconv.Itoa(key))))
 	}
 	for i := range p.balancers {
-		m := &member{id: roost.Incarnation{byte(i)}, pool: &roost.PoolView{ID: in.Pool, Table: table, Live: &roost.PoolLive{}}}
+		m := &member{id: core.Incarnation{byte(i)}, pool: &core.PoolView{ID: in.Pool, Table: table, Live: &core.PoolLive{}}}
 		m.pool.Settings.NoSpread = !s.spread || i < s.old
 		m.pool.Settings.Remember = s.remember
 		choices.Configure(m.pool.Live, s.remember, p.balancers > 1)
 		for _, n := range table.Roster {
-			m.pool.Nodes = append(m.pool.Nodes, roost.NodeView{ID: n.ID, Live: &roost.Live{}})
+			m.pool.Nodes = append(m.pool.Nodes, core.NodeView{ID: n.ID, Live: &core.Live{}})
 		}
 		c.members = append(c.members, m)
 		m.publish(p.serving())
@@ -80,13 +80,13 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 
 // publish creates a new view in which the first takers nodes take requests.
 func (m *member) publish(takers int) {
-	views := []roost.PoolView{*m.pool}
+	views := []core.PoolView{*m.pool}
 	m.pool = &views[0]
 	m.pool.Nodes = slices.Clone(m.pool.Nodes)
 	for i := range takers {
-		m.pool.Nodes[i].Weight = roost.WeightOne
+		m.pool.Nodes[i].Weight = core.WeightOne
 	}
-	m.pool.Takers, m.pool.Weight = takers, uint64(takers)*roost.WeightOne
+	m.pool.Takers, m.pool.Weight = takers, uint64(takers)*core.WeightOne
 	m.loads.Follow(views)
 	m.choices.Follow(views)
 }
@@ -115,7 +115,7 @@ func (c *roostCluster) arrives() bool {
 func (c *roostCluster) startSharing() {
 	for i, m := range c.members {
 		others := slices.Delete(slices.Clone(c.members), i, i+1)
-		var ids []roost.Incarnation
+		var ids []core.Incarnation
 		for _, o := range others {
 			ids = append(ids, o.id)
 		}
@@ -147,13 +147,13 @@ func (c *roostCluster) share(from *member, others []*member) {
 }
 
 func (c *roostCluster) begin(r *request) int {
-	var refusal roost.Refusal
-	key := roost.Key{Hash: c.hashes[r.key]}
+	var refusal core.Refusal
+	key := core.Key{Hash: c.hashes[r.key]}
 	if r.turn != nil {
 		key.Size = int64(r.turn.in) * tokenBytes
 	}
-	r.attempt, refusal = pick.Begin(c.members[r.balancer].pool, &key, &roost.Tried{}, c.rnd.Uint64(), c.clock())
-	if refusal != roost.NotRefused {
+	r.attempt, refusal = pick.Begin(c.members[r.balancer].pool, &key, &core.Tried{}, c.rnd.Uint64(), c.clock())
+	if refusal != core.NotRefused {
 		panic("a pool without hard limits refused a request: " + refusal.String())
 	}
 	return int(r.attempt.Node)

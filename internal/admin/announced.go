@@ -6,13 +6,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func (r *router) announcedRoute() {
 	add(r, http.MethodGet, "/announced", "announced", "List announced services and rejected announcements", r.options.Status != nil, nil,
-		func(context.Context, *noInput) (*answer[[]roost.AnnouncedStatus], error) {
-			return &answer[[]roost.AnnouncedStatus]{append([]roost.AnnouncedStatus{}, r.options.Status().Announced...)}, nil
+		func(context.Context, *noInput) (*answer[[]core.AnnouncedStatus], error) {
+			return &answer[[]core.AnnouncedStatus]{append([]core.AnnouncedStatus{}, r.options.Status().Announced...)}, nil
 		})
 }
 
@@ -23,7 +23,7 @@ var (
 
 // collectAnnounced sends the metrics of announced services. Names of rejected services are
 // untrusted, so they never become labels.
-func collectAnnounced(ch chan<- prometheus.Metric, services []roost.AnnouncedStatus) {
+func collectAnnounced(ch chan<- prometheus.Metric, services []core.AnnouncedStatus) {
 	leftOut := 0
 	for i := range services {
 		s := &services[i]

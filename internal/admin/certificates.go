@@ -10,8 +10,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // InCertificate is the path parameter that names an automatic certificate.
@@ -29,24 +29,24 @@ func (r *router) certificateRoutes() {
 		})
 	add(r, http.MethodPost, "/certificates/{name}/renew", "renew-certificate", "Order an automatic certificate now", o.Status != nil && o.RenewCertificate != nil,
 		[]int{http.StatusServiceUnavailable},
-		func(ctx context.Context, in *InCertificate) (*answer[roost.AutoCertStatus], error) {
+		func(ctx context.Context, in *InCertificate) (*answer[core.AutoCertStatus], error) {
 			name := strings.ToLower(strings.TrimSuffix(in.Name, "."))
 			if err := o.RenewCertificate(ctx, name); err != nil {
 				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
 			}
 			if acme := o.Status().ACME; acme != nil {
-				if i := slices.IndexFunc(acme.Certificates, func(c roost.AutoCertStatus) bool { return c.Name == name }); i >= 0 {
-					return &answer[roost.AutoCertStatus]{acme.Certificates[i]}, nil
+				if i := slices.IndexFunc(acme.Certificates, func(c core.AutoCertStatus) bool { return c.Name == name }); i >= 0 {
+					return &answer[core.AutoCertStatus]{acme.Certificates[i]}, nil
 				}
 			}
-			return &answer[roost.AutoCertStatus]{roost.AutoCertStatus{Name: name}}, nil // a reload has just removed the name
+			return &answer[core.AutoCertStatus]{core.AutoCertStatus{Name: name}}, nil // a reload has just removed the name
 		}, func(op *huma.Operation, _ *operation) {
 			op.Description = "Can be called on any balancer, and returns before the order is placed. It skips the backoff after a failure, but not the hourly limit."
 		})
 }
 
 // certificateFiles lists each file once, with the listeners that use it.
-func certificateFiles(listeners []roost.ListenerStatus) (files []api.CertificateFile) {
+func certificateFiles(listeners []core.ListenerStatus) (files []api.CertificateFile) {
 	places := map[string]int{}
 	for i := range listeners {
 		for _, c := range listeners[i].Certificates {
@@ -69,7 +69,7 @@ var (
 	acmeExpiryDesc = newDesc("acme_expiry_seconds", "Earliest expiry time of the automatic certificates, in seconds since 1970. Absent if there is none.")
 )
 
-func collectACME(ch chan<- prometheus.Metric, s *roost.ACMEStatus, now time.Time) {
+func collectACME(ch chan<- prometheus.Metric, s *core.ACMEStatus, now time.Time) {
 	if s == nil {
 		return
 	}

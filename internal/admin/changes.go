@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // causeOperator is the cause recorded for holds set through the API.
@@ -24,7 +24,7 @@ func (r *router) changeRoutes() {
 			Changing
 			Body api.Homes
 		}) (*answerWithETag[api.Changed], error) {
-			c := roost.SetHomes{Pool: in.Pool}
+			c := core.SetHomes{Pool: in.Pool}
 			if in.Body.Homes != nil {
 				c.Homes = *in.Body.Homes
 			}
@@ -40,7 +40,7 @@ func (r *router) changeRoutes() {
 			if err != nil {
 				return nil, err
 			}
-			return r.change(ctx, in.Changing, roost.AddNode{Pool: in.Pool, Node: n})
+			return r.change(ctx, in.Changing, core.AddNode{Pool: in.Pool, Node: n})
 		})
 	add(r, http.MethodPatch, "/pools/{pool}/nodes/{node}", "set-weight", "Set the weight of a node", offered, errors,
 		func(ctx context.Context, in *struct {
@@ -48,7 +48,7 @@ func (r *router) changeRoutes() {
 			Changing
 			Body api.Weight
 		}) (*answerWithETag[api.Changed], error) {
-			c := roost.SetWeight{Pool: in.Pool, Node: in.Node}
+			c := core.SetWeight{Pool: in.Pool, Node: in.Node}
 			if in.Body.Weight != nil {
 				c.Weight = thousandths(*in.Body.Weight)
 			}
@@ -59,16 +59,16 @@ func (r *router) changeRoutes() {
 			InNode
 			Changing
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.Changing, roost.RemoveNode{Pool: in.Pool, Node: in.Node})
+			return r.change(ctx, in.Changing, core.RemoveNode{Pool: in.Pool, Node: in.Node})
 		})
-	hold := func(verb, summary string, kind roost.HoldKind) {
+	hold := func(verb, summary string, kind core.HoldKind) {
 		add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/"+verb, verb, summary, offered, errors,
 			func(ctx context.Context, in *struct {
 				InNode
 				Changing
 				Body *api.Hold
 			}) (*answerWithETag[api.Changed], error) {
-				c := roost.SetHold{Pool: in.Pool, Node: in.Node, Hold: roost.Hold{Kind: kind, Cause: causeOperator}}
+				c := core.SetHold{Pool: in.Pool, Node: in.Node, Hold: core.Hold{Kind: kind, Cause: causeOperator}}
 				if in.Body != nil {
 					var err error
 					c.Hold.Deadline, err = deadline(in.Body.Deadline)
@@ -80,14 +80,14 @@ func (r *router) changeRoutes() {
 				return r.change(ctx, in.Changing, c)
 			})
 	}
-	hold("drain", "Drain a node; in a pool with moves its groups move away", roost.Draining)
-	hold("down", "Take a node down, and close its connections", roost.Down)
+	hold("drain", "Drain a node; in a pool with moves its groups move away", core.Draining)
+	hold("down", "Take a node down, and close its connections", core.Down)
 	add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/undrain", "undrain", "Undo a drain or down", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
 			Changing
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.Changing, roost.LiftHold{Pool: in.Pool, Node: in.Node})
+			return r.change(ctx, in.Changing, core.LiftHold{Pool: in.Pool, Node: in.Node})
 		})
 	add(r, http.MethodPut, "/pools/{pool}/pins", "pin", "Pin a key", offered, errors,
 		func(ctx context.Context, in *struct {
@@ -95,8 +95,8 @@ func (r *router) changeRoutes() {
 			Changing
 			Body api.Pin
 		}) (*answerWithETag[api.Changed], error) {
-			pin := roost.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
-			return r.change(ctx, in.Changing, roost.SetPin{Pool: in.Pool, Pin: pin})
+			pin := core.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
+			return r.change(ctx, in.Changing, core.SetPin{Pool: in.Pool, Pin: pin})
 		})
 	add(r, http.MethodDelete, "/pools/{pool}/pins", "unpin", "Remove a pin", offered, errors,
 		func(ctx context.Context, in *struct {
@@ -104,12 +104,12 @@ func (r *router) changeRoutes() {
 			Changing
 			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.Changing, roost.RemovePin{Pool: in.Pool, Key: in.Key})
+			return r.change(ctx, in.Changing, core.RemovePin{Pool: in.Pool, Key: in.Key})
 		})
 }
 
 // change applies one change, or previews it in a dry run.
-func (s *Server) change(ctx context.Context, how Changing, c roost.Change) (*answerWithETag[api.Changed], error) {
+func (s *Server) change(ctx context.Context, how Changing, c core.Change) (*answerWithETag[api.Changed], error) {
 	rev, etag, err := how.condition()
 	var done api.Changed
 	switch {
@@ -130,13 +130,13 @@ func (s *Server) change(ctx context.Context, how Changing, c roost.Change) (*ans
 	return revision(done.Revision, done), nil
 }
 
-func (s *Server) preview(ctx context.Context, c roost.Change, rev *uint64, etag string) (api.Changed, error) {
+func (s *Server) preview(ctx context.Context, c core.Change, rev *uint64, etag string) (api.Changed, error) {
 	shown, err := s.options.Preview(ctx, c)
 	if err != nil {
 		return shown, err
 	}
 	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
-		return shown, &roost.ChangeError{Code: roost.CodeRevMoved, Text: "If-Match does not match, because the state has changed; fetch the current state and retry"}
+		return shown, &core.ChangeError{Code: core.CodeRevMoved, Text: "If-Match does not match, because the state has changed; fetch the current state and retry"}
 	}
 	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // keys may be secrets, such as cookies
 		for i := range shown.Preview.Pins {
@@ -154,7 +154,7 @@ func (m Changing) condition() (*uint64, string, error) {
 	case text == "" || text == "*": // unconditional
 		return nil, "", nil
 	case strings.HasPrefix(text, "W/"):
-		return nil, "", refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak ETag in If-Match never matches")
+		return nil, "", refuse(http.StatusPreconditionFailed, core.CodeRevMoved, "a weak ETag in If-Match never matches")
 	}
 	inner, opened := strings.CutPrefix(text, `"`)
 	inner, closed := strings.CutSuffix(inner, `"`)
@@ -171,23 +171,23 @@ func (m Changing) condition() (*uint64, string, error) {
 
 // newNode converts a request body to a node. Options.Node validates the name and address by parsing
 // them as a node's short form, so the rest of that syntax is rejected here.
-func (s *Server) newNode(n api.Node) (roost.Node, error) {
+func (s *Server) newNode(n api.Node) (core.Node, error) {
 	text := n.Address
 	if n.Name != "" {
 		text = n.Name + "=" + n.Address
 	}
 	if strings.ContainsAny(n.Address, "=*") && !strings.HasPrefix(n.Address, "unix:") || strings.Contains(n.Name, "=") {
-		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid,
+		return core.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid,
 			"%s: name, address and weight must be given in separate fields", strconv.Quote(text))
 	}
 	made, err := s.options.Node(text)
 	if err != nil {
-		return roost.Node{}, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
+		return core.Node{}, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
 	}
-	if n.Name != "" && made.ID != roost.NodeID(n.Name) {
-		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "%s is not a valid node name", strconv.Quote(n.Name))
+	if n.Name != "" && made.ID != core.NodeID(n.Name) {
+		return core.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "%s is not a valid node name", strconv.Quote(n.Name))
 	}
-	made.Zone, made.Weight, made.Ports, made.Public = n.Zone, roost.WeightOne, n.Ports, n.Public
+	made.Zone, made.Weight, made.Ports, made.Public = n.Zone, core.WeightOne, n.Ports, n.Public
 	if n.Weight != 0 {
 		made.Weight = thousandths(n.Weight)
 	}
@@ -196,7 +196,7 @@ func (s *Server) newNode(n api.Node) (roost.Node, error) {
 
 // thousandths converts a weight to the fixed-point form of package roost. The schema checks its
 // range.
-func thousandths(weight float64) uint32 { return uint32(weight*roost.WeightOne + 0.5) }
+func thousandths(weight float64) uint32 { return uint32(weight*core.WeightOne + 0.5) }
 
 // deadline parses the time limit of a drain. An empty string means no limit.
 func deadline(text string) (time.Duration, error) {

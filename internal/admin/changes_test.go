@@ -10,44 +10,44 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
 func TestChangeRequestsMapToChanges(t *testing.T) {
 	const pool, node = "/api/v1/pools/fn", "/api/v1/pools/fn/nodes/n2"
 	clocktest.Run(t, func(t *testing.T) {
-		hold := func(kind roost.HoldKind, deadline time.Duration) roost.Hold {
-			return roost.Hold{Kind: kind, Cause: "operator", Deadline: deadline} // who makes the change stamps it
+		hold := func(kind core.HoldKind, deadline time.Duration) core.Hold {
+			return core.Hold{Kind: kind, Cause: "operator", Deadline: deadline} // who makes the change stamps it
 		}
 		for _, x := range []struct {
 			method, target, body string
-			want                 roost.Change
+			want                 core.Change
 		}{
 			{"POST", pool + "/nodes", `{"address":"10.0.0.9:80"}`,
-				roost.AddNode{Pool: "fn", Node: roost.Node{ID: "10.0.0.9:80", Addr: "10.0.0.9:80", Weight: 1000}}},
+				core.AddNode{Pool: "fn", Node: core.Node{ID: "10.0.0.9:80", Addr: "10.0.0.9:80", Weight: 1000}}},
 			{"POST", pool + "/nodes", `{"address":"10.0.0.9:80","name":"n9","weight":0.5,"zone":"b"}`,
-				roost.AddNode{Pool: "fn", Node: roost.Node{ID: "n9", Addr: "10.0.0.9:80", Weight: 500, Zone: "b"}}},
+				core.AddNode{Pool: "fn", Node: core.Node{ID: "n9", Addr: "10.0.0.9:80", Weight: 500, Zone: "b"}}},
 			{"POST", pool + "/nodes", `{"address":"unix:/run/a=b*2"}`,
-				roost.AddNode{Pool: "fn", Node: roost.Node{ID: "unix:/run/a=b*2", Addr: "unix:/run/a=b*2", Weight: 1000}}},
+				core.AddNode{Pool: "fn", Node: core.Node{ID: "unix:/run/a=b*2", Addr: "unix:/run/a=b*2", Weight: 1000}}},
 			{"POST", pool + "/nodes", `{"address":"10.0.0.9:80","name":"n9","ports":{"mqtt":1883},"public":"n9.example"}`,
-				roost.AddNode{Pool: "fn", Node: roost.Node{ID: "n9", Addr: "10.0.0.9:80", Weight: 1000, Ports: map[string]uint16{"mqtt": 1883}, Public: "n9.example"}}},
-			{"DELETE", node, "", roost.RemoveNode{Pool: "fn", Node: "n2"}},
-			{"PATCH", node, `{"weight":0.001}`, roost.SetWeight{Pool: "fn", Node: "n2", Weight: 1}},
-			{"PATCH", node, `{"weight":1000}`, roost.SetWeight{Pool: "fn", Node: "n2", Weight: roost.MaxWeight}},
-			{"PATCH", node, `{"weight":null}`, roost.SetWeight{Pool: "fn", Node: "n2"}},
-			{"POST", node + "/drain", "", roost.SetHold{Pool: "fn", Node: "n2", Hold: hold(roost.Draining, 0)}},
+				core.AddNode{Pool: "fn", Node: core.Node{ID: "n9", Addr: "10.0.0.9:80", Weight: 1000, Ports: map[string]uint16{"mqtt": 1883}, Public: "n9.example"}}},
+			{"DELETE", node, "", core.RemoveNode{Pool: "fn", Node: "n2"}},
+			{"PATCH", node, `{"weight":0.001}`, core.SetWeight{Pool: "fn", Node: "n2", Weight: 1}},
+			{"PATCH", node, `{"weight":1000}`, core.SetWeight{Pool: "fn", Node: "n2", Weight: core.MaxWeight}},
+			{"PATCH", node, `{"weight":null}`, core.SetWeight{Pool: "fn", Node: "n2"}},
+			{"POST", node + "/drain", "", core.SetHold{Pool: "fn", Node: "n2", Hold: hold(core.Draining, 0)}},
 			{"POST", node + "/drain", `{"deadline":"1m30s","force":true}`,
-				roost.SetHold{Pool: "fn", Node: "n2", Hold: hold(roost.Draining, 90*time.Second), Force: true}},
-			{"POST", node + "/down", `{}`, roost.SetHold{Pool: "fn", Node: "n2", Hold: hold(roost.Down, 0)}},
-			{"POST", node + "/undrain", "", roost.LiftHold{Pool: "fn", Node: "n2"}},
+				core.SetHold{Pool: "fn", Node: "n2", Hold: hold(core.Draining, 90*time.Second), Force: true}},
+			{"POST", node + "/down", `{}`, core.SetHold{Pool: "fn", Node: "n2", Hold: hold(core.Down, 0)}},
+			{"POST", node + "/undrain", "", core.LiftHold{Pool: "fn", Node: "n2"}},
 			{"PUT", pool + "/pins", `{"key":"a/b","nodes":["n2","10.0.0.1:80"],"by":"api"}`,
-				roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "a/b", Nodes: []roost.NodeID{"n2", "10.0.0.1:80"}}}},
-			{"PUT", pool + "/pins", `{"key":"é","homes":3}`, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "é", Homes: 3}}},
-			{"DELETE", pool + "/pins?key=a%2Fb%26c+d", "", roost.RemovePin{Pool: "fn", Key: "a/b&c d"}},
-			{"PATCH", pool, `{"homes":2}`, roost.SetHomes{Pool: "fn", Homes: 2}},
-			{"PATCH", pool, `{"homes":null}`, roost.SetHomes{Pool: "fn"}},
+				core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "a/b", Nodes: []core.NodeID{"n2", "10.0.0.1:80"}}}},
+			{"PUT", pool + "/pins", `{"key":"é","homes":3}`, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "é", Homes: 3}}},
+			{"DELETE", pool + "/pins?key=a%2Fb%26c+d", "", core.RemovePin{Pool: "fn", Key: "a/b&c d"}},
+			{"PATCH", pool, `{"homes":2}`, core.SetHomes{Pool: "fn", Homes: 2}},
+			{"PATCH", pool, `{"homes":null}`, core.SetHomes{Pool: "fn"}},
 		} {
 			f := new(fake)
 			w := call(New(f.options()), x.method, x.target, x.body)
@@ -63,11 +63,11 @@ func TestChangeRequestsMapToChanges(t *testing.T) {
 
 // Ids are addresses: with colons, brackets, and the slashes of sockets.
 func TestNodesAreFoundByAnyID(t *testing.T) {
-	for _, id := range []roost.NodeID{"n2", "10.0.0.1:80", "[::1]:80", "unix:/run/x.sock", "unix:/run/a b%2F?#.sock", "ü", "a+b", "%41", "..", "drain"} {
+	for _, id := range []core.NodeID{"n2", "10.0.0.1:80", "[::1]:80", "unix:/run/x.sock", "unix:/run/a b%2F?#.sock", "ü", "a+b", "%41", "..", "drain"} {
 		f := new(fake)
 		o := f.options()
-		o.Status = func() roost.Status {
-			return roost.Status{Pools: []roost.PoolStatus{{ID: "a/b", Nodes: []roost.NodeStatus{{ID: id, Zone: "here"}}}}}
+		o.Status = func() core.Status {
+			return core.Status{Pools: []core.PoolStatus{{ID: "a/b", Nodes: []core.NodeStatus{{ID: id, Zone: "here"}}}}}
 		}
 		address := start(t, New(o))
 		target := "/api/v1/pools/a%2Fb/nodes/" + url.PathEscape(string(id))
@@ -87,7 +87,7 @@ func TestNodesAreFoundByAnyID(t *testing.T) {
 		if status := send("GET", target); status != 200 {
 			t.Errorf("%s: %d", target, status)
 		}
-		if status := send("POST", target+"/undrain"); status != 200 || !reflect.DeepEqual(f.changes, []roost.Change{roost.LiftHold{Pool: "a/b", Node: id}}) {
+		if status := send("POST", target+"/undrain"); status != 200 || !reflect.DeepEqual(f.changes, []core.Change{core.LiftHold{Pool: "a/b", Node: id}}) {
 			t.Errorf("%s/undrain: %d: %#v", target, status, f.changes)
 		}
 	}
@@ -117,11 +117,11 @@ func TestChangeRequiresCurrentIfMatch(t *testing.T) {
 
 func TestRefusedChangesReturnTheReason(t *testing.T) {
 	for code, want := range map[string]int{
-		roost.CodeNoPool: 404, roost.CodeNoNode: 404, roost.CodeNoPin: 404,
-		roost.CodeListedByFile: 409, roost.CodeLastNode: 409, roost.CodeNodeExists: 409,
-		roost.CodeRevMoved: 412, roost.CodeBadChange: 422, roost.CodeStoreAway: 503, roost.CodeEnding: 503,
+		core.CodeNoPool: 404, core.CodeNoNode: 404, core.CodeNoPin: 404,
+		core.CodeListedByFile: 409, core.CodeLastNode: 409, core.CodeNodeExists: 409,
+		core.CodeRevMoved: 412, core.CodeBadChange: 422, core.CodeStoreAway: 503, core.CodeEnding: 503,
 	} {
-		f := &fake{refuse: fmt.Errorf("make a change: %w", &roost.ChangeError{Code: code, Text: "because, \"quoted\" & <so> on"})}
+		f := &fake{refuse: fmt.Errorf("make a change: %w", &core.ChangeError{Code: code, Text: "because, \"quoted\" & <so> on"})}
 		w := call(New(f.options()), "DELETE", "/api/v1/pools/fn/nodes/n2", "")
 		if p := problem(t, w.Code, w.Header(), w.Body.String()); w.Code != want || p.Code != code || p.Detail != `because, "quoted" & <so> on` {
 			t.Errorf("%s: %d: %s", code, w.Code, w.Body)

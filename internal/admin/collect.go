@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Metric descriptors, each documented by its help text. They are read-only.
@@ -172,7 +172,7 @@ func (m *Metrics) collectCounts(ch chan<- prometheus.Metric) {
 		for to, w := range l.rows {
 			for class := range w.requests {
 				for why := range w.requests[class] {
-					counterIfAny(ch, requestsDesc, &w.requests[class][why], l.name, to.route, to.pool, className(class), roost.Why(why).String())
+					counterIfAny(ch, requestsDesc, &w.requests[class][why], l.name, to.route, to.pool, className(class), core.Why(why).String())
 				}
 			}
 			counterIfAny(ch, bytesInDesc, &w.bytesIn, l.name, to.route, to.pool)
@@ -205,7 +205,7 @@ func className(class int) string {
 // list all errors.
 const maxMistakeSeries = 20
 
-func (m *Metrics) collectReloads(ch chan<- prometheus.Metric, last *roost.ReloadStatus) {
+func (m *Metrics) collectReloads(ch chan<- prometheus.Metric, last *core.ReloadStatus) {
 	m.mu.Lock()
 	counts := maps.Clone(m.reloads)
 	m.mu.Unlock()
@@ -239,7 +239,7 @@ func formatPosition(n int) string {
 	return strconv.Itoa(n)
 }
 
-func collectCerts(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus) {
+func collectCerts(ch chan<- prometheus.Metric, listeners []core.ListenerStatus) {
 	// Series must be unique, but a file may be listed twice, and so is a listener whose address is
 	// changing.
 	sent := map[[2]string]bool{}
@@ -253,7 +253,7 @@ func collectCerts(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus)
 	}
 }
 
-func collectStreamLimits(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus) {
+func collectStreamLimits(ch chan<- prometheus.Metric, listeners []core.ListenerStatus) {
 	reached := map[string]uint64{} // a listener is listed twice while its address changes
 	for _, l := range listeners {
 		reached[l.Name] += l.StreamLimitReached
@@ -263,7 +263,7 @@ func collectStreamLimits(ch chan<- prometheus.Metric, listeners []roost.Listener
 	}
 }
 
-func collectLoops(ch chan<- prometheus.Metric, loops []roost.LoopStats) {
+func collectLoops(ch chan<- prometheus.Metric, loops []core.LoopStats) {
 	for i, l := range loops {
 		loop := strconv.Itoa(i)
 		gauge(ch, longestTurnDesc, l.LongestTurn.Seconds(), loop)
@@ -280,7 +280,7 @@ func collectLoops(ch chan<- prometheus.Metric, loops []roost.LoopStats) {
 }
 
 // collectMembers sends the cluster metrics. It sends nothing for a standalone balancer.
-func (m *Metrics) collectMembers(ch chan<- prometheus.Metric, s *roost.MembersStatus) {
+func (m *Metrics) collectMembers(ch chan<- prometheus.Metric, s *core.MembersStatus) {
 	if len(s.Members) > 0 {
 		silent, epoch, config := s.Apart()
 		gauge(ch, membersDesc, float64(len(s.Members)-len(silent)), "heard")
@@ -308,7 +308,7 @@ func (m *Metrics) collectMembers(ch chan<- prometheus.Metric, s *roost.MembersSt
 	}
 }
 
-// epochOf parses the string form of a roost.Epoch.
+// epochOf parses the string form of a core.Epoch.
 func epochOf(text string) (era, term, seq uint64, ok bool) {
 	_, err := fmt.Sscanf(text, "%d.%d.%d", &era, &term, &seq)
 	return era, term, seq, err == nil
@@ -321,7 +321,7 @@ func boolValue(yes bool) float64 {
 	return 0
 }
 
-func collectPool(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
+func collectPool(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 	pool := string(p.ID)
 	gauge(ch, poolInFlightDesc, float64(p.InFlight), pool)
 	gauge(ch, poolWaitingDesc, float64(p.Waiting), pool)
@@ -336,7 +336,7 @@ func collectPool(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		node := string(n.ID)
-		gauge(ch, nodeUpDesc, boolValue(n.Verdict != roost.Dead.String()), pool, node)
+		gauge(ch, nodeUpDesc, boolValue(n.Verdict != core.Dead.String()), pool, node)
 		gauge(ch, nodeDutyDesc, 1, pool, node, n.Duty)
 		if n.Via != "" {
 			gauge(ch, nodeViaDesc, 1, pool, node, string(n.Via))

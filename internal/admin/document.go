@@ -9,8 +9,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // humaConfig returns huma's configuration. It omits huma's default pages, formats and links, so
@@ -114,7 +114,7 @@ func codesOf(status string) []string {
 
 // schemaName names the schema of a type. The name "Problem" belongs to error responses (RFC 9457).
 func schemaName(t reflect.Type, hint string) string {
-	if t == reflect.TypeFor[roost.Problem]() {
+	if t == reflect.TypeFor[core.Problem]() {
 		return "StatusProblem"
 	}
 	return huma.DefaultSchemaNamer(t, hint)

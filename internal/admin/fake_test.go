@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // secret is the token of the tests' Servers.
@@ -29,7 +29,7 @@ const secret = "a-token-that-must-not-be-seen-anywhere"
 // fake is a balancer made of answers. The zero fake accepts everything.
 type fake struct {
 	mu      sync.Mutex
-	changes []roost.Change
+	changes []core.Change
 	revs    []string // If-Match of each, "none" without
 	refuse  error    // what changes, questions and upgrades get
 	reload  api.Reload
@@ -39,7 +39,7 @@ type fake struct {
 	events  *Events
 }
 
-func (f *fake) change(_ context.Context, c roost.Change, rev *uint64) (api.Changed, error) {
+func (f *fake) change(_ context.Context, c core.Change, rev *uint64) (api.Changed, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.changes = append(f.changes, c)
@@ -52,36 +52,36 @@ func (f *fake) change(_ context.Context, c roost.Change, rev *uint64) (api.Chang
 }
 
 // parse reads a node as config.Node does, in short.
-func parse(text string) (roost.Node, error) {
-	n := roost.Node{Weight: roost.WeightOne}
+func parse(text string) (core.Node, error) {
+	n := core.Node{Weight: core.WeightOne}
 	if name, rest, ok := strings.Cut(text, "="); ok && !strings.ContainsAny(name, ":/[") {
-		n.ID, text = roost.NodeID(name), rest
+		n.ID, text = core.NodeID(name), rest
 	}
 	if _, err := netip.ParseAddrPort(text); err != nil && !strings.HasPrefix(text, "unix:/") {
 		return n, fmt.Errorf("read node %q: it has no port", text)
 	}
 	n.Addr = text
 	if n.ID == "" {
-		n.ID = roost.NodeID(text)
+		n.ID = core.NodeID(text)
 	}
 	return n, nil
 }
 
-func (f *fake) key(pool roost.PoolID, key string) (api.Key, error) {
-	return api.Key{Pool: pool, Key: key, Hash: "00f1", Slot: 7, Exception: "pin", Homes: []roost.NodeID{"n2"}, Epoch: "1.4.27-0a0b0c0d"}, f.refuse
+func (f *fake) key(pool core.PoolID, key string) (api.Key, error) {
+	return api.Key{Pool: pool, Key: key, Hash: "00f1", Slot: 7, Exception: "pin", Homes: []core.NodeID{"n2"}, Epoch: "1.4.27-0a0b0c0d"}, f.refuse
 }
 
-func (f *fake) table(pool roost.PoolID, rows bool) (api.Table, error) {
+func (f *fake) table(pool core.PoolID, rows bool) (api.Table, error) {
 	t := api.Table{Pool: pool, Epoch: "1.4.27-0a0b0c0d", Digest: "feedface0000", Slots: 2, Homes: 1,
-		Shares: []api.Share{{Node: "n2", Weight: 2, Slots: 2, Closed: true}}, Pins: []api.Pin{{Key: "k", Nodes: []roost.NodeID{"n2"}, By: "api"}}}
+		Shares: []api.Share{{Node: "n2", Weight: 2, Slots: 2, Closed: true}}, Pins: []api.Pin{{Key: "k", Nodes: []core.NodeID{"n2"}, By: "api"}}}
 	if rows {
-		t.Rows = [][]roost.NodeID{{"n2"}, {"10.0.0.1:80"}}
+		t.Rows = [][]core.NodeID{{"n2"}, {"10.0.0.1:80"}}
 	}
 	return t, f.refuse
 }
 
 func keyring() api.Keyring {
-	return api.Keyring{Members: 2, Keys: []api.GossipKey{{Fingerprint: "0123456789ab", Members: 2, Using: 1}}, Missed: []roost.MemberID{"lb2"}}
+	return api.Keyring{Members: 2, Keys: []api.GossipKey{{Fingerprint: "0123456789ab", Members: 2, Using: 1}}, Missed: []core.MemberID{"lb2"}}
 }
 
 // options are a Server's over f.
@@ -90,8 +90,8 @@ func (f *fake) options() Options {
 	s := sources()
 	s.Events = f.events
 	return Options{
-		Settings: func() roost.Admin {
-			return roost.Admin{Address: "admin.example:7070", Names: []string{"Balancer.example"}}
+		Settings: func() core.Admin {
+			return core.Admin{Address: "admin.example:7070", Names: []string{"Balancer.example"}}
 		},
 		Token: func() Token { return Token{sha256.Sum256([]byte(secret)), true} },
 		Log:   slog.New(f.events), Metrics: NewMetrics(s), Events: f.events,
@@ -119,19 +119,19 @@ func (f *fake) options() Options {
 			}
 			return len(addresses) - 1, errors.New("join lb9:7946: no such host")
 		},
-		Rebalance:        func(context.Context, roost.PoolID, bool) error { return f.refuse },
+		Rebalance:        func(context.Context, core.PoolID, bool) error { return f.refuse },
 		RenewCertificate: func(context.Context, string) error { return f.refuse },
-		Forget:           func(context.Context, roost.MemberID) error { return f.refuse },
+		Forget:           func(context.Context, core.MemberID) error { return f.refuse },
 		Leave:            func(context.Context) error { return f.refuse },
 		Mend: func(context.Context) (api.Mended, error) {
 			return api.Mended{Merges: true, Changes: []string{"pool fn: weight of node n2"}, Revision: 43}, f.refuse
 		},
-		Services: func(context.Context) ([]roost.ServiceStatus, error) { return state().Services, f.refuse },
-		AskService: func(_ context.Context, id roost.ServiceID, what string) error {
+		Services: func(context.Context) ([]core.ServiceStatus, error) { return state().Services, f.refuse },
+		AskService: func(_ context.Context, id core.ServiceID, what string) error {
 			f.asked = append(f.asked, what+" "+string(id))
 			return f.refuse
 		},
-		ServiceLogs: func(_ context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
+		ServiceLogs: func(_ context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error {
 			_, err := fmt.Fprintln(to, id, lines, follow)
 			return err
 		},

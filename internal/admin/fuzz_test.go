@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // FuzzRequest: whatever is asked, a Server by itself never panics, never answers 5xx, and refuses with problem details.
@@ -23,7 +23,7 @@ func FuzzRequest(f *testing.F) {
 	f.Add("POST", "/api/v1/pools/%2F/nodes/%2E%2E/drain?x=%zz&y;z", "text/plain", `"18446744073709551616"`, `{"Deadline":"1h"}`)
 	f.Add("GET", "//api/v1/../v1/status#x", "", "", "\xff")
 	o := options()
-	o.Change = func(context.Context, roost.Change, *uint64) (api.Changed, error) { return api.Changed{}, nil } // remembers nothing
+	o.Change = func(context.Context, core.Change, *uint64) (api.Changed, error) { return api.Changed{}, nil } // remembers nothing
 	s := New(o)
 	f.Fuzz(func(t *testing.T, method, target, kind, match, body string) {
 		head := method + " " + target + " HTTP/1.1\r\nHost: localhost\r\nContent-Type: " + kind + "\r\nIf-Match: " + match + "\r\n\r\n"

@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // handle serves one request.
@@ -126,7 +126,7 @@ func checkQuery(query string, op operation) *failure {
 // page whose domain resolves to this machine sends that domain, and cannot make the browser send an
 // IP address, localhost or a configured name. An empty Host is allowed, since browsers always send
 // one.
-func isOurHost(host string, settings roost.Admin) bool {
+func isOurHost(host string, settings core.Admin) bool {
 	name := hostname(host)
 	if _, err := netip.ParseAddr(name); err == nil || host == "" {
 		return true

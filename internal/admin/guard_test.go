@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -77,7 +77,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"PATCH", "/api/v1/pools/fn", `{"homes":0}`, nil, 422, api.CodeInvalid, "body.homes"},
 		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", "43"}, 400, api.CodeBadRequest, "If-Match"},
 		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", `"x"`}, 400, api.CodeBadRequest, "If-Match"},
-		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", `W/"43"`}, 412, roost.CodeRevMoved, "weak"},
+		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", `W/"43"`}, 412, core.CodeRevMoved, "weak"},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", "text/plain"}, 415, api.CodeMediaType, `"text/plain"`},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", ""}, 415, api.CodeMediaType, "application/json"},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", "application/json; charset=latin1"}, 415, api.CodeMediaType, "latin1"},
@@ -156,7 +156,7 @@ func TestHostCheckPreventsDNSRebinding(t *testing.T) {
 			}
 		}
 	}
-	if isOurHost("evil.example", roost.Admin{}) || isOurHost(".", roost.Admin{}) {
+	if isOurHost("evil.example", core.Admin{}) || isOurHost(".", core.Admin{}) {
 		t.Error("without names of ours any is answered")
 	}
 }
@@ -216,7 +216,7 @@ func TestOnlyHealthIsServedWithoutToken(t *testing.T) {
 	if s.handle(w, r, in); w.Code != 401 {
 		t.Errorf("two tokens: %d", w.Code)
 	}
-	o.Settings = func() roost.Admin { return roost.Admin{OpenMetrics: true} }
+	o.Settings = func() core.Admin { return core.Admin{OpenMetrics: true} }
 	if w := callBy(New(o), in, "GET", "/metrics", ""); w.Code != 200 {
 		t.Errorf("open metrics: %d", w.Code)
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // loginRoutes registers the routes for browser logins, which use no cookies. A link is created over
@@ -62,7 +62,7 @@ func (s *Server) makeLink(_ context.Context, in *struct{ Body api.LinkRequest })
 
 // pageURL returns the URL of the web page for browsers, and the address at which this machine
 // reaches the admin listener.
-func (s *Server) pageURL(settings roost.Admin) (target url.URL, address string) {
+func (s *Server) pageURL(settings core.Admin) (target url.URL, address string) {
 	host, port, _ := net.SplitHostPort(settings.Address)
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		host = "127.0.0.1"

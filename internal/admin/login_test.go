@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -133,11 +133,11 @@ func TestLinkCreationErrors(t *testing.T) {
 func TestALinkLeadsToTheListener(t *testing.T) {
 	s, names := new(Server), []string{"lb.example"}
 	s.port.Store(4711)
-	for want, settings := range map[string]roost.Admin{
+	for want, settings := range map[string]core.Admin{
 		"http://127.0.0.1:7070/ui 127.0.0.1:7070":   {Address: "127.0.0.1:7070", Names: names},
 		"http://[::1]:4711/ui [::1]:4711":           {Address: "[::1]:0"},
-		"https://127.0.0.1:7070/ui 127.0.0.1:7070":  {Address: ":7070", TLS: &roost.TLS{}},
-		"https://lb.example:7070/ui 127.0.0.1:7070": {Address: "0.0.0.0:7070", TLS: &roost.TLS{}, Names: names},
+		"https://127.0.0.1:7070/ui 127.0.0.1:7070":  {Address: ":7070", TLS: &core.TLS{}},
+		"https://lb.example:7070/ui 127.0.0.1:7070": {Address: "0.0.0.0:7070", TLS: &core.TLS{}, Names: names},
 	} {
 		if target, address := s.pageURL(settings); target.String()+" "+address != want || !isOurHost(target.Host, settings) {
 			t.Errorf("%s %s, want %s", &target, address, want)

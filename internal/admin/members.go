@@ -7,8 +7,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // keySize is the size of a gossip key in bytes.
@@ -18,8 +18,8 @@ const keySize = 32
 func (r *router) memberRoutes() {
 	o := r.options
 	add(r, http.MethodGet, "/members", "members", "List the cluster members known to this balancer", o.Status != nil, nil,
-		func(context.Context, *noInput) (*answer[roost.MembersStatus], error) {
-			return &answer[roost.MembersStatus]{o.Status().Members}, nil
+		func(context.Context, *noInput) (*answer[core.MembersStatus], error) {
+			return &answer[core.MembersStatus]{o.Status().Members}, nil
 		})
 	add(r, http.MethodPost, "/members", "join", "Join other balancers by address", o.Join != nil, []int{http.StatusConflict},
 		func(ctx context.Context, in *struct{ Body api.Join }) (*answer[api.Joined], error) {
@@ -36,19 +36,19 @@ func (r *router) memberRoutes() {
 	add(r, http.MethodDelete, "/members/{member}", "forget", "Remove a member that will not return", o.Forget != nil,
 		[]int{http.StatusNotFound, http.StatusConflict, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *struct {
-			Member roost.MemberID `path:"member" doc:"name of the member" example:"lb2"`
-		}) (*answer[roost.MembersStatus], error) {
+			Member core.MemberID `path:"member" doc:"name of the member" example:"lb2"`
+		}) (*answer[core.MembersStatus], error) {
 			if err := o.Forget(ctx, in.Member); err != nil {
 				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
 			}
-			return &answer[roost.MembersStatus]{o.Status().Members}, nil
+			return &answer[core.MembersStatus]{o.Status().Members}, nil
 		})
 	add(r, http.MethodPost, "/leave", "leave", "Stop this balancer, and remove it from the cluster", o.Leave != nil, []int{http.StatusServiceUnavailable},
-		func(ctx context.Context, _ *noInput) (*answer[roost.MembersStatus], error) {
+		func(ctx context.Context, _ *noInput) (*answer[core.MembersStatus], error) {
 			if err := o.Leave(ctx); err != nil {
 				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
 			}
-			return &answer[roost.MembersStatus]{o.Status().Members}, nil
+			return &answer[core.MembersStatus]{o.Status().Members}, nil
 		})
 	add(r, http.MethodPost, "/store/mend", "mend", "Repair changes that were made while a clock was ahead", o.Mend != nil,
 		[]int{http.StatusServiceUnavailable},

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/warm"
 )
 
@@ -23,14 +23,14 @@ const maxScrapes = 4
 // Sources provides the values that a scrape reports in addition to the counters of Metrics. Metrics
 // of nil fields are omitted. Status is required.
 type Sources struct {
-	Status      func() roost.Status
+	Status      func() core.Status
 	Connections func() map[string]int64 // open client connections by listener name
 	LogDropped  func() uint64           // lines dropped by the access log
 	Events      *Events
-	Loops       func() []roost.LoopStats // statistics of each event loop
-	Gossip      func() roost.GossipStats // nil for a standalone balancer
+	Loops       func() []core.LoopStats  // statistics of each event loop
+	Gossip      func() core.GossipStats  // nil for a standalone balancer
 	Abuses      func() map[string]uint64 // HTTP/2 connections closed for client abuse, by reason
-	CameHome    func(roost.PoolID) warm.Counts
+	CameHome    func(core.PoolID) warm.Counts
 	// Relays returns the number of connections currently relayed for peers, and the totals relayed
 	// and refused since startup.
 	Relays func() (open int, carried, refused uint64)
@@ -42,7 +42,7 @@ type Sources struct {
 }
 
 // Metrics counts finished exchanges. The configuration bounds the number of series: listeners ×
-// their routes × roost.Why values × status classes. No label holds a key or any other value that a
+// their routes × core.Why values × status classes. No label holds a key or any other value that a
 // client controls.
 type Metrics struct {
 	sources  Sources
@@ -87,9 +87,9 @@ func (t *counters) distinctListeners() iter.Seq[*listener] {
 // listener holds the counters of one listener.
 type listener struct {
 	name     string
-	rows     map[routing]*row      // the zero key counts requests that matched no route
-	current  map[*roost.Route]*row // fast path for routes of the current configuration
-	refusals []atomic.Uint64       // indexed by Metrics.reasons
+	rows     map[routing]*row     // the zero key counts requests that matched no route
+	current  map[*core.Route]*row // fast path for routes of the current configuration
+	refusals []atomic.Uint64      // indexed by Metrics.reasons
 }
 
 // routing identifies a route and its pool. A reconfigured route may still be reported with its old
@@ -105,7 +105,7 @@ type row struct {
 }
 
 const (
-	numReasons = int(roost.WhyLeastBusy) + 1
+	numReasons = int(core.WhyLeastBusy) + 1
 	classes    = 7 // "none" for status 0, 1xx to 5xx, "other"
 )
 
@@ -128,7 +128,7 @@ func NewMetrics(s Sources) *Metrics {
 // exchange under a new configuration. Counters are kept for names that remain, even on retired
 // listeners, and dropped for names that are gone, so that reloads do not accumulate series.
 // Listeners with the same name, as when a listener changes its address, share counters.
-func (m *Metrics) Configure(listeners []roost.ListenerView) {
+func (m *Metrics) Configure(listeners []core.ListenerView) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := m.counters.Load()
@@ -138,17 +138,17 @@ func (m *Metrics) Configure(listeners []roost.ListenerView) {
 	}
 	t := &counters{routes: map[string]*histogram{}, pools: map[string]*poolCounts{}}
 	made := map[string]*listener{}
-	for _, view := range append(slices.Clone(listeners), roost.ListenerView{}) {
+	for _, view := range append(slices.Clone(listeners), core.ListenerView{}) {
 		before := known[view.Name]
 		if before == nil {
 			before = &listener{refusals: make([]atomic.Uint64, len(m.reasons)+1)}
 		}
 		l := made[view.Name]
 		if l == nil {
-			l = &listener{name: view.Name, rows: map[routing]*row{}, current: map[*roost.Route]*row{}, refusals: before.refusals}
+			l = &listener{name: view.Name, rows: map[routing]*row{}, current: map[*core.Route]*row{}, refusals: before.refusals}
 			made[view.Name] = l
 		}
-		for _, rt := range append(slices.Clone(view.Routes), &roost.Route{}) {
+		for _, rt := range append(slices.Clone(view.Routes), &core.Route{}) {
 			whole := takeOver(t.routes, old.routes, rt.Name)
 			pool := takeOver(t.pools, old.pools, string(rt.PoolID))
 			to := routing{rt.Name, string(rt.PoolID)}
@@ -172,7 +172,7 @@ func takeOver[T any](next, old map[string]*T, name string) *T {
 
 // Observe counts one finished exchange, without locking or allocating. If a reload has removed the
 // exchange's listener or route, it is counted under an empty name.
-func (m *Metrics) Observe(r *roost.Record) {
+func (m *Metrics) Observe(r *core.Record) {
 	t := m.counters.Load()
 	l := t.listeners[min(int(r.Listener), len(t.listeners)-1)]
 	w := l.current[r.Route]
@@ -186,7 +186,7 @@ func (m *Metrics) Observe(r *roost.Record) {
 	if r.BytesOut > 0 {
 		w.bytesOut.Add(uint64(r.BytesOut))
 	}
-	if !r.Upgraded && r.Proto != roost.ProtoTCP { // the lifetime of a tunnel is not a latency
+	if !r.Upgraded && r.Proto != core.ProtoTCP { // the lifetime of a tunnel is not a latency
 		w.whole.add(r.Nanos)
 	}
 	w.pool.add(r)
@@ -199,7 +199,7 @@ func (m *Metrics) Observe(r *roost.Record) {
 }
 
 // row returns the counters for a route that is nil or not part of the current configuration.
-func (l *listener) row(rt *roost.Route) *row {
+func (l *listener) row(rt *core.Route) *row {
 	if rt != nil {
 		if w := l.rows[routing{rt.Name, string(rt.PoolID)}]; w != nil {
 			return w

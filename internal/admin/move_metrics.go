@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -18,7 +18,7 @@ var (
 	nodeFullDesc    = newDesc("node_full", "1 while the node gets no new groups because it is low on memory, or fails its health checks while still serving connections.", "pool", "node")
 )
 
-func collectMoves(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
+func collectMoves(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 	pool, m := string(p.ID), p.Moves
 	if m != nil || p.Minority {
 		gauge(ch, minorityDesc, boolValue(p.Minority), pool)

@@ -18,8 +18,8 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 func TestOpenAPIMatchesGoldenFile(t *testing.T) {
@@ -251,7 +251,7 @@ func newStage() stage {
 	f := new(fake)
 	st := stage{fake: f, well: New(f.options()), bare: New(Options{})}
 	o := f.options()
-	o.Settings = func() roost.Admin { panic("a bug") }
+	o.Settings = func() core.Admin { panic("a bug") }
 	st.broken = New(o)
 	o = f.options()
 	o.Ready = func() error { return errors.New("draining") }
@@ -280,7 +280,7 @@ func (st stage) provoke(method, target, body, status string) *httptest.ResponseR
 	case "403":
 		return call(st.well, method, target, body, "Origin", "http://evil.example")
 	case "404":
-		st.fake.refuse = &roost.ChangeError{Code: roost.CodeNoPool, Text: "there is no such pool"}
+		st.fake.refuse = &core.ChangeError{Code: core.CodeNoPool, Text: "there is no such pool"}
 		target = strings.Replace(target, "/pools/", "/pools/no", 1)
 	case "408":
 		r := httptest.NewRequest(method, target, iotest.ErrReader(os.ErrDeadlineExceeded))
@@ -289,12 +289,12 @@ func (st stage) provoke(method, target, body, status string) *httptest.ResponseR
 		st.well.handle(w, r, connInfo{socket: true})
 		return w
 	case "409":
-		st.fake.refuse = &roost.ChangeError{Code: roost.CodeLastNode, Text: "it is the last one"}
+		st.fake.refuse = &core.ChangeError{Code: core.CodeLastNode, Text: "it is the last one"}
 		if target == "/api/v1/upgrade" {
 			st.fake.refuse = errors.New("the new binary did not start")
 		}
 	case "412":
-		st.fake.refuse = &roost.ChangeError{Code: roost.CodeRevMoved, Text: "somebody was faster"}
+		st.fake.refuse = &core.ChangeError{Code: core.CodeRevMoved, Text: "somebody was faster"}
 	case "413":
 		body = strings.Repeat("x", maxBody+1)
 	case "415":
@@ -315,11 +315,11 @@ func (st stage) provoke(method, target, body, status string) *httptest.ResponseR
 func TestEmptyResponsesMatchOpenAPI(t *testing.T) {
 	d := readDocument(t)
 	o := options()
-	o.Status = func() roost.Status {
-		return roost.Status{Pools: []roost.PoolStatus{{ID: "fn", Moves: &roost.MovesStatus{}, Nodes: []roost.NodeStatus{{ID: "n2"}}}}}
+	o.Status = func() core.Status {
+		return core.Status{Pools: []core.PoolStatus{{ID: "fn", Moves: &core.MovesStatus{}, Nodes: []core.NodeStatus{{ID: "n2"}}}}}
 	}
-	o.Key = func(roost.PoolID, string) (api.Key, error) { return api.Key{}, nil }
-	o.Table = func(roost.PoolID, bool) (api.Table, error) { return api.Table{}, nil }
+	o.Key = func(core.PoolID, string) (api.Key, error) { return api.Key{}, nil }
+	o.Table = func(core.PoolID, bool) (api.Table, error) { return api.Table{}, nil }
 	o.Config = func() api.Config { return api.Config{} }
 	o.Explain = func(api.Request) (api.Explanation, error) { return api.Explanation{}, nil }
 	s := withLink(New(o), "unused")
@@ -337,7 +337,7 @@ func TestEmptyResponsesMatchOpenAPI(t *testing.T) {
 			t.Errorf("%s: an empty list is null: %s", op, w.Body)
 		}
 	}
-	o.Status = func() roost.Status { return roost.Status{} }
+	o.Status = func() core.Status { return core.Status{} }
 	for _, target := range []string{"/api/v1/status", "/api/v1/pools", "/api/v1/nodes"} {
 		w := call(New(o), "GET", target, "")
 		if d.answered("GET "+target, w); strings.Contains(w.Body.String(), "null") {

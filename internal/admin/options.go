@@ -7,46 +7,46 @@ import (
 	"iter"
 	"log/slog"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // Options connects a Server to the balancer, with one function for each thing that the API shows or
 // changes. The functions must be safe for concurrent use, and the Server may modify the values they
 // return. If a function is nil, its routes respond with 501, unless noted otherwise.
 type Options struct {
-	Settings func() roost.Admin // current settings, such as names accepted in Host; may be nil
-	Token    func() Token       // currently valid token; if nil, no token is valid
-	Log      *slog.Logger       // for rejected requests and serving errors; may be nil
-	Metrics  *Metrics           // if nil, /metrics is unavailable
+	Settings func() core.Admin // current settings, such as names accepted in Host; may be nil
+	Token    func() Token      // currently valid token; if nil, no token is valid
+	Log      *slog.Logger      // for rejected requests and serving errors; may be nil
+	Metrics  *Metrics          // if nil, /metrics is unavailable
 	Events   *Events
 
-	Status func() roost.Status
+	Status func() core.Status
 	Ready  func() error // returns why the balancer is not ready; if nil, it is always ready
 	Config func() api.Config
 
 	// Node parses a node's short form, [NAME=]ADDRESS. Its error is sent to the client.
-	Node func(text string) (roost.Node, error)
+	Node func(text string) (core.Node, error)
 	// Change applies one change. If rev is not nil, it fails if anything has changed since that
-	// revision. A *roost.ChangeError determines the response status.
-	Change func(ctx context.Context, c roost.Change, rev *uint64) (api.Changed, error)
+	// revision. A *core.ChangeError determines the response status.
+	Change func(ctx context.Context, c core.Change, rev *uint64) (api.Changed, error)
 	// Preview reports the effect of a change, and ChangeAsShown applies the change if the preview's
 	// etag still matches. Both return the same errors as Change.
-	Preview       func(ctx context.Context, c roost.Change) (api.Changed, error)
-	ChangeAsShown func(ctx context.Context, c roost.Change, etag string) (api.Changed, error)
+	Preview       func(ctx context.Context, c core.Change) (api.Changed, error)
+	ChangeAsShown func(ctx context.Context, c core.Change, etag string) (api.Changed, error)
 	// Rebalance starts or stops rebalancing a pool. It returns the same errors as Change.
-	Rebalance func(ctx context.Context, pool roost.PoolID, stop bool) error
-	// RenewCertificate makes the order for a name due now. It returns a *roost.ChangeError if the
+	Rebalance func(ctx context.Context, pool core.PoolID, stop bool) error
+	// RenewCertificate makes the order for a name due now. It returns a *core.ChangeError if the
 	// name has no automatic certificate.
 	RenewCertificate func(ctx context.Context, name string) error
 
-	// Key, Table and Explain return a *roost.ChangeError if the pool does not exist. Other errors
+	// Key, Table and Explain return a *core.ChangeError if the pool does not exist. Other errors
 	// indicate an invalid request.
-	Key     func(pool roost.PoolID, key string) (api.Key, error)
-	Table   func(pool roost.PoolID, rows bool) (api.Table, error)
+	Key     func(pool core.PoolID, key string) (api.Key, error)
+	Table   func(pool core.PoolID, rows bool) (api.Table, error)
 	Explain func(api.Request) (api.Explanation, error)
 
-	// View and FollowView return a *roost.ChangeError if the screen's pool or service does not
+	// View and FollowView return a *core.ChangeError if the screen's pool or service does not
 	// exist. FollowView yields event names and data until ctx is done. Viewers share the data, so it
 	// must not be modified.
 	View       func(api.Screen) (*api.View, error)
@@ -54,10 +54,10 @@ type Options struct {
 
 	// Join contacts addresses, now and whenever no member is reachable, and returns how many of
 	// them had a member; the error describes the rest. Forget removes a member that will not
-	// return, or returns a *roost.ChangeError. All four functions are nil for a standalone
+	// return, or returns a *core.ChangeError. All four functions are nil for a standalone
 	// balancer.
 	Join          func(ctx context.Context, addresses []string) (int, error)
-	Forget        func(context.Context, roost.MemberID) error
+	Forget        func(context.Context, core.MemberID) error
 	Keyring       func(context.Context) (api.Keyring, error)
 	ChangeKeyring func(context.Context, api.KeyChange) (api.Keyring, error)
 	// Leave starts a graceful shutdown, like SIGTERM, and makes peers forget this balancer
@@ -66,13 +66,13 @@ type Options struct {
 	// Mend repairs edits that peers reject because they were made while a clock was far ahead.
 	Mend func(context.Context) (api.Mended, error)
 
-	// Services returns the local services, sorted by name. An error other than a *roost.ChangeError
+	// Services returns the local services, sorted by name. An error other than a *core.ChangeError
 	// means that their state is unavailable. AskService sends a service the command wake, sleep,
 	// stop or restart. ServiceLogs copies the last lines of a service's output, and then new output
 	// if follow is set.
-	Services    func(context.Context) ([]roost.ServiceStatus, error)
-	AskService  func(ctx context.Context, id roost.ServiceID, what string) error
-	ServiceLogs func(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error
+	Services    func(context.Context) ([]core.ServiceStatus, error)
+	AskService  func(ctx context.Context, id core.ServiceID, what string) error
+	ServiceLogs func(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error
 
 	Reload func(ctx context.Context, by string, dry bool) api.Reload // by is "api"
 	// Upgrade starts the new binary. If it returns an error, the old process keeps serving. It is

@@ -14,8 +14,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 const problemType = "application/problem+json"
@@ -55,18 +55,18 @@ func (f *failure) json() []byte {
 
 // statuses maps ChangeError codes to HTTP statuses. It is read-only.
 var statuses = map[string]int{
-	roost.CodeNoPool: http.StatusNotFound, roost.CodeNoNode: http.StatusNotFound, roost.CodeNoPin: http.StatusNotFound, roost.CodeNoService: http.StatusNotFound,
-	roost.CodeNoMember: http.StatusNotFound, roost.CodeMemberHeard: http.StatusConflict,
-	roost.CodeListedByFile: http.StatusConflict, roost.CodeLastNode: http.StatusConflict, roost.CodeNodeExists: http.StatusConflict,
-	roost.CodeRevMoved:  http.StatusPreconditionFailed,
-	roost.CodeBadChange: http.StatusUnprocessableEntity,
-	roost.CodeStoreAway: http.StatusServiceUnavailable, roost.CodeEnding: http.StatusServiceUnavailable,
+	core.CodeNoPool: http.StatusNotFound, core.CodeNoNode: http.StatusNotFound, core.CodeNoPin: http.StatusNotFound, core.CodeNoService: http.StatusNotFound,
+	core.CodeNoMember: http.StatusNotFound, core.CodeMemberHeard: http.StatusConflict,
+	core.CodeListedByFile: http.StatusConflict, core.CodeLastNode: http.StatusConflict, core.CodeNodeExists: http.StatusConflict,
+	core.CodeRevMoved:  http.StatusPreconditionFailed,
+	core.CodeBadChange: http.StatusUnprocessableEntity,
+	core.CodeStoreAway: http.StatusServiceUnavailable, core.CodeEnding: http.StatusServiceUnavailable,
 }
 
 // failed converts the error of an Options function to a failure. Errors other than a known
 // ChangeError or a context error get the given status and code.
 func failed(err error, status int, code string) error {
-	var c *roost.ChangeError
+	var c *core.ChangeError
 	switch {
 	case errors.As(err, &c) && statuses[c.Code] != 0:
 		return refuse(statuses[c.Code], c.Code, "%s", c.Text)
@@ -92,9 +92,9 @@ func transform(_ huma.Context, _ string, v any) (any, error) {
 	}
 	f := refuse(m.Status, code, "%s", m.Detail)
 	for _, e := range m.Errors { // omit e.Value, which echoes the input
-		f.Errors = append(f.Errors, roost.Mistake{Path: e.Location, Code: code, Message: e.Message})
+		f.Errors = append(f.Errors, core.Mistake{Path: e.Location, Code: code, Message: e.Message})
 	}
-	slices.SortFunc(f.Errors, func(a, b roost.Mistake) int {
+	slices.SortFunc(f.Errors, func(a, b core.Mistake) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Message, b.Message))
 	})
 	more := ""

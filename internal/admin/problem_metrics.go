@@ -5,13 +5,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var problemsDesc = newDesc("problems", "Current problems, as in 'roost status', by code, severity (error, warn) and subject. A pool's nodes are counted together. Absent if there are none.",
 	"code", "severity", "kind", "name")
 
-func collectProblems(ch chan<- prometheus.Metric, all []roost.Problem) {
+func collectProblems(ch chan<- prometheus.Metric, all []core.Problem) {
 	counts := map[[4]string]int{}
 	for i := range all {
 		p := &all[i]

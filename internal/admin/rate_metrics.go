@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -11,7 +11,7 @@ var (
 	rateUnsharedDesc  = newDesc("rate_unshared_total", "Updates of a rate limit's bucket that were not exchanged with other balancers because too many buckets were busy.")
 )
 
-func collectRates(ch chan<- prometheus.Metric, s *roost.RateStatus) {
+func collectRates(ch chan<- prometheus.Metric, s *core.RateStatus) {
 	if s != nil {
 		counter(ch, rateUncountedDesc, s.Uncounted)
 		counter(ch, rateUnsharedDesc, s.Unshared)

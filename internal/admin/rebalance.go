@@ -6,8 +6,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // rebalanceRoutes registers the routes for pools that move connections to their keys' owners.
@@ -30,7 +30,7 @@ func (r *router) rebalanceRoutes() {
 		"Groups still leave nodes that drain, fail or run out of memory.")
 }
 
-func (s *Server) moves(pool roost.PoolID) (*answer[api.PoolMoves], error) {
+func (s *Server) moves(pool core.PoolID) (*answer[api.PoolMoves], error) {
 	p, _, err := s.pool(pool)
 	if err != nil {
 		return nil, err

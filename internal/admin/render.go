@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -13,7 +13,7 @@ var (
 	renderFailuresDesc = newDesc("render_failures_total", "Failed attempts to apply the file generated for another program.", "program")
 )
 
-func collectRender(ch chan<- prometheus.Metric, all []roost.RenderStatus) {
+func collectRender(ch chan<- prometheus.Metric, all []core.RenderStatus) {
 	for _, r := range all {
 		ok := 0.0
 		if r.Problem == "" {

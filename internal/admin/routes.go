@@ -13,8 +13,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // root is the path prefix of the API. An incompatible change requires a new prefix.
@@ -38,7 +38,7 @@ const (
 	tokenFree
 )
 
-func (o operation) needsNoToken(r *http.Request, settings roost.Admin) bool {
+func (o operation) needsNoToken(r *http.Request, settings core.Admin) bool {
 	switch o.tokenRule {
 	case freeWithoutQuery:
 		return r.URL.RawQuery == ""

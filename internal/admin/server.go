@@ -23,7 +23,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Limits of an admin listener, which competes with traffic for file descriptors and CPU time.
@@ -180,9 +180,9 @@ func local(addr net.Addr) bool {
 	return false
 }
 
-func (s *Server) settings() roost.Admin {
+func (s *Server) settings() core.Admin {
 	if s.options.Settings == nil {
-		return roost.Admin{}
+		return core.Admin{}
 	}
 	return s.options.Settings()
 }

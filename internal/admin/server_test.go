@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 func TestPagesAreServed(t *testing.T) {
@@ -166,7 +166,7 @@ func TestTokenIsRequiredOverTCPButNotUnixSocket(t *testing.T) {
 // waiting is an Options whose Change waits until it may leave.
 func waiting() (o Options, entered chan context.Context, leave chan bool) {
 	o, entered, leave = options(), make(chan context.Context), make(chan bool)
-	o.Change = func(ctx context.Context, _ roost.Change, _ *uint64) (api.Changed, error) {
+	o.Change = func(ctx context.Context, _ core.Change, _ *uint64) (api.Changed, error) {
 		entered <- ctx
 		<-leave
 		return api.Changed{}, ctx.Err()
@@ -287,7 +287,7 @@ func TestAListenerThatBreaksEndsServe(t *testing.T) {
 func TestPanicFailsOnlyOneRequest(t *testing.T) {
 	f := new(fake)
 	o := f.options()
-	o.Change = func(context.Context, roost.Change, *uint64) (api.Changed, error) { panic("a bug") }
+	o.Change = func(context.Context, core.Change, *uint64) (api.Changed, error) { panic("a bug") }
 	s := New(o)
 	w := call(s, "DELETE", "/api/v1/pools/fn/nodes/n2", "")
 	if p := problem(t, w.Code, w.Header(), w.Body.String()); w.Code != 500 || p.Code != api.CodeInternal || !strings.HasPrefix(p.Detail, "internal error;") {

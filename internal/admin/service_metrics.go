@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -17,7 +17,7 @@ var (
 	serviceInstancesDesc   = newDesc("service_instances", "Running or frozen instances of the service.", "service")
 )
 
-func collectServices(ch chan<- prometheus.Metric, services []roost.ServiceStatus) {
+func collectServices(ch chan<- prometheus.Metric, services []core.ServiceStatus) {
 	for i := range services {
 		s := &services[i]
 		id := string(s.ID)

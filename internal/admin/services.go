@@ -9,13 +9,13 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // InService is the path parameter that names a local service.
 type InService struct {
-	Service roost.ServiceID `path:"service" doc:"name of the service in the configuration" example:"shop"`
+	Service core.ServiceID `path:"service" doc:"name of the service in the configuration" example:"shop"`
 }
 
 const textType = "text/plain; charset=utf-8"
@@ -26,14 +26,14 @@ func (r *router) serviceRoutes() {
 	o := r.options
 	away := []int{http.StatusNotFound, http.StatusServiceUnavailable}
 	add(r, http.MethodGet, "/services", "services", "The services on this host", o.Services != nil, away[1:],
-		func(ctx context.Context, _ *noInput) (*answer[[]roost.ServiceStatus], error) {
+		func(ctx context.Context, _ *noInput) (*answer[[]core.ServiceStatus], error) {
 			all, err := r.services(ctx)
-			return &answer[[]roost.ServiceStatus]{all}, err
+			return &answer[[]core.ServiceStatus]{all}, err
 		})
 	add(r, http.MethodGet, "/services/{service}", "service", "One service", o.Services != nil, away,
-		func(ctx context.Context, in *InService) (*answer[roost.ServiceStatus], error) {
+		func(ctx context.Context, in *InService) (*answer[core.ServiceStatus], error) {
 			s, err := r.service(ctx, in.Service)
-			return &answer[roost.ServiceStatus]{s}, err
+			return &answer[core.ServiceStatus]{s}, err
 		})
 	for _, a := range []struct{ what, summary, more string }{
 		{"wake", "Start or thaw a service", ""},
@@ -42,12 +42,12 @@ func (r *router) serviceRoutes() {
 		{"restart", "Restart a service", "Open connections get 10 s to finish. New connections wait."},
 	} {
 		add(r, http.MethodPost, "/services/{service}/"+a.what, a.what+"-service", a.summary, o.Services != nil && o.AskService != nil, away,
-			func(ctx context.Context, in *InService) (*answer[roost.ServiceStatus], error) {
+			func(ctx context.Context, in *InService) (*answer[core.ServiceStatus], error) {
 				if err := o.AskService(ctx, in.Service, a.what); err != nil {
 					return nil, noServices(err)
 				}
 				s, err := r.service(ctx, in.Service)
-				return &answer[roost.ServiceStatus]{s}, err
+				return &answer[core.ServiceStatus]{s}, err
 			}, func(op *huma.Operation, _ *operation) {
 				op.Description = "Returns immediately with the service's new state. " + a.more
 			})
@@ -57,7 +57,7 @@ func (r *router) serviceRoutes() {
 }
 
 // services returns the local services, sorted by name.
-func (s *Server) services(ctx context.Context) ([]roost.ServiceStatus, error) {
+func (s *Server) services(ctx context.Context) ([]core.ServiceStatus, error) {
 	all, err := s.options.Services(ctx)
 	if err != nil {
 		return nil, noServices(err)
@@ -65,14 +65,14 @@ func (s *Server) services(ctx context.Context) ([]roost.ServiceStatus, error) {
 	return all, nil
 }
 
-func (s *Server) service(ctx context.Context, id roost.ServiceID) (roost.ServiceStatus, error) {
+func (s *Server) service(ctx context.Context, id core.ServiceID) (core.ServiceStatus, error) {
 	all, err := s.services(ctx)
 	if err != nil {
-		return roost.ServiceStatus{}, err
+		return core.ServiceStatus{}, err
 	}
-	i := slices.IndexFunc(all, func(s roost.ServiceStatus) bool { return s.ID == id })
+	i := slices.IndexFunc(all, func(s core.ServiceStatus) bool { return s.ID == id })
 	if i < 0 {
-		return roost.ServiceStatus{}, refuse(http.StatusNotFound, roost.CodeNoService, "there is no service %q", id)
+		return core.ServiceStatus{}, refuse(http.StatusNotFound, core.CodeNoService, "there is no service %q", id)
 	}
 	return all[i], nil
 }

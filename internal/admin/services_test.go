@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestServicesAreAddressedByName(t *testing.T) {
@@ -44,7 +44,7 @@ func TestServiceOutputIsUnmodified(t *testing.T) {
 // A program may write nothing for longer than a slow reader has for an answer. Then its output ends whole.
 func TestServiceOutputEndsCleanlyAfterLongIdle(t *testing.T) {
 	o := options()
-	o.ServiceLogs = func(_ context.Context, _ roost.ServiceID, _ int, _ bool, to io.Writer) error {
+	o.ServiceLogs = func(_ context.Context, _ core.ServiceID, _ int, _ bool, to io.Writer) error {
 		_, err := io.WriteString(to, "word\n")
 		to.(*flushWriter).c.SetWriteDeadline(time.Now().Add(-time.Second))
 		return err

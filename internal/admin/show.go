@@ -6,19 +6,19 @@ import (
 	"net/http"
 	"slices"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // InPool, InNode and Changing are parameters shared by several routes. huma binds them by their
 // tags.
 type (
 	InPool struct {
-		Pool roost.PoolID `path:"pool" doc:"name of a pool" example:"default"`
+		Pool core.PoolID `path:"pool" doc:"name of a pool" example:"default"`
 	}
 	InNode struct {
 		InPool
-		Node roost.NodeID `path:"node" doc:"ID of a node, percent-encoded: its name, or its address if it has no name" example:"10.0.0.1:8080"`
+		Node core.NodeID `path:"node" doc:"ID of a node, percent-encoded: its name, or its address if it has no name" example:"10.0.0.1:8080"`
 	}
 	Changing struct {
 		DryRun  bool   `query:"dry_run" doc:"change nothing, and describe the effect in preview"`
@@ -45,7 +45,7 @@ func (r *router) showRoutes() {
 	noPool := []int{http.StatusNotFound}
 	known := r.options.Status != nil
 	add(r, http.MethodGet, "/status", "status", "The whole balancer", known, nil,
-		func(context.Context, *noInput) (*answerWithETag[roost.Status], error) {
+		func(context.Context, *noInput) (*answerWithETag[core.Status], error) {
 			st := r.options.Status()
 			return revision(st.Revision, st), nil
 		})
@@ -61,22 +61,22 @@ func (r *router) showRoutes() {
 			return revision(st.Revision, all), nil
 		})
 	add(r, http.MethodGet, "/pools", "pools", "All pools", known, nil,
-		func(context.Context, *noInput) (*answerWithETag[[]roost.PoolStatus], error) {
+		func(context.Context, *noInput) (*answerWithETag[[]core.PoolStatus], error) {
 			st := r.options.Status()
 			return revision(st.Revision, st.Pools), nil
 		})
 	add(r, http.MethodGet, "/pools/{pool}", "pool", "One pool", known, noPool,
-		func(_ context.Context, in *InPool) (*answerWithETag[roost.PoolStatus], error) {
+		func(_ context.Context, in *InPool) (*answerWithETag[core.PoolStatus], error) {
 			p, rev, err := r.pool(in.Pool)
 			return revision(rev, p), err
 		})
 	add(r, http.MethodGet, "/pools/{pool}/nodes", "pool-nodes", "The nodes of a pool", known, noPool,
-		func(_ context.Context, in *InPool) (*answerWithETag[[]roost.NodeStatus], error) {
+		func(_ context.Context, in *InPool) (*answerWithETag[[]core.NodeStatus], error) {
 			p, rev, err := r.pool(in.Pool)
 			return revision(rev, p.Nodes), err
 		})
 	add(r, http.MethodGet, "/pools/{pool}/nodes/{node}", "node", "One node", known, noPool,
-		func(_ context.Context, in *InNode) (*answerWithETag[roost.NodeStatus], error) {
+		func(_ context.Context, in *InNode) (*answerWithETag[core.NodeStatus], error) {
 			n, rev, err := r.node(in.Pool, in.Node)
 			return revision(rev, n), err
 		})
@@ -117,23 +117,23 @@ func answerOrRefuse[T any](v T, err error) (*answer[T], error) {
 }
 
 // pool returns a pool's status and the revision of that status.
-func (s *Server) pool(id roost.PoolID) (roost.PoolStatus, uint64, error) {
+func (s *Server) pool(id core.PoolID) (core.PoolStatus, uint64, error) {
 	st := s.options.Status()
-	i := slices.IndexFunc(st.Pools, func(p roost.PoolStatus) bool { return p.ID == id })
+	i := slices.IndexFunc(st.Pools, func(p core.PoolStatus) bool { return p.ID == id })
 	if i < 0 {
-		return roost.PoolStatus{}, 0, refuse(http.StatusNotFound, roost.CodeNoPool, "there is no pool %q", id)
+		return core.PoolStatus{}, 0, refuse(http.StatusNotFound, core.CodeNoPool, "there is no pool %q", id)
 	}
 	return st.Pools[i], st.Revision, nil
 }
 
-func (s *Server) node(pool roost.PoolID, id roost.NodeID) (roost.NodeStatus, uint64, error) {
+func (s *Server) node(pool core.PoolID, id core.NodeID) (core.NodeStatus, uint64, error) {
 	p, rev, err := s.pool(pool)
 	if err != nil {
-		return roost.NodeStatus{}, 0, err
+		return core.NodeStatus{}, 0, err
 	}
-	i := slices.IndexFunc(p.Nodes, func(n roost.NodeStatus) bool { return n.ID == id })
+	i := slices.IndexFunc(p.Nodes, func(n core.NodeStatus) bool { return n.ID == id })
 	if i < 0 {
-		return roost.NodeStatus{}, 0, refuse(http.StatusNotFound, roost.CodeNoNode, "pool %q has no node %q", pool, id)
+		return core.NodeStatus{}, 0, refuse(http.StatusNotFound, core.CodeNoNode, "pool %q has no node %q", pool, id)
 	}
 	return p.Nodes[i], rev, nil
 }

@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -11,7 +11,7 @@ var (
 	sourceNodesDesc = newDesc("source_nodes", "Nodes that a source lists.", "pool", "source")
 )
 
-func collectSources(ch chan<- prometheus.Metric, pools []roost.PoolStatus) {
+func collectSources(ch chan<- prometheus.Metric, pools []core.PoolStatus) {
 	for i := range pools {
 		for _, s := range pools[i].Sources {
 			up := 0.0

@@ -10,16 +10,16 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // viewRoutes registers the routes used by 'roost top' and the web page.
 func (r *router) viewRoutes() {
 	type input struct {
-		Pool     roost.PoolID    `query:"pool" doc:"name of a pool; defaults to the busiest pool" example:"default"`
-		Service  roost.ServiceID `query:"service" doc:"name of a local service, to show instead of a pool" example:"shop"`
-		Overview bool            `query:"overview" doc:"show all parts of the balancer instead of a pool"`
+		Pool     core.PoolID    `query:"pool" doc:"name of a pool; defaults to the busiest pool" example:"default"`
+		Service  core.ServiceID `query:"service" doc:"name of a local service, to show instead of a pool" example:"shop"`
+		Overview bool           `query:"overview" doc:"show all parts of the balancer instead of a pool"`
 	}
 	screen := func(ctx context.Context, in *input) (api.Screen, error) {
 		if in.Pool != "" && in.Service != "" || in.Overview && (in.Pool != "" || in.Service != "") {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -15,7 +15,7 @@ var (
 )
 
 // collectCameHome sends a pool's affinity metrics, unless the pool never had a key.
-func (m *Metrics) collectCameHome(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
+func (m *Metrics) collectCameHome(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 	pool := string(p.ID)
 	if p.CameHome != nil {
 		gauge(ch, ratioDesc, p.CameHome.Share, pool)
@@ -39,17 +39,17 @@ type poolCounts struct {
 	refused, failed atomic.Uint64
 }
 
-func (p *poolCounts) add(r *roost.Record) {
+func (p *poolCounts) add(r *core.Record) {
 	failed := r.Status/100 == 5
 	switch {
 	case r.NodeNanos > 0:
-		if r.Upgraded || r.Proto == roost.ProtoTCP {
+		if r.Upgraded || r.Proto == core.ProtoTCP {
 			p.long.Add(1)
 		}
 		p.node.add(r.NodeNanos)
 	case r.Reason != "":
 		p.refused.Add(1)
-		failed = failed || r.Proto == roost.ProtoTCP && r.Reason != "client_gone" && r.Reason != "too_many_requests" && !r.Moved
+		failed = failed || r.Proto == core.ProtoTCP && r.Reason != "client_gone" && r.Reason != "too_many_requests" && !r.Moved
 	}
 	if failed {
 		p.failed.Add(1)
@@ -57,12 +57,12 @@ func (p *poolCounts) add(r *roost.Record) {
 }
 
 // Outcomes returns a pool's request counts. They are kept only while some route leads to the pool.
-func (m *Metrics) Outcomes(pool roost.PoolID) roost.Outcomes {
+func (m *Metrics) Outcomes(pool core.PoolID) core.Outcomes {
 	p := m.counters.Load().pools[string(pool)]
 	if p == nil {
-		return roost.Outcomes{}
+		return core.Outcomes{}
 	}
-	o := roost.Outcomes{Failed: p.failed.Load(), Refused: p.refused.Load()}
+	o := core.Outcomes{Failed: p.failed.Load(), Refused: p.refused.Load()}
 	for i := range p.node.buckets {
 		o.Served += p.node.buckets[i].Load()
 	}

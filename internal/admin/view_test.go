@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/warm"
 )
 
@@ -18,27 +18,27 @@ func TestViewsAreServerSentEvents(t *testing.T) {
 }
 
 func TestOutcomesCountResponsesToClients(t *testing.T) {
-	m, route := NewMetrics(sources()), &roost.Route{Name: "r", PoolID: "fn"}
-	for _, r := range []roost.Record{
+	m, route := NewMetrics(sources()), &core.Route{Name: "r", PoolID: "fn"}
+	for _, r := range []core.Record{
 		{Status: 200, NodeNanos: 1, Tries: 2}, {Status: 500, NodeNanos: 1},
-		{Status: 101, NodeNanos: 1, Upgraded: true}, {Proto: roost.ProtoTCP, NodeNanos: 1},
-		{Status: 503, Reason: "no_nodes"}, {Proto: roost.ProtoTCP, Reason: "no_nodes"}, {Proto: roost.ProtoTCP, Reason: "client_gone"},
+		{Status: 101, NodeNanos: 1, Upgraded: true}, {Proto: core.ProtoTCP, NodeNanos: 1},
+		{Status: 503, Reason: "no_nodes"}, {Proto: core.ProtoTCP, Reason: "no_nodes"}, {Proto: core.ProtoTCP, Reason: "client_gone"},
 	} {
-		m.Configure([]roost.ListenerView{{Name: "web", Routes: []*roost.Route{route}}})
+		m.Configure([]core.ListenerView{{Name: "web", Routes: []*core.Route{route}}})
 		r.Route = route
 		m.Observe(&r)
 	}
-	if got := m.Outcomes("fn"); got != (roost.Outcomes{Served: 2, Refused: 3, Failed: 3}) {
+	if got := m.Outcomes("fn"); got != (core.Outcomes{Served: 2, Refused: 3, Failed: 3}) {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestAffinityHitsAreInMetrics(t *testing.T) {
 	s := sources()
-	s.Status = func() roost.Status {
-		return roost.Status{Pools: []roost.PoolStatus{{ID: "fn", CameHome: &roost.CameHome{Share: 0.5}}}}
+	s.Status = func() core.Status {
+		return core.Status{Pools: []core.PoolStatus{{ID: "fn", CameHome: &core.CameHome{Share: 0.5}}}}
 	}
-	s.CameHome = func(roost.PoolID) warm.Counts { return warm.Counts{Home: 9, Busy: 1, Gone: 2, Moved: 3} }
+	s.CameHome = func(core.PoolID) warm.Counts { return warm.Counts{Home: 9, Busy: 1, Gone: 2, Moved: 3} }
 	text := exposition(t, NewMetrics(s))
 	for series, want := range map[string]float64{`came_home_ratio{pool="fn"}`: 0.5, `came_home_total{pool="fn"}`: 9,
 		`cold_requests_total{pool="fn",reason="busy"}`: 1, `cold_requests_total{pool="fn",reason="gone"}`: 2, `cold_requests_total{pool="fn",reason="moved"}`: 3} {

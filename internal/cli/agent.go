@@ -16,8 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/discover/agent"
 )
 
@@ -90,7 +90,7 @@ func agentCommand() *cobra.Command {
 		if o.Drain < 0 {
 			return usage("--drain cannot be negative; with 0s the agent exits at once")
 		}
-		if public = strings.ToLower(strings.Trim(public, "[]")); public != "" && !roost.IsPublicHost(public) {
+		if public = strings.ToLower(strings.Trim(public, "[]")); public != "" && !core.IsPublicHost(public) {
 			return usage("--public must be a host name or an IP address, without a port")
 		}
 		o.Memory = agent.NewGauge(memory)
@@ -126,7 +126,7 @@ func agentCommand() *cobra.Command {
 		if diags.Failed() {
 			return &failure{code: exitUsage}
 		}
-		o.Cluster, o.Gossip, o.Pool, o.Nodes = cluster, cfg.Gossip, roost.PoolID(pool), append(o.Nodes, cfg.Pools[0].Intent.Nodes...)
+		o.Cluster, o.Gossip, o.Pool, o.Nodes = cluster, cfg.Gossip, core.PoolID(pool), append(o.Nodes, cfg.Pools[0].Intent.Nodes...)
 		for i := range o.Nodes {
 			o.Nodes[i].Public = public
 		}
@@ -148,12 +148,12 @@ func agentCommand() *cobra.Command {
 
 // nodesWithPorts parses --nodes together with --ports. An address without a port gets the port
 // whose name sorts first.
-func nodesWithPorts(nodesFlag, portsFlag string) (nodes []roost.Node, err error) {
-	ports, err := roost.ParsePorts(portsFlag)
+func nodesWithPorts(nodesFlag, portsFlag string) (nodes []core.Node, err error) {
+	ports, err := core.ParsePorts(portsFlag)
 	if err != nil {
 		return nil, fmt.Errorf("--ports: %w", err)
 	}
-	hosts, names := map[string]bool{}, map[roost.NodeID]bool{}
+	hosts, names := map[string]bool{}, map[core.NodeID]bool{}
 	for text := range strings.FieldsFuncSeq(nodesFlag, func(r rune) bool { return r == ',' }) {
 		n, err := config.NodeWithPorts(strings.TrimSpace(text))
 		if err != nil {
@@ -164,7 +164,7 @@ func nodesWithPorts(nodesFlag, portsFlag string) (nodes []roost.Node, err error)
 		}
 		host, _, err := net.SplitHostPort(n.Addr)
 		if err != nil {
-			host, n.Addr = strings.Trim(n.Addr, "[]"), fmt.Sprintf("%s:%d", n.Addr, roost.MainPort(ports, ""))
+			host, n.Addr = strings.Trim(n.Addr, "[]"), fmt.Sprintf("%s:%d", n.Addr, core.MainPort(ports, ""))
 		}
 		if hosts[host] || names[n.ID] {
 			return nil, fmt.Errorf("--nodes: %s needs a host and a name of its own, because all nodes get the same --ports", text)

@@ -5,13 +5,13 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
 // showAnnounced returns up to three sections: a table of the announced services, the nodes that are
 // down, and the rejected announcements. Any section may be empty.
-func showAnnounced(all []roost.AnnouncedStatus) []string {
+func showAnnounced(all []core.AnnouncedStatus) []string {
 	var served, down, leftOut strings.Builder
 	var rows [][]string
 	columns := tabwriter.NewWriter(&leftOut, 0, 0, 2, ' ', 0)
@@ -44,7 +44,7 @@ func showAnnounced(all []roost.AnnouncedStatus) []string {
 	return parts
 }
 
-func serviceFaults(s *roost.AnnouncedStatus) (lines []string) {
+func serviceFaults(s *core.AnnouncedStatus) (lines []string) {
 	for _, n := range s.Nodes {
 		if n.State == "down" {
 			lines = append(lines, line("service %s is down on %s: %s", s.ID, n.From, n.Reason))

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestStatusShowsCameHomeShare(t *testing.T) {
 	t.Parallel()
-	for want, c := range map[string]roost.CameHome{"  99.9 %": {Share: 0.9999}, "  about 57.0 %": {Share: 0.57, About: true}} {
+	for want, c := range map[string]core.CameHome{"  99.9 %": {Share: 0.9999}, "  about 57.0 %": {Share: 0.57, About: true}} {
 		var b strings.Builder
-		showStatus(&b, &roost.Status{Pools: []roost.PoolStatus{{ID: "fn", CameHome: &c}}}, time.Now())
+		showStatus(&b, &core.Status{Pools: []core.PoolStatus{{ID: "fn", CameHome: &c}}}, time.Now())
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%q is not in\n%s", want, &b)
 		}

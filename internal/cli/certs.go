@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -94,7 +94,7 @@ func expiry(at *time.Time, now time.Time) string {
 	return at.UTC().Format(time.DateOnly) + ", in " + human.Age(at.Sub(now))
 }
 
-func nextOrder(c *roost.AutoCertStatus, now time.Time) string {
+func nextOrder(c *core.AutoCertStatus, now time.Time) string {
 	when := "due now"
 	if c.Throttled {
 		when = "waiting for the hourly limit"
@@ -108,7 +108,7 @@ func nextOrder(c *roost.AutoCertStatus, now time.Time) string {
 }
 
 // showACME sums up the automatic certificates in one line.
-func showACME(b *strings.Builder, s *roost.ACMEStatus, now time.Time) {
+func showACME(b *strings.Builder, s *core.ACMEStatus, now time.Time) {
 	if s == nil {
 		return
 	}

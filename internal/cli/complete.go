@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // completeTimeout limits how long shell completion may block.
@@ -57,7 +57,7 @@ func (o *online) completeNodes(from, to int) cobra.CompletionFunc {
 			ps, err := c.Pools(ctx)
 			var words []string
 			for i := range ps {
-				if o.pool != "" && ps[i].ID != roost.PoolID(o.pool) {
+				if o.pool != "" && ps[i].ID != core.PoolID(o.pool) {
 					continue
 				}
 				for j := range ps[i].Nodes {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/cli/demo"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/serve"
 )
 
@@ -56,5 +56,5 @@ func balance(ctx context.Context, nodes []demo.Node, listening func(addr string)
 		diags.Text(&text)
 		return errors.New(text.String())
 	}
-	return serve.Run(ctx, cfg, serve.Options{Version: version(), Listening: func(ls []roost.ListenerStatus) { listening(ls[0].Address) }})
+	return serve.Run(ctx, cfg, serve.Options{Version: version(), Listening: func(ls []core.ListenerStatus) { listening(ls[0].Address) }})
 }

@@ -8,15 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // withDryRun is like inPool, for a command that makes one change. It adds the --dry-run flag.
-func (o *online) withDryRun(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
+func (o *online) withDryRun(cmd *cobra.Command, f func(*cobra.Command, *client.Client, core.PoolID, []string) error) func(*cobra.Command, []string) error {
 	dry := cmd.Flags().Bool("dry-run", false, "only show which keys would move")
-	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		if *dry {
 			c = c.DryRun()
 		}

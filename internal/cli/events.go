@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 func eventsCommand() *cobra.Command {
@@ -48,7 +48,7 @@ func eventsCommand() *cobra.Command {
 func showEvent(w io.Writer, e *api.Event) error {
 	message := e.Message
 	if verdict, ok := strings.CutPrefix(message, "node is "); ok { // older balancers use the old health names
-		message = "node is " + roost.HealthOf(verdict)
+		message = "node is " + core.HealthOf(verdict)
 	}
 	_, err := fmt.Fprintf(w, "%s %-5s %s%s\n", e.Time.UTC().Format("2006-01-02T15:04:05.000Z"), strings.ToUpper(clean(e.Level)), clean(message), attrs(e.Attrs))
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/admin/explain"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/services"
 )
@@ -128,7 +128,7 @@ func fileExplainer(cmd *cobra.Command, s *source) (explainer, error) {
 	if err != nil {
 		return nil, err
 	}
-	snap, err := control.Assemble(cfg, new(services.Services).Nodes(&roost.Config{}, cfg)...)
+	snap, err := control.Assemble(cfg, new(services.Services).Nodes(&core.Config{}, cfg)...)
 	if err != nil {
 		return nil, &failure{exitFail, fmt.Errorf("build the tables: %w", err)}
 	}
@@ -146,7 +146,7 @@ func fileExplainer(cmd *cobra.Command, s *source) (explainer, error) {
 func explainLive(ctx context.Context, c *client.Client, q api.Request) (*api.Explanation, error) {
 	a, err := c.Explain(ctx, q)
 	var p *client.Problem
-	if errors.As(err, &p) && p.Problem.Code == roost.CodeBadChange {
+	if errors.As(err, &p) && p.Problem.Code == core.CodeBadChange {
 		return nil, usage("%w", err) // same exit code as in fileExplainer
 	}
 	return a, failed(err)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -35,7 +35,7 @@ func keysCommand() *cobra.Command {
 	return cmd
 }
 
-func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool core.PoolID, _ []string) error {
 	pins, err := c.Pins(cmd.Context(), pool)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func describePin(p *api.Pin) string {
 	return join(p.Nodes)
 }
 
-func join(ids []roost.NodeID) string {
+func join(ids []core.NodeID) string {
 	var b strings.Builder
 	for i, id := range ids {
 		if i > 0 {
@@ -86,7 +86,7 @@ func where(o *online) *cobra.Command {
 		Args:              keyAndArgs(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		k, err := c.Where(cmd.Context(), pool, args[0])
 		if err != nil {
 			return err
@@ -161,10 +161,10 @@ func pin(o *online) *cobra.Command {
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
 		p.Key = args[0]
 		for _, a := range args[1:] {
-			if id := roost.NodeID(a); slices.Contains(p.Nodes, id) {
+			if id := core.NodeID(a); slices.Contains(p.Nodes, id) {
 				return usage("%s is listed twice; the homes of a key must be distinct", a)
 			}
-			p.Nodes = append(p.Nodes, roost.NodeID(a))
+			p.Nodes = append(p.Nodes, core.NodeID(a))
 		}
 		if (len(p.Nodes) > 0) == (homes != "") {
 			return usage("list the nodes to pin the key to, or set their number with --homes: roost keys pin %s NODE", args[0])
@@ -178,7 +178,7 @@ func pin(o *online) *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, _ []string) error {
 		done, err := c.SetPin(cmd.Context(), pool, p)
 		return o.changed(cmd, done, err, "%q in pool %s is pinned to %s", p.Key, pool, describePin(&p))
 	})
@@ -192,7 +192,7 @@ func unpin(o *online) *cobra.Command {
 		Args:              keyAndArgs(0, 0),
 		ValidArgsFunction: o.completePins,
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		done, err := c.RemovePin(cmd.Context(), pool, args[0])
 		return o.changed(cmd, done, err, "%q in pool %s is no longer pinned", args[0], pool)
 	})

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -47,7 +47,7 @@ func (o *online) listMembers(cmd *cobra.Command, c *client.Client, _ []string) e
 	return showMembers(cmd.OutOrStdout(), s, time.Now())
 }
 
-func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
+func showMembers(w io.Writer, s *core.MembersStatus, now time.Time) error {
 	if len(s.Members) == 0 {
 		_, err := fmt.Fprintln(w, "this balancer is not in a cluster; see --join in 'roost serve --help'")
 		return err
@@ -83,7 +83,7 @@ func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
 }
 
 // memberState describes a member's reachability and roles in a few words.
-func memberState(s *roost.MembersStatus, m *roost.MemberStatus) string {
+func memberState(s *core.MembersStatus, m *core.MemberStatus) string {
 	words := []string{"unreachable"}
 	if m.Heard {
 		words[0] = "reachable"
@@ -94,7 +94,7 @@ func memberState(s *roost.MembersStatus, m *roost.MemberStatus) string {
 	if m.ID == s.Leader {
 		words = append(words, "leader")
 	}
-	if m.Roles != "" && m.Roles != roost.Balancer.String() {
+	if m.Roles != "" && m.Roles != core.Balancer.String() {
 		words = append(words, m.Roles)
 	}
 	return strings.Join(words, ", ")
@@ -159,7 +159,7 @@ func forgetMember(o *online) *cobra.Command {
 		ValidArgsFunction: o.completeUnreachable,
 	}
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		s, err := c.Forget(cmd.Context(), roost.MemberID(args[0]))
+		s, err := c.Forget(cmd.Context(), core.MemberID(args[0]))
 		if err != nil {
 			return alone(err)
 		}

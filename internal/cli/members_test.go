@@ -8,24 +8,24 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/config"
+	"roost/internal/core"
 )
 
 // cluster is one that is well.
-func cluster() roost.MembersStatus {
-	member := func(id roost.MemberID, address string) roost.MemberStatus {
-		return roost.MemberStatus{ID: id, Address: address, Roles: "balancer", Version: "v1.2.3", Heard: true, Since: hours(30), Voter: true, Epoch: "1.4.27-abcdef01", Config: "5dd92f782954"}
+func cluster() core.MembersStatus {
+	member := func(id core.MemberID, address string) core.MemberStatus {
+		return core.MemberStatus{ID: id, Address: address, Roles: "balancer", Version: "v1.2.3", Heard: true, Since: hours(30), Voter: true, Epoch: "1.4.27-abcdef01", Config: "5dd92f782954"}
 	}
-	s := roost.MembersStatus{Self: "lb1", Decides: "gossip", Leader: "lb2", Majority: true, Epoch: "1.4.27-abcdef01",
-		Members: []roost.MemberStatus{member("lb1", "10.0.0.1:7946"), member("lb2", "10.0.0.2:7946"), member("lb3", "10.0.0.3:7946")}}
+	s := core.MembersStatus{Self: "lb1", Decides: "gossip", Leader: "lb2", Majority: true, Epoch: "1.4.27-abcdef01",
+		Members: []core.MemberStatus{member("lb1", "10.0.0.1:7946"), member("lb2", "10.0.0.2:7946"), member("lb3", "10.0.0.3:7946")}}
 	s.Summary = s.Sentence()
 	return s
 }
 
 // split is one in which much is not as it should be.
-func split() roost.MembersStatus {
+func split() core.MembersStatus {
 	s := cluster()
 	s.Members[1].Epoch, s.Members[1].Config = "1.4.26-abcdef01", "6ee92f782954"
 	s.Members[2].Heard, s.Members[2].Since = false, hours(2)
@@ -37,7 +37,7 @@ func TestClusterCommandsMatchGoldenFiles(t *testing.T) {
 	t.Parallel()
 	ring := api.Keyring{Members: 3, Keys: []api.GossipKey{{Fingerprint: "0f3a5c7e9b1d", Members: 3, Using: 3}, {Fingerprint: "1b2c3d4e5f60", Members: 2}}}
 	missed := ring
-	missed.Missed = []roost.MemberID{"lb3"}
+	missed.Missed = []core.MemberID{"lb3"}
 	status := healthy()
 	status.Members = cluster()
 	well := recorded{"GET /status": status, "GET /members": cluster(), "POST /members": api.Joined{Members: 2, Missed: "join 10.0.0.9:7946: connection refused"},
@@ -46,8 +46,8 @@ func TestClusterCommandsMatchGoldenFiles(t *testing.T) {
 	none := api.Problem{Title: "Not Implemented", Status: 501, Code: api.CodeNotOffered, Detail: "this balancer does not support the operation"}
 	ill := recorded{"GET /members": split(), "POST /members": none, "GET /keyring": none,
 		"POST /store/mend":    api.Mended{Merges: true, Revision: 9, Clock: time.Date(2026, 11, 20, 12, 0, 3, 0, time.UTC)},
-		"DELETE /members/lb2": api.Problem{Title: "Conflict", Status: 409, Code: roost.CodeMemberHeard, Detail: "lb2 is still reachable: stop it first"}}.serve(t)
-	single := recorded{"GET /members": roost.MembersStatus{Summary: "this balancer is not in a cluster", Members: []roost.MemberStatus{}}, "POST /leave": roost.MembersStatus{}, "POST /store/mend": api.Mended{}}.serve(t)
+		"DELETE /members/lb2": api.Problem{Title: "Conflict", Status: 409, Code: core.CodeMemberHeard, Detail: "lb2 is still reachable: stop it first"}}.serve(t)
+	single := recorded{"GET /members": core.MembersStatus{Summary: "this balancer is not in a cluster", Members: []core.MemberStatus{}}, "POST /leave": core.MembersStatus{}, "POST /store/mend": api.Mended{}}.serve(t)
 	file := filepath.Join(t.TempDir(), "new.key")
 	made := call(t.Context(), "keygen")
 	if err := os.WriteFile(file, []byte(made.out), 0o600); err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store/stores"
 )
 
@@ -31,9 +31,9 @@ func TestMendPropagatesChangesRejectedForClockSkew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ahead := roost.Stamp{Wall: uint64(time.Now().Add(time.Hour).UnixNano()), By: "lb1"}
-	err = s.Save(t.Context(), nil, &roost.Edits{Rev: 1, Marks: map[roost.EditKey]roost.Stamp{{Kind: "node", Pool: "default", Name: "late"}: ahead},
-		Pools: map[roost.PoolID]roost.PoolEdits{"default": {Nodes: []roost.Node{{ID: "late", Addr: "127.0.0.1:2", Weight: roost.WeightOne}}}}})
+	ahead := core.Stamp{Wall: uint64(time.Now().Add(time.Hour).UnixNano()), By: "lb1"}
+	err = s.Save(t.Context(), nil, &core.Edits{Rev: 1, Marks: map[core.EditKey]core.Stamp{{Kind: "node", Pool: "default", Name: "late"}: ahead},
+		Pools: map[core.PoolID]core.PoolEdits{"default": {Nodes: []core.Node{{ID: "late", Addr: "127.0.0.1:2", Weight: core.WeightOne}}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/admin/problems"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -41,7 +41,7 @@ func nodesCommand() *cobra.Command {
 }
 
 func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) error {
-	var ps []roost.PoolStatus
+	var ps []core.PoolStatus
 	if o.pool == "" {
 		all, err := c.Pools(cmd.Context())
 		if err != nil {
@@ -49,7 +49,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 		}
 		ps = all
 	} else {
-		p, err := c.Pool(cmd.Context(), roost.PoolID(o.pool))
+		p, err := c.Pool(cmd.Context(), core.PoolID(o.pool))
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 	} else if err := showNodes(cmd.OutOrStdout(), nodes); err != nil {
 		return err
 	}
-	for _, p := range problems.Find(&roost.Status{Pools: ps}, &problems.Traffic{}, time.Now()) {
+	for _, p := range problems.Find(&core.Status{Pools: ps}, &problems.Traffic{}, time.Now()) {
 		if strings.HasPrefix(p.Code, "source_") {
 			fmt.Fprintln(cmd.OutOrStdout(), clean(p.Text+" "+p.Fix))
 		}
@@ -72,7 +72,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 	return nil
 }
 
-func poolNodes(ps []roost.PoolStatus) []api.PoolNode {
+func poolNodes(ps []core.PoolStatus) []api.PoolNode {
 	nodes := []api.PoolNode{}
 	for i := range ps {
 		for _, n := range ps[i].Nodes {
@@ -118,7 +118,7 @@ func showNodes(w io.Writer, nodes []api.PoolNode) error {
 }
 
 // portsOf formats a node's named ports in the syntax of --ports.
-func portsOf(n *roost.NodeStatus) string {
+func portsOf(n *core.NodeStatus) string {
 	names := slices.Sorted(maps.Keys(n.Ports))
 	for i, name := range names {
 		address := n.Ports[name]
@@ -129,7 +129,7 @@ func portsOf(n *roost.NodeStatus) string {
 
 // formatNodeWeight formats a node's weight, followed by its node source's weight if a command
 // overrode it.
-func formatNodeWeight(n *roost.NodeStatus) string {
+func formatNodeWeight(n *core.NodeStatus) string {
 	if n.ListedWeight == 0 {
 		return weight(n.Weight)
 	}
@@ -138,7 +138,7 @@ func formatNodeWeight(n *roost.NodeStatus) string {
 
 // listedWeightSource returns the node source that ListedWeight comes from: the highest-priority
 // source other than the API.
-func listedWeightSource(n *roost.NodeStatus) string {
+func listedWeightSource(n *core.NodeStatus) string {
 	for _, s := range n.Sources {
 		if s != "api" {
 			return s
@@ -148,15 +148,15 @@ func listedWeightSource(n *roost.NodeStatus) string {
 }
 
 // state formats a node's health and admin state.
-func state(n *roost.NodeStatus) string {
-	if n.Duty == roost.Up.String() {
-		return roost.HealthOf(n.Verdict)
+func state(n *core.NodeStatus) string {
+	if n.Duty == core.Up.String() {
+		return core.HealthOf(n.Verdict)
 	}
-	return roost.HealthOf(n.Verdict) + ", " + n.Duty
+	return core.HealthOf(n.Verdict) + ", " + n.Duty
 }
 
 func addNode(o *online) *cobra.Command {
-	var n roost.Node
+	var n core.Node
 	var w waiting
 	cmd := &cobra.Command{
 		Use:   "add [NAME=]ADDRESS[*WEIGHT]",
@@ -179,20 +179,20 @@ func addNode(o *online) *cobra.Command {
 			return usage("%w", err)
 		}
 		if len(ports) > 0 {
-			n.Ports, err = roost.ParsePorts(ports.String())
+			n.Ports, err = core.ParsePorts(ports.String())
 			if err != nil {
 				return usage("--ports: %w", err)
 			}
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
-		wire := api.Node{Address: n.Addr, Weight: float64(n.Weight) / roost.WeightOne, Zone: *zone, Ports: n.Ports, Public: *public}
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+		wire := api.Node{Address: n.Addr, Weight: float64(n.Weight) / core.WeightOne, Zone: *zone, Ports: n.Ports, Public: *public}
 		if id := string(n.ID); id != n.Addr && "["+id+"]" != n.Addr {
 			wire.Name = string(n.ID)
 		}
 		done, err := c.AddNode(cmd.Context(), pool, wire)
-		if p, ok := errors.AsType[*client.Problem](err); ok && p.Problem.Code == roost.CodeBadChange {
+		if p, ok := errors.AsType[*client.Problem](err); ok && p.Problem.Code == core.CodeBadChange {
 			if _, noPort := config.Node(args[0]); noPort != nil { // only the balancer can check whether the pool has named ports
 				return usage("%w", err)
 			}
@@ -216,8 +216,8 @@ func removeNode(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
-		done, err := c.RemoveNode(cmd.Context(), pool, roost.NodeID(args[0]))
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+		done, err := c.RemoveNode(cmd.Context(), pool, core.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s is removed from pool %s", args[0], pool)
 	})
 	return cmd
@@ -260,8 +260,8 @@ func hold(o *online, verb string) *cobra.Command {
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
-		node, send, word := roost.NodeID(args[0]), c.Drain, "draining"
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+		node, send, word := core.NodeID(args[0]), c.Drain, "draining"
 		if verb == "down" {
 			send, word = c.Down, "down"
 		}
@@ -281,8 +281,8 @@ func undrain(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
-		done, err := c.Undrain(cmd.Context(), pool, roost.NodeID(args[0]))
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+		done, err := c.Undrain(cmd.Context(), pool, core.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool)
 	})
 	return cmd
@@ -303,8 +303,8 @@ func weightCommand(o *online) *cobra.Command {
 		set, err = readWeight(args[1])
 		return err
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
-		done, err := c.SetWeight(cmd.Context(), pool, roost.NodeID(args[0]), set)
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+		done, err := c.SetWeight(cmd.Context(), pool, core.NodeID(args[0]), set)
 		if err != nil {
 			return err
 		}
@@ -322,7 +322,7 @@ func readWeight(text string) (*float64, error) {
 		return nil, nil
 	}
 	w, err := strconv.ParseFloat(text, 64)
-	if err != nil || !(w >= 1.0/roost.WeightOne && w <= roost.MaxWeight/roost.WeightOne) { // negated to reject NaN
+	if err != nil || !(w >= 1.0/core.WeightOne && w <= core.MaxWeight/core.WeightOne) { // negated to reject NaN
 		return nil, usage("%q is not a valid weight; use a number from 0.001 to 1000, or default", text)
 	}
 	return &w, nil

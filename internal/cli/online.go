@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // online holds the flags that locate a running balancer and select the output format.
@@ -102,7 +102,7 @@ func (o *online) run(f func(*cobra.Command, *client.Client, []string) error) fun
 
 // inPool is like run, for a command that acts on one pool: the pool named by --pool, or the only
 // pool. Checks that need no balancer belong in Args and PreRunE, which run first.
-func (o *online) inPool(f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
+func (o *online) inPool(f func(*cobra.Command, *client.Client, core.PoolID, []string) error) func(*cobra.Command, []string) error {
 	return o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		pool, err := o.one(cmd.Context(), c, o.pool)
 		if err != nil {
@@ -130,9 +130,9 @@ func failed(err error) error {
 }
 
 // one returns the named pool, or the only pool if name is empty.
-func (o *online) one(ctx context.Context, c *client.Client, name string) (roost.PoolID, error) {
+func (o *online) one(ctx context.Context, c *client.Client, name string) (core.PoolID, error) {
 	if name != "" {
-		return roost.PoolID(name), nil
+		return core.PoolID(name), nil
 	}
 	ids, err := pools(ctx, c)
 	if err != nil {
@@ -140,7 +140,7 @@ func (o *online) one(ctx context.Context, c *client.Client, name string) (roost.
 	}
 	switch len(ids) {
 	case 1:
-		return roost.PoolID(ids[0]), nil
+		return core.PoolID(ids[0]), nil
 	case 0:
 		return "", errors.New("the balancer has no pool; add one to its configuration")
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -49,7 +49,7 @@ func (o *online) listPools(cmd *cobra.Command, c *client.Client, _ []string) err
 	return showPools(cmd.OutOrStdout(), ps)
 }
 
-func showPools(w io.Writer, ps []roost.PoolStatus) error {
+func showPools(w io.Writer, ps []core.PoolStatus) error {
 	var rows [][]string
 	for i := range ps {
 		p := &ps[i]
@@ -99,11 +99,11 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 		return nil
 	}
 	fmt.Fprintln(w)
-	return showNodes(w, poolNodes([]roost.PoolStatus{*p}))
+	return showNodes(w, poolNodes([]core.PoolStatus{*p}))
 }
 
 // cameHomeOf formats the share of requests that came home. It rounds down, so that 100 % means all.
-func cameHomeOf(p *roost.PoolStatus) string {
+func cameHomeOf(p *core.PoolStatus) string {
 	if p.CameHome == nil {
 		return ""
 	}
@@ -116,7 +116,7 @@ func cameHomeOf(p *roost.PoolStatus) string {
 
 // homesOf formats a pool's number of homes per key, followed by the configured number if a command
 // overrode it.
-func homesOf(p *roost.PoolStatus) string {
+func homesOf(p *core.PoolStatus) string {
 	if p.ListedHomes == 0 {
 		return strconv.Itoa(p.Homes)
 	}
@@ -137,7 +137,7 @@ func homes(o *online) *cobra.Command {
 		Use:   "homes HOMES|default",
 		Short: "Set how many homes a key of a pool has",
 		Long: fmt.Sprintf("Homes sets how many homes a key has, from 1 to %d. They are used in order as the key's load grows. It overrides the\n"+
-			"configured number, and 'default' restores that.", roost.MaxHomes),
+			"configured number, and 'default' restores that.", core.MaxHomes),
 		Example:           "  roost pools homes 2\n  roost pools homes default",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -145,11 +145,11 @@ func homes(o *online) *cobra.Command {
 	o.registerPool(cmd, cmd.Flags())
 	cmd.PreRunE = func(_ *cobra.Command, args []string) (err error) {
 		if args[0] != "default" {
-			set, err = readHomes(args[0], roost.MaxHomes)
+			set, err = readHomes(args[0], core.MaxHomes)
 		}
 		return err
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, _ []string) error {
 		done, err := c.SetHomes(cmd.Context(), pool, set)
 		if err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const maxCell = 48 // maximum width of all columns but the last; fits an IPv6 address with port
@@ -96,7 +96,7 @@ func weight(w float64) string { return strconv.FormatFloat(w, 'f', -1, 64) }
 // tableVersion formats the table version, called epoch in JSON, using format. It returns "" before
 // the first table exists.
 func tableVersion(format, epoch string) string {
-	if epoch == "" || epoch == (roost.Epoch{}).String() {
+	if epoch == "" || epoch == (core.Epoch{}).String() {
 		return ""
 	}
 	return fmt.Sprintf(format, "table version "+epoch)

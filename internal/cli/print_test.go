@@ -21,8 +21,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // recorded answers the admin API's requests, "METHOD /path?query", with values of its types. A func is asked each time.
@@ -140,63 +140,63 @@ func golden(t *testing.T, name, got string) {
 func hours(n int) time.Time { return time.Now().Add(-time.Duration(n) * time.Hour) }
 
 // healthy is a balancer without problems. Like an older one it sends verdict and duty, and neither health nor admin_state.
-func healthy() *roost.Status {
-	node := func(id roost.NodeID, addr string, in int64) roost.NodeStatus {
-		return roost.NodeStatus{ID: id, Address: addr, Sources: []string{"file"}, Duty: "up", Verdict: "well", Since: hours(30), Weight: 1,
+func healthy() *core.Status {
+	node := func(id core.NodeID, addr string, in int64) core.NodeStatus {
+		return core.NodeStatus{ID: id, Address: addr, Sources: []string{"file"}, Duty: "up", Verdict: "well", Since: hours(30), Weight: 1,
 			Effective: 1, Slots: 1365, InFlight: in, Connections: 2, Requests: 12345}
 	}
-	return &roost.Status{Version: "v1.2.3", Cluster: "roost", Started: hours(76), Ready: true, Config: "5dd92f782954", Revision: 4, Snapshot: 9,
-		Store: roost.StoreStatus{Kind: "sqlite", Path: "/var/lib/roost/roost.db"}, Reload: roost.ReloadStatus{At: hours(30), By: "start", OK: true},
-		Listeners: []roost.ListenerStatus{{Name: "web", Address: "0.0.0.0:443", TLS: true, Connections: 1500,
-			Certificates: []roost.CertStatus{{File: "web.pem", Names: []string{"example.com"}, NotAfter: hours(-24 * 60)}}},
+	return &core.Status{Version: "v1.2.3", Cluster: "roost", Started: hours(76), Ready: true, Config: "5dd92f782954", Revision: 4, Snapshot: 9,
+		Store: core.StoreStatus{Kind: "sqlite", Path: "/var/lib/roost/roost.db"}, Reload: core.ReloadStatus{At: hours(30), By: "start", OK: true},
+		Listeners: []core.ListenerStatus{{Name: "web", Address: "0.0.0.0:443", TLS: true, Connections: 1500,
+			Certificates: []core.CertStatus{{File: "web.pem", Names: []string{"example.com"}, NotAfter: hours(-24 * 60)}}},
 			{Name: "plain", Address: "unix:/run/roost/web.sock", Connections: 3}},
-		Pools: []roost.PoolStatus{{ID: "fn", Epoch: "1.1.4-abcdef01", Digest: "80c1f5a9d2e4", Slots: 4096, Homes: 3, Pins: 1, InFlight: 1204,
-			Spills: 12, Retries: 3, Nodes: []roost.NodeStatus{node("a", "10.0.0.1:8080", 800), node("b", "10.0.0.2:8080", 400),
+		Pools: []core.PoolStatus{{ID: "fn", Epoch: "1.1.4-abcdef01", Digest: "80c1f5a9d2e4", Slots: 4096, Homes: 3, Pins: 1, InFlight: 1204,
+			Spills: 12, Retries: 3, Nodes: []core.NodeStatus{node("a", "10.0.0.1:8080", 800), node("b", "10.0.0.2:8080", 400),
 				node("c", "10.0.0.3:8080", 4)}}}}
 }
 
 // troubled is a balancer with all that can be wrong.
-func troubled() *roost.Status {
+func troubled() *core.Status {
 	s := healthy()
 	s.Ready, s.Store.Fault = false, "the database is locked by another process: stop it"
-	s.Reload = roost.ReloadStatus{At: hours(2), By: "file", Errors: []roost.Mistake{
+	s.Reload = core.ReloadStatus{At: hours(2), By: "file", Errors: []core.Mistake{
 		{File: "roost.yaml", Line: 3, Column: 5, Path: "listeners.web", Code: "unknown", Message: `unknown setting "adress"`, Fix: `did you mean "address"?`},
 		{File: "roost.yaml", Line: 9, Column: 12, Path: "pools.fn.homes", Code: "range", Message: `"9" is out of range (1 to 4)`},
 		{Path: "--homes", Code: "range", Message: "evil\x1b[2J"}}}
 	s.Members = split()
 	s.Listeners[0].Certificates[0].NotAfter = hours(30)
-	s.Listeners[1].Certificates = []roost.CertStatus{{File: "soon.pem", NotAfter: hours(-30).Add(time.Minute)}}
+	s.Listeners[1].Certificates = []core.CertStatus{{File: "soon.pem", NotAfter: hours(-30).Add(time.Minute)}}
 	s.Listeners[1].Retired = true
 	p := &s.Pools[0]
 	p.Notes = []string{"the pin of billing/report names z, which is not a node: left out"}
 	p.Nodes[1].Verdict, p.Nodes[1].Effective, p.Nodes[1].Since, p.Nodes[1].Reason = "dead", 0, hours(3), "connection refused"
 	p.Nodes[2].Verdict, p.Nodes[2].Effective, p.Nodes[2].Since = "ailing", 0.5, hours(5)
 	p.Nodes[0].Duty, p.Nodes[0].Weight, p.Nodes[0].Sources = "draining", 0.5, []string{"api", "file"}
-	p.Nodes[0].Held = &roost.Held{Cause: "operator", Since: hours(1)}
-	s.Pools = append(s.Pools, roost.PoolStatus{ID: "empty", Homes: 2, Nodes: []roost.NodeStatus{}}, roost.PoolStatus{ID: "dark", Homes: 1, Panic: true,
-		Nodes: []roost.NodeStatus{{ID: "10.0.0.9:80", Address: "10.0.0.9:80", Duty: "up", Verdict: "dead", Since: hours(4), Reason: "status 500"}}})
+	p.Nodes[0].Held = &core.Held{Cause: "operator", Since: hours(1)}
+	s.Pools = append(s.Pools, core.PoolStatus{ID: "empty", Homes: 2, Nodes: []core.NodeStatus{}}, core.PoolStatus{ID: "dark", Homes: 1, Panic: true,
+		Nodes: []core.NodeStatus{{ID: "10.0.0.9:80", Address: "10.0.0.9:80", Duty: "up", Verdict: "dead", Since: hours(4), Reason: "status 500"}}})
 	return s
 }
 
 // forgotten is a balancer that is well, and of which somebody forgot something.
-func forgotten() *roost.Status {
+func forgotten() *core.Status {
 	s := healthy()
 	p := &s.Pools[0]
 	past := hours(100)
 	p.Nodes[0].Duty, p.Nodes[0].Effective, p.Nodes[0].InFlight, p.Nodes[0].Connections = "draining", 0, 0, 0
-	p.Nodes[0].Held = &roost.Held{Cause: "operator", Since: past}
-	p.Nodes[1].Duty, p.Nodes[1].Effective, p.Nodes[1].Held = "down", 0, &roost.Held{Cause: "operator", Since: past, Deadline: &past}
+	p.Nodes[0].Held = &core.Held{Cause: "operator", Since: past}
+	p.Nodes[1].Duty, p.Nodes[1].Effective, p.Nodes[1].Held = "down", 0, &core.Held{Cause: "operator", Since: past, Deadline: &past}
 	p.Nodes[2].Weight, p.Nodes[2].ListedWeight = 0.5, 1
 	p.Nodes[0].Sources, p.Nodes[0].Weight, p.Nodes[0].ListedWeight = []string{"api", "file"}, 2, 1
 	p.Homes, p.ListedHomes, p.BeatenPins = 2, 3, 1
 	web := healthy().Pools[0]
 	web.ID = "web"
-	web.Nodes[0].Duty, web.Nodes[0].Held = "draining", &roost.Held{Cause: "operator", Since: hours(23)} // something is open there
-	web.Nodes[1].Duty, web.Nodes[1].Held = "down", &roost.Held{Cause: "operator", Since: time.Now()}    // just now
-	web.Nodes[2].Duty, web.Nodes[2].Held, web.Nodes[2].Effective = "down", &roost.Held{Cause: "agent", Since: past}, 0
+	web.Nodes[0].Duty, web.Nodes[0].Held = "draining", &core.Held{Cause: "operator", Since: hours(23)} // something is open there
+	web.Nodes[1].Duty, web.Nodes[1].Held = "down", &core.Held{Cause: "operator", Since: time.Now()}    // just now
+	web.Nodes[2].Duty, web.Nodes[2].Held, web.Nodes[2].Effective = "down", &core.Held{Cause: "agent", Since: past}, 0
 	s.Pools = append(s.Pools, web)
-	s.Store, s.Members = roost.StoreStatus{Kind: "memory"}, roost.MembersStatus{}
-	s.Reload.Warnings = []roost.Mistake{{File: "/etc/roost.yaml", Path: "loops", Message: "loops: 4 takes effect at the next upgrade or restart; this process keeps using 2", Fix: "run roost upgrade"}}
+	s.Store, s.Members = core.StoreStatus{Kind: "memory"}, core.MembersStatus{}
+	s.Reload.Warnings = []core.Mistake{{File: "/etc/roost.yaml", Path: "loops", Message: "loops: 4 takes effect at the next upgrade or restart; this process keeps using 2", Fix: "run roost upgrade"}}
 	return s
 }
 
@@ -206,12 +206,12 @@ func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 	changed := api.Changed{Revision: 5, Pool: "fn", Epoch: "1.1.5-abcdef01"}
 	mistakes := troubled().Reload.Errors[:2]
 	one, many := healthy(), healthy()
-	many.Pools = append(many.Pools, roost.PoolStatus{ID: "api", Nodes: []roost.NodeStatus{}})
+	many.Pools = append(many.Pools, core.PoolStatus{ID: "api", Nodes: []core.NodeStatus{}})
 	rec := recorded{
 		"GET /status":    one,
 		"GET /pools/fn":  &one.Pools[0],
 		"GET /pools/bad": &troubled().Pools[0],
-		"GET /pools/gone": api.Problem{Title: "Not Found", Status: 404, Code: roost.CodeNoPool,
+		"GET /pools/gone": api.Problem{Title: "Not Found", Status: 404, Code: core.CodeNoPool,
 			Detail: `there is no pool "gone"; 'roost pools' shows them`},
 		"GET /pools/fn/nodes/a":              &one.Pools[0].Nodes[0],
 		"POST /pools/fn/nodes":               changed,
@@ -221,17 +221,17 @@ func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 		"POST /pools/fn/nodes/a/down":        changed,
 		"POST /pools/fn/nodes/a/undrain":     changed,
 		"PATCH /pools/fn":                    changed,
-		"GET /pools/fn/keys/where?key=a%2Fb": api.Key{Pool: "fn", Key: "a/b", Hash: "a4ef737e5adc6ad7", Slot: 2638, Homes: []roost.NodeID{"a", "c"}, Next: []roost.NodeID{"b"}, Epoch: "1.1.4-abcdef01"},
-		"GET /pools/fn/keys/where?key=k":     api.Key{Pool: "fn", Key: "k", Slot: 1, Exception: "pin", Homes: []roost.NodeID{}, Next: []roost.NodeID{}, Epoch: "1.1.4-abcdef01"},
-		"GET /pools/fn/pins": []api.Pin{{Key: "billing/report", Nodes: []roost.NodeID{"c", "a"}, By: "file"}, {Key: "evil\x1b[2J\tkey", Homes: 4, By: "api"},
-			{Key: "long/" + strings.Repeat("x", 80), Nodes: []roost.NodeID{"a", "b", "c", "d", "e", "f"}, By: "api"}},
+		"GET /pools/fn/keys/where?key=a%2Fb": api.Key{Pool: "fn", Key: "a/b", Hash: "a4ef737e5adc6ad7", Slot: 2638, Homes: []core.NodeID{"a", "c"}, Next: []core.NodeID{"b"}, Epoch: "1.1.4-abcdef01"},
+		"GET /pools/fn/keys/where?key=k":     api.Key{Pool: "fn", Key: "k", Slot: 1, Exception: "pin", Homes: []core.NodeID{}, Next: []core.NodeID{}, Epoch: "1.1.4-abcdef01"},
+		"GET /pools/fn/pins": []api.Pin{{Key: "billing/report", Nodes: []core.NodeID{"c", "a"}, By: "file"}, {Key: "evil\x1b[2J\tkey", Homes: 4, By: "api"},
+			{Key: "long/" + strings.Repeat("x", 80), Nodes: []core.NodeID{"a", "b", "c", "d", "e", "f"}, By: "api"}},
 		"GET /pools/other/pins":         []api.Pin{},
 		"PUT /pools/fn/pins":            changed,
 		"DELETE /pools/fn/pins?key=k":   changed,
-		"GET /pools/fn/table":           api.Table{Pool: "fn", Epoch: "1.1.4-abcdef01", Digest: "80c1f5a9d2e4", Slots: 4096, Homes: 3, Shares: []api.Share{{Node: "a", Weight: 1, Slots: 2048}, {Node: "b", Weight: 0.5, Slots: 2048, Closed: true}}, Pins: []api.Pin{{Key: "k", Nodes: []roost.NodeID{"a"}}}},
-		"GET /pools/fn/table?rows=true": api.Table{Pool: "fn", Slots: 2, Shares: []api.Share{}, Pins: []api.Pin{}, Rows: [][]roost.NodeID{{"a", "b"}, {"b", "a"}}},
-		"GET /config":                   api.Config{Digest: "5dd92f782954", Files: []string{"/etc/roost.yaml"}, YAML: "listeners:\n  web: { address: \":80\" }\n", Reload: roost.ReloadStatus{At: at, By: "start", OK: true}},
-		"POST /reload":                  api.Reload{OK: true, Digest: "6ee92f782954", Changes: []string{"pools.fn: homes 3 → 2", "listeners.web: added"}, Warnings: []roost.Mistake{{File: "roost.yaml", Line: 2, Column: 1, Message: "no route uses this pool"}}},
+		"GET /pools/fn/table":           api.Table{Pool: "fn", Epoch: "1.1.4-abcdef01", Digest: "80c1f5a9d2e4", Slots: 4096, Homes: 3, Shares: []api.Share{{Node: "a", Weight: 1, Slots: 2048}, {Node: "b", Weight: 0.5, Slots: 2048, Closed: true}}, Pins: []api.Pin{{Key: "k", Nodes: []core.NodeID{"a"}}}},
+		"GET /pools/fn/table?rows=true": api.Table{Pool: "fn", Slots: 2, Shares: []api.Share{}, Pins: []api.Pin{}, Rows: [][]core.NodeID{{"a", "b"}, {"b", "a"}}},
+		"GET /config":                   api.Config{Digest: "5dd92f782954", Files: []string{"/etc/roost.yaml"}, YAML: "listeners:\n  web: { address: \":80\" }\n", Reload: core.ReloadStatus{At: at, By: "start", OK: true}},
+		"POST /reload":                  api.Reload{OK: true, Digest: "6ee92f782954", Changes: []string{"pools.fn: homes 3 → 2", "listeners.web: added"}, Warnings: []core.Mistake{{File: "roost.yaml", Line: 2, Column: 1, Message: "no route uses this pool"}}},
 		"POST /reload?dry_run=true":     api.Reload{Digest: "5dd92f782954", Changes: []string{}, Errors: mistakes},
 		"GET /events?follow=false": []api.Event{{ID: 7, Time: at, Level: "info", Message: "node is well", Attrs: json.RawMessage(`{"pool":"fn","node":"a","n":3,"why":"two words","e":""}`)},
 			{ID: 8, Time: at, Level: "error", Message: "evil\x1b[2J", Attrs: json.RawMessage(`{}`)}},
@@ -241,17 +241,17 @@ func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 	}
 	bad := maps.Clone(rec)
 	bad["GET /status"] = troubled()
-	bad["GET /config"] = api.Config{Digest: "5dd92f782954", Files: []string{}, YAML: "a: b\n", Reload: roost.ReloadStatus{At: at, By: "signal", Errors: mistakes}}
+	bad["GET /config"] = api.Config{Digest: "5dd92f782954", Files: []string{}, YAML: "a: b\n", Reload: core.ReloadStatus{At: at, By: "signal", Errors: mistakes}}
 	bad["POST /reload"] = api.Reload{OK: true, Digest: "5dd92f782954", Changes: []string{}}
 	bad["POST /reload?dry_run=true"] = api.Reload{OK: true, Digest: "5dd92f782954", Changes: []string{"pools.fn: added"}}
 	bad["POST /upgrade"] = api.Upgrade{Version: "v1.3.0", PID: 4711}
-	last := api.Problem{Title: "Conflict", Status: 409, Code: roost.CodeLastNode, Detail: "a is the last open node of fn; --force drains it anyway"}
+	last := api.Problem{Title: "Conflict", Status: 409, Code: core.CodeLastNode, Detail: "a is the last open node of fn; --force drains it anyway"}
 	bad["POST /pools/dark/nodes/a/drain"] = last
 	bad["GET /pools/dark/pins"] = api.Problem{Title: "Unauthorized", Status: 401, Detail: "send Authorization: Bearer with the token"}
 	bad["GET /events?follow=false"] = []api.Event{}
-	bad["POST /explain"] = api.Problem{Title: "Unprocessable Entity", Status: 422, Code: roost.CodeBadChange, Detail: `there is no listener "x"; available: web`}
+	bad["POST /explain"] = api.Problem{Title: "Unprocessable Entity", Status: 422, Code: core.CodeBadChange, Detail: `there is no listener "x"; available: web`}
 	well, ill, left := rec.serve(t), bad.serve(t), recorded{"GET /status": forgotten(), "GET /config": rec["GET /config"], "GET /pools/fn/pins": []api.Pin{
-		{Key: "k", Nodes: []roost.NodeID{"c"}, By: "api", ListedNodes: []roost.NodeID{"a", "b"}}, {Key: "l", Homes: 2, By: "api", ListedHomes: 3}}}.serve(t)
+		{Key: "k", Nodes: []core.NodeID{"c"}, By: "api", ListedNodes: []core.NodeID{"a", "b"}}, {Key: "l", Homes: 2, By: "api", ListedHomes: 3}}}.serve(t)
 	for _, c := range []struct{ name, socket, args string }{
 		{"status", well, "status"}, {"status-troubled", ill, "status"},
 		{"status-forgotten", left, "status"}, {"nodes-weighed", left, "nodes"}, {"config-beaten", left, "config"}, {"keys-beaten", left, "keys --pool fn"},
@@ -367,7 +367,7 @@ func TestWaitFailsWhenConditionBecomesImpossible(t *testing.T) {
 	if got.code != exitFail || got.err != "roost: a takes traffic again: it was undrained during the wait\n" {
 		t.Error(got)
 	}
-	gone := api.Problem{Status: 404, Code: roost.CodeNoNode, Detail: "there is no node a"}
+	gone := api.Problem{Status: 404, Code: core.CodeNoNode, Detail: "there is no node a"}
 	rec["GET /pools/fn/nodes/a"] = gone
 	if got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...); got.code != exitOK {
 		t.Error(got) // nothing can be open there
@@ -407,8 +407,8 @@ type writer func([]byte) (int, error)
 func (w writer) Write(b []byte) (int, error) { return w(b) }
 
 func TestBalancerLookupPrefersFlagsThenEnvironmentThenDefault(t *testing.T) {
-	other := recorded{"GET /status": &roost.Status{Version: "other", Ready: true, Reload: roost.ReloadStatus{OK: true}}}.serve(t)
-	named := recorded{"GET /status": &roost.Status{Version: "named", Ready: true, Reload: roost.ReloadStatus{OK: true}}}.serve(t)
+	other := recorded{"GET /status": &core.Status{Version: "other", Ready: true, Reload: core.ReloadStatus{OK: true}}}.serve(t)
+	named := recorded{"GET /status": &core.Status{Version: "named", Ready: true, Reload: core.ReloadStatus{OK: true}}}.serve(t)
 	t.Setenv("ROOST_ADMIN", "127.0.0.1:1")
 	t.Setenv("ROOST_SOCKET", other)
 	for want, args := range map[string][]string{"other": {"version"}, "named": asking(named, "version")} {

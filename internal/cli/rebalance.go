@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -33,10 +33,10 @@ func rebalanceCommand() *cobra.Command {
 	o.registerPool(cmd, cmd.PersistentFlags())
 	w.register(cmd.PersistentFlags(), "no group is moving or split")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		if err := awaitMoves(cmd, c, &w, roost.PoolID(o.pool), false); err != nil {
+		if err := awaitMoves(cmd, c, &w, core.PoolID(o.pool), false); err != nil {
 			return err
 		}
-		pools, err := poolMoves(cmd.Context(), c, roost.PoolID(o.pool))
+		pools, err := poolMoves(cmd.Context(), c, core.PoolID(o.pool))
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func rebalanceCommand() *cobra.Command {
 }
 
 func rebalanceAction(o *online, w *waiting, done string) func(*cobra.Command, []string) error {
-	return o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	return o.inPool(func(cmd *cobra.Command, c *client.Client, pool core.PoolID, _ []string) error {
 		m, err := c.Rebalance(cmd.Context(), pool, cmd.Name())
 		if err != nil {
 			return err
@@ -82,7 +82,7 @@ func rebalanceAction(o *online, w *waiting, done string) func(*cobra.Command, []
 }
 
 // poolMoves returns the move status of one pool or, if pool is empty, of all pools with moves.
-func poolMoves(ctx context.Context, c *client.Client, pool roost.PoolID) ([]api.PoolMoves, error) {
+func poolMoves(ctx context.Context, c *client.Client, pool core.PoolID) ([]api.PoolMoves, error) {
 	if pool != "" {
 		m, err := c.Moves(ctx, pool)
 		if err != nil {
@@ -100,7 +100,7 @@ func poolMoves(ctx context.Context, c *client.Client, pool roost.PoolID) ([]api.
 	return found, err
 }
 
-func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool roost.PoolID, started bool) error {
+func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool core.PoolID, started bool) error {
 	return w.until(cmd, "every group is on one node", "the moves continue", func(ctx context.Context) (string, error) {
 		pools, err := poolMoves(ctx, c, pool)
 		for _, m := range pools {
@@ -149,7 +149,7 @@ func showMoves(w io.Writer, pools []api.PoolMoves) error {
 	return nil
 }
 
-func memoryOf(n roost.NodeLoad) string {
+func memoryOf(n core.NodeLoad) string {
 	if n.Memory == 0 {
 		return ""
 	}

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 )
 
 // inTurn gives one answer after the other; the last stays.
@@ -23,8 +23,8 @@ func TestMovesAreShown(t *testing.T) {
 	p := &s.Pools[0]
 	p.Minority = true
 	p.Nodes[0].Ports, p.Nodes[0].Public = map[string]string{"web": "[fd00::1]:8080", "mqtt": "[fd00::1]:1883"}, "a.example"
-	p.Moves = &roost.MovesStatus{Rebalance: "stopped", Connections: 6000, Strays: 40, SplitGroups: 2, Waiting: 7, Moved: 1200, Paused: true,
-		Nodes: []roost.NodeLoad{{ID: "a", Open: 4040, Connections: 4000, Share: 3000, Memory: 0.91, Full: true}, {ID: "b", Open: 1960, Connections: 2000, Share: 3000}}}
+	p.Moves = &core.MovesStatus{Rebalance: "stopped", Connections: 6000, Strays: 40, SplitGroups: 2, Waiting: 7, Moved: 1200, Paused: true,
+		Nodes: []core.NodeLoad{{ID: "a", Open: 4040, Connections: 4000, Share: 3000, Memory: 0.91, Full: true}, {ID: "b", Open: 1960, Connections: 2000, Share: 3000}}}
 	m := api.PoolMoves{Pool: "fn", MovesStatus: *p.Moves}
 	socket := recorded{"GET /status": s, "GET /pools/fn/rebalance": m, "POST /pools/fn/rebalance/stop": m}.serve(t)
 	var all strings.Builder
@@ -37,7 +37,7 @@ func TestMovesAreShown(t *testing.T) {
 func TestOrdinaryMovesAreNoProblem(t *testing.T) {
 	t.Parallel()
 	s := healthy()
-	s.Pools[0].Moves = &roost.MovesStatus{Rebalance: "running", Waiting: 3, Paused: true, Nodes: []roost.NodeLoad{{ID: "a", Memory: 0.5}}}
+	s.Pools[0].Moves = &core.MovesStatus{Rebalance: "running", Waiting: 3, Paused: true, Nodes: []core.NodeLoad{{ID: "a", Memory: 0.5}}}
 	if wrong, said := problems.Find(s, &problems.Traffic{}, time.Now()), remarks(s, time.Now()); len(wrong) != 0 || len(said) != 2 {
 		t.Errorf("problems %v, remarks %q", wrong, said)
 	}
@@ -46,7 +46,7 @@ func TestOrdinaryMovesAreNoProblem(t *testing.T) {
 func TestARebalanceIsAwaitedUntilNoGroupIsSplit(t *testing.T) {
 	t.Parallel()
 	moves := func(state string, strays int) api.PoolMoves {
-		return api.PoolMoves{Pool: "fn", MovesStatus: roost.MovesStatus{Rebalance: state, Strays: strays, SplitGroups: min(strays, 1)}}
+		return api.PoolMoves{Pool: "fn", MovesStatus: core.MovesStatus{Rebalance: state, Strays: strays, SplitGroups: min(strays, 1)}}
 	}
 	socket := recorded{"POST /pools/fn/rebalance/start": moves("running", 0),
 		"GET /pools/fn/rebalance": inTurn(moves("running", 0), moves("idle", 3), moves("idle", 0), moves("stopped", 0))}.serve(t)
@@ -62,8 +62,8 @@ func TestARebalanceIsAwaitedUntilNoGroupIsSplit(t *testing.T) {
 
 func TestADrainIsAwaitedOnAllBalancers(t *testing.T) {
 	t.Parallel()
-	pool := func(open, owns int) roost.PoolStatus {
-		return roost.PoolStatus{Moves: &roost.MovesStatus{Nodes: []roost.NodeLoad{{ID: "b", Open: 9}, {ID: "a", Open: open, Connections: owns}}}}
+	pool := func(open, owns int) core.PoolStatus {
+		return core.PoolStatus{Moves: &core.MovesStatus{Nodes: []core.NodeLoad{{ID: "b", Open: 9}, {ID: "a", Open: open, Connections: owns}}}}
 	}
 	rec, _ := waits(0)
 	rec["GET /pools/fn"] = inTurn(pool(0, 5), pool(2, 0), pool(0, 0))

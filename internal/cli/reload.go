@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -138,9 +138,9 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 
 // diagnostics converts mistakes to the form that 'roost check' prints. It includes no source lines,
 // because the files are on the balancer's machine.
-func diagnostics(errs, warnings []roost.Mistake) config.Diagnostics {
+func diagnostics(errs, warnings []core.Mistake) config.Diagnostics {
 	var ds config.Diagnostics
-	for i, ms := range [][]roost.Mistake{errs, warnings} {
+	for i, ms := range [][]core.Mistake{errs, warnings} {
 		for _, m := range ms {
 			ds = append(ds, config.Diagnostic{Severity: []config.Severity{config.Error, config.Warning}[i], Code: config.Code(m.Code),
 				File: m.File, Line: m.Line, Col: m.Column, Path: m.Path, Message: m.Message, Fix: m.Fix})

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -19,8 +19,8 @@ const staleDrainAge = 24 * time.Hour
 
 // remarks lists conditions that are not problems but are easy to forget, such as manual changes
 // still in effect and pending settings.
-func remarks(s *roost.Status, now time.Time) (lines []string) {
-	for _, check := range []func(*roost.Status, time.Time) []string{
+func remarks(s *core.Status, now time.Time) (lines []string) {
+	for _, check := range []func(*core.Status, time.Time) []string{
 		proxiedServices, forgottenHolds, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions,
 	} {
 		lines = append(lines, check(s, now)...)
@@ -29,13 +29,13 @@ func remarks(s *roost.Status, now time.Time) (lines []string) {
 }
 
 // proxiedServices reports local services whose connections are relayed, which adds overhead.
-func proxiedServices(s *roost.Status, _ time.Time) []string {
+func proxiedServices(s *core.Status, _ time.Time) []string {
 	return relayedServices(s.Services, "service ")
 }
 
 // forgottenHolds reports nodes that have been down, drained or draining for a long time, or since
 // before the configuration was last read.
-func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
+func forgottenHolds(s *core.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
@@ -44,9 +44,9 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 			}
 			state, lift := "drained", ""
 			switch open := n.InFlight + max(n.Connections, clusterConnections(&s.Pools[i], n.ID)); {
-			case n.Duty == roost.DutyDown.String() && n.Held.Deadline != nil:
+			case n.Duty == core.DutyDown.String() && n.Held.Deadline != nil:
 				state = "down, because its drain deadline has passed"
-			case n.Duty == roost.DutyDown.String():
+			case n.Duty == core.DutyDown.String():
 				state = "down"
 			case open > 0 && (n.Held.Deadline != nil || now.Sub(n.Held.Since) < staleDrainAge):
 				continue
@@ -63,10 +63,10 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 }
 
 // oneNodeLeft reports pools in which only one of several nodes takes traffic.
-func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
+func oneNodeLeft(s *core.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
-		var takes []roost.NodeID
+		var takes []core.NodeID
 		for j := range p.Nodes {
 			if p.Nodes[j].Effective > 0 {
 				takes = append(takes, p.Nodes[j].ID)
@@ -83,7 +83,7 @@ func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
 // overridden, and how to undo that.
 type overridden struct{ what, lift string }
 
-func findOverridden(s *roost.Status) (found []overridden) {
+func findOverridden(s *core.Status) (found []overridden) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
 		flag := problems.PoolFlag(s, p.ID)
@@ -108,7 +108,7 @@ func findOverridden(s *roost.Status) (found []overridden) {
 	return found
 }
 
-func overriddenSettings(s *roost.Status, _ time.Time) (lines []string) {
+func overriddenSettings(s *core.Status, _ time.Time) (lines []string) {
 	for _, b := range findOverridden(s) {
 		lines = append(lines, b.what+"; "+b.lift)
 	}
@@ -117,7 +117,7 @@ func overriddenSettings(s *roost.Status, _ time.Time) (lines []string) {
 
 // pendingSettings reports the warnings of the last reload, including settings that take effect only
 // after a restart.
-func pendingSettings(s *roost.Status, _ time.Time) (lines []string) {
+func pendingSettings(s *core.Status, _ time.Time) (lines []string) {
 	for i := range s.Reload.Warnings {
 		w := &s.Reload.Warnings[i]
 		text := w.Message
@@ -130,7 +130,7 @@ func pendingSettings(s *roost.Status, _ time.Time) (lines []string) {
 }
 
 // unsavedChanges reports changes that would be lost at a restart.
-func unsavedChanges(s *roost.Status, _ time.Time) []string {
+func unsavedChanges(s *core.Status, _ time.Time) []string {
 	if s.Store.Kind != "memory" || s.Revision == 0 || len(s.Members.Members) > 1 {
 		return nil
 	}
@@ -138,7 +138,7 @@ func unsavedChanges(s *roost.Status, _ time.Time) []string {
 }
 
 // versions reports a member that runs a different version, which suggests an unfinished upgrade.
-func versions(s *roost.Status, _ time.Time) []string {
+func versions(s *core.Status, _ time.Time) []string {
 	for i := range s.Members.Members {
 		if m := &s.Members.Members[i]; m.Heard && m.Version != "" && m.Version != s.Version && s.Version != "" {
 			return []string{line("%s runs version %s, and this balancer %s", m.ID, m.Version, s.Version)}

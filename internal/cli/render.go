@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/client"
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/format/human"
 	"roost/internal/render"
 	"roost/internal/render/deploy"
@@ -34,16 +34,16 @@ func renderCommand() *cobra.Command {
 	}
 	template := renderFor("template NAME", "another program, from a template", "the output of the template of render.NAME")
 	template.Args = arguments(1, 1)
-	cmd.AddCommand(renderFor(roost.Nginx, "nginx", "a file for the http context of nginx, such as one in conf.d"),
-		renderFor(roost.HAProxy, "HAProxy", "a file for HAProxy 2.6 and later, which can be loaded along with others (-f)"), template)
+	cmd.AddCommand(renderFor(core.Nginx, "nginx", "a file for the http context of nginx, such as one in conf.d"),
+		renderFor(core.HAProxy, "HAProxy", "a file for HAProxy 2.6 and later, which can be loaded along with others (-f)"), template)
 	return cmd
 }
 
 // renderText renders the configuration file for another program, using its entry under render if
 // there is one. acme is nil unless a running balancer has automatic certificates.
-func renderText(name string, cfg *roost.Config, acme *roost.ACMEStatus) (*render.Output, error) {
-	automatic := slices.IndexFunc(cfg.Listeners, func(l roost.Listener) bool { return l.TLS != nil && l.TLS.ACME != nil })
-	switch i := slices.IndexFunc(cfg.Render, func(r roost.Render) bool { return strings.EqualFold(r.Name, name) }); {
+func renderText(name string, cfg *core.Config, acme *core.ACMEStatus) (*render.Output, error) {
+	automatic := slices.IndexFunc(cfg.Listeners, func(l core.Listener) bool { return l.TLS != nil && l.TLS.ACME != nil })
+	switch i := slices.IndexFunc(cfg.Render, func(r core.Render) bool { return strings.EqualFold(r.Name, name) }); {
 	case i >= 0 && acme != nil:
 		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i], reportedCertificates{acme, cfg}))
 	case automatic >= 0:
@@ -51,25 +51,25 @@ func renderText(name string, cfg *roost.Config, acme *roost.ACMEStatus) (*render
 			"run 'roost serve' with %s under render in its configuration", cfg.Listeners[automatic].Name, name)
 	case i >= 0:
 		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i], nil))
-	case name == roost.Nginx:
-		return render.Nginx(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}, nil))
-	case name == roost.HAProxy:
-		return render.HAProxy(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}, nil))
+	case name == core.Nginx:
+		return render.Nginx(cfg, deploy.Inspect(cfg, &core.Render{Name: name}, nil))
+	case name == core.HAProxy:
+		return render.HAProxy(cfg, deploy.Inspect(cfg, &core.Render{Name: name}, nil))
 	}
 	return nil, fmt.Errorf("the configuration has no %q under render", name)
 }
 
 // reportedCertificates is a deploy.Automatic for the certificates of a running balancer.
 type reportedCertificates struct {
-	status *roost.ACMEStatus
-	cfg    *roost.Config
+	status *core.ACMEStatus
+	cfg    *core.Config
 }
 
 func (r reportedCertificates) Thumbprint() string { return r.status.Thumbprint }
 
 func (r reportedCertificates) File(name string) (path string, obtained time.Time) {
 	all := r.status.Certificates
-	i, found := slices.BinarySearchFunc(all, name, func(c roost.AutoCertStatus, name string) int { return cmp.Compare(c.Name, name) })
+	i, found := slices.BinarySearchFunc(all, name, func(c core.AutoCertStatus, name string) int { return cmp.Compare(c.Name, name) })
 	if !found || all[i].Obtained == nil {
 		return "", time.Time{}
 	}
@@ -88,7 +88,7 @@ func renderFor(name, program, what string) *cobra.Command {
 	}
 	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of the running balancer's")
 	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
-	print := func(cmd *cobra.Command, cfg *roost.Config, acme *roost.ACMEStatus) error {
+	print := func(cmd *cobra.Command, cfg *core.Config, acme *core.ACMEStatus) error {
 		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg, acme)
 		if err != nil {
 			return &failure{code: exitFail, err: err}
@@ -137,7 +137,7 @@ func renderFor(name, program, what string) *cobra.Command {
 
 // runningConfig returns the configuration of a running balancer, including nodes added by commands,
 // agents and node sources.
-func runningConfig(ctx context.Context, c *client.Client) (*roost.Config, config.Diagnostics, error) {
+func runningConfig(ctx context.Context, c *client.Client) (*core.Config, config.Diagnostics, error) {
 	answer, err := c.Config(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -154,7 +154,7 @@ func runningConfig(ctx context.Context, c *client.Client) (*roost.Config, config
 }
 
 // renderProblems reports rendered files that are not in effect in their programs.
-func showRendered(b *strings.Builder, all []roost.RenderStatus, now time.Time) {
+func showRendered(b *strings.Builder, all []core.RenderStatus, now time.Time) {
 	for _, r := range all {
 		fmt.Fprintln(b, line("render %s: %s, %s for %s, %s", r.Name, r.File, strings.ReplaceAll(r.State, "_", " "), human.DurationTwoUnits(now.Sub(r.Since)), human.Count(int64(r.Reloads), "reload")))
 		var notes []string

@@ -18,8 +18,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/serve"
 	"roost/internal/services/supervisor"
 )
@@ -109,7 +109,7 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 	serve.LimitMemory()
 	listening := make(chan struct{})
 	o := serve.Options{Version: version(), LogTo: plainLog{cmd.ErrOrStderr()}, TemporaryState: true}
-	o.Listening = func([]roost.ListenerStatus) {
+	o.Listening = func([]core.ListenerStatus) {
 		printStartupHint(cmd.ErrOrStderr(), cfg, f)
 		close(listening)
 	}
@@ -179,7 +179,7 @@ const drainTime = 10 * time.Second
 const shutdownNoticeDelay = 1500 * time.Millisecond
 
 // printStartupHint prints the program's listeners and the command that shows its state.
-func printStartupHint(w io.Writer, cfg *roost.Config, f config.Flags) {
+func printStartupHint(w io.Writer, cfg *core.Config, f config.Flags) {
 	s := cfg.Services[0]
 	ask := ""
 	switch f.Socket {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -72,12 +72,12 @@ func (o *online) listServices(cmd *cobra.Command, c *client.Client, _ []string) 
 	return err
 }
 
-func worstFirst(all []roost.ServiceStatus) {
-	slices.SortStableFunc(all, func(a, b roost.ServiceStatus) int { return cmp.Compare(severity(&b), severity(&a)) })
+func worstFirst(all []core.ServiceStatus) {
+	slices.SortStableFunc(all, func(a, b core.ServiceStatus) int { return cmp.Compare(severity(&b), severity(&a)) })
 }
 
 // severity ranks a service for sorting. It is highest if clients are refused.
-func severity(s *roost.ServiceStatus) int {
+func severity(s *core.ServiceStatus) int {
 	switch {
 	case s.Refusing:
 		return 3
@@ -91,7 +91,7 @@ func severity(s *roost.ServiceStatus) int {
 
 // serviceProblems lists the problems of local services. The messages are not truncated, since they
 // include advice.
-func serviceProblems(all []roost.ServiceStatus, begin string) (lines []string) {
+func serviceProblems(all []core.ServiceStatus, begin string) (lines []string) {
 	for i := range all {
 		if s := &all[i]; s.Problem != "" {
 			lines = append(lines, line("%s%s: %s", begin, s.ID, s.Problem))
@@ -101,7 +101,7 @@ func serviceProblems(all []roost.ServiceStatus, begin string) (lines []string) {
 }
 
 // relayedServices lists the local services whose connections are relayed through the balancer.
-func relayedServices(all []roost.ServiceStatus, begin string) (lines []string) {
+func relayedServices(all []core.ServiceStatus, begin string) (lines []string) {
 	for i := range all {
 		if s := &all[i]; s.Relayed != "" {
 			lines = append(lines, line("%s%s: %s; its connections go through the balancer, so it sees all clients as 127.0.0.1", begin, s.ID, s.Relayed))
@@ -111,7 +111,7 @@ func relayedServices(all []roost.ServiceStatus, begin string) (lines []string) {
 }
 
 // awakeServices lists the reasons that local services woke up or are kept running.
-func awakeServices(all []roost.ServiceStatus) (lines []string) {
+func awakeServices(all []core.ServiceStatus) (lines []string) {
 	for i := range all {
 		s := &all[i]
 		var reasons []string
@@ -128,7 +128,7 @@ func awakeServices(all []roost.ServiceStatus) (lines []string) {
 	return lines
 }
 
-func showServices(w io.Writer, all []roost.ServiceStatus, now time.Time) error {
+func showServices(w io.Writer, all []core.ServiceStatus, now time.Time) error {
 	var rows [][]string
 	for i := range all {
 		s := &all[i]
@@ -170,12 +170,12 @@ type serviceAction struct {
 	verb, short, long string
 	// look compares the status s with the status before the command. It returns a message if the
 	// command has completed, "" if it is pending, or an error if it has failed.
-	look func(before, s *roost.ServiceStatus) (string, error)
+	look func(before, s *core.ServiceStatus) (string, error)
 }
 
 // serviceActions lists the subcommands. It is read-only.
 var serviceActions = []serviceAction{
-	{"wake", "Start or thaw a service", "Wake starts or thaws a service before a client connects.", func(before, s *roost.ServiceStatus) (string, error) {
+	{"wake", "Start or thaw a service", "Wake starts or thaws a service before a client connects.", func(before, s *core.ServiceStatus) (string, error) {
 		switch {
 		case s.State != "running":
 			return "", cannotStart(before, s)
@@ -185,7 +185,7 @@ var serviceActions = []serviceAction{
 		return "is running; waking took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 	}},
 	{"sleep", "Freeze an idle service", "Sleep freezes a service without waiting for its idle time. It keeps its memory and connections, and uses no CPU until\n" +
-		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *roost.ServiceStatus) (string, error) {
+		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *core.ServiceStatus) (string, error) {
 		switch s.State {
 		case "frozen":
 			return "is frozen; the next byte wakes it", nil
@@ -197,7 +197,7 @@ var serviceActions = []serviceAction{
 		return "", cannotStart(before, s)
 	}},
 	{"stop", "Stop a service; the next connection starts it", "Stop stops a service. Open connections may finish for 10 s. The next connection starts it again; to keep clients out,\n" +
-		"remove its listener from the configuration.", func(before, s *roost.ServiceStatus) (string, error) {
+		"remove its listener from the configuration.", func(before, s *core.ServiceStatus) (string, error) {
 		switch {
 		case s.State == "stopped":
 			return "is stopped; the next connection starts it", nil
@@ -206,7 +206,7 @@ var serviceActions = []serviceAction{
 		}
 		return "", nil
 	}},
-	{"restart", "Stop and start a service", "Restart stops and starts a service. Open connections may finish for 10 s, and new ones wait.", func(before, s *roost.ServiceStatus) (string, error) {
+	{"restart", "Stop and start a service", "Restart stops and starts a service. Open connections may finish for 10 s, and new ones wait.", func(before, s *core.ServiceStatus) (string, error) {
 		if s.State == "running" && s.Starts > before.Starts {
 			return "is running again; starting took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 		}
@@ -216,7 +216,7 @@ var serviceActions = []serviceAction{
 
 // cannotStart returns the service's problem as an error if the problem is new since before or the
 // service is paused.
-func cannotStart(before, s *roost.ServiceStatus) error {
+func cannotStart(before, s *core.ServiceStatus) error {
 	if s.Problem != "" && (s.State == "paused" || s.Problem != before.Problem) {
 		return errors.New(s.Problem)
 	}
@@ -246,7 +246,7 @@ func serviceActionCommand(o *online, wish *serviceAction) *cobra.Command {
 		return nil
 	}
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		id := roost.ServiceID(args[0])
+		id := core.ServiceID(args[0])
 		before, err := c.Service(cmd.Context(), id)
 		if err != nil {
 			return err
@@ -311,7 +311,7 @@ func serviceLogs(o *online) *cobra.Command {
 		return nil
 	}
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		err := c.ServiceLogs(cmd.Context(), roost.ServiceID(args[0]), lines, follow, cmd.OutOrStdout())
+		err := c.ServiceLogs(cmd.Context(), core.ServiceID(args[0]), lines, follow, cmd.OutOrStdout())
 		switch {
 		case follow && cmd.Context().Err() != nil:
 			return nil // Ctrl-C is the normal way to stop

@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // shop is a service that is well, or what changes make of it.
-func shop(changes ...func(*roost.ServiceStatus)) roost.ServiceStatus {
+func shop(changes ...func(*core.ServiceStatus)) core.ServiceStatus {
 	woken := time.Now().Add(-200 * time.Second)
-	s := roost.ServiceStatus{ID: "shop", State: "running", Since: woken, Starts: 1, Wakes: 3, Started: &woken, Woken: &woken, WakeSeconds: 0.0712,
+	s := core.ServiceStatus{ID: "shop", State: "running", Since: woken, Starts: 1, Wakes: 3, Started: &woken, Woken: &woken, WakeSeconds: 0.0712,
 		Address: "0.0.0.0:80", Port: 3000, Connections: 1204, Instances: 1, Processes: 3, CPUSeconds: 2.5, Memory: 54 << 20}
 	for _, change := range changes {
 		change(&s)
@@ -23,35 +23,35 @@ func shop(changes ...func(*roost.ServiceStatus)) roost.ServiceStatus {
 	return s
 }
 
-func in(state string, starts int, problem string) func(*roost.ServiceStatus) {
-	return func(s *roost.ServiceStatus) { s.State, s.Starts, s.Problem = state, starts, problem }
+func in(state string, starts int, problem string) func(*core.ServiceStatus) {
+	return func(s *core.ServiceStatus) { s.State, s.Starts, s.Problem = state, starts, problem }
 }
 
 func TestServicesAreShownWorstFirst(t *testing.T) {
 	t.Parallel()
-	all := []roost.ServiceStatus{
-		shop(func(s *roost.ServiceStatus) {
+	all := []core.ServiceStatus{
+		shop(func(s *core.ServiceStatus) {
 			s.WokenBy, s.KeptUpBy = "192.0.2.7:51234", "a connection from 192.0.2.9:40000 is open"
 		}),
-		shop(func(s *roost.ServiceStatus) {
+		shop(func(s *core.ServiceStatus) {
 			s.ID, s.Relayed = "old", "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required"
 		}),
-		shop(in("paused", 4, "exited with status 1 after 0.3 s; last output: Cannot find module 'express'"), func(s *roost.ServiceStatus) {
+		shop(in("paused", 4, "exited with status 1 after 0.3 s; last output: Cannot find module 'express'"), func(s *core.ServiceStatus) {
 			s.ID, s.Refusing, s.Instances, s.Connections, s.Memory, s.WakeSeconds = "blog", true, 0, 0, 0, 0
 		}),
-		shop(in("stopped", 0, ""), func(s *roost.ServiceStatus) {
+		shop(in("stopped", 0, ""), func(s *core.ServiceStatus) {
 			s.ID, s.Woken, s.Started, s.Instances, s.Connections, s.Memory = "rare", nil, nil, 0, 0, 0
 		}),
 	}
 	status := healthy()
 	status.Services = all
-	status.Announced = []roost.AnnouncedStatus{
-		{ID: "admin", State: "left_out", LeftOut: []roost.LeftOut{{Name: "admin.example.net", From: "app7", Reason: `no rule of "announced" allows this name`}}},
+	status.Announced = []core.AnnouncedStatus{
+		{ID: "admin", State: "left_out", LeftOut: []core.LeftOut{{Name: "admin.example.net", From: "app7", Reason: `no rule of "announced" allows this name`}}},
 		{ID: "wiki", State: "served", Protocol: "http", Domains: []string{"a.example.com", "b.example.com", "c.example.com", "d.example.com"},
-			Nodes: []roost.AnnouncedNode{{Address: "10.0.0.13:80", From: "app3", State: "up"}, {Address: "10.0.0.15:80", From: "app5", State: "down", Reason: "connection refused"}}},
+			Nodes: []core.AnnouncedNode{{Address: "10.0.0.13:80", From: "app3", State: "up"}, {Address: "10.0.0.15:80", From: "app5", State: "down", Reason: "connection refused"}}},
 	}
 	with := recorded{"GET /services": all, "GET /announced": status.Announced, "GET /status": status}.serve(t)
-	without := recorded{"GET /services": []roost.ServiceStatus{}, "GET /announced": []roost.AnnouncedStatus{}}.serve(t)
+	without := recorded{"GET /services": []core.ServiceStatus{}, "GET /announced": []core.AnnouncedStatus{}}.serve(t)
 	for name, c := range map[string]struct{ socket, args string }{"services": {with, "services"}, "services-none": {without, "services ls"}, "status-services": {with, "status"}} {
 		got := call(t.Context(), asking(c.socket, strings.Fields(c.args)...)...)
 		golden(t, name+".txt", "$ roost "+c.args+"\n"+got.String())
@@ -67,22 +67,22 @@ func TestServiceActionsCompleteOrReportFailure(t *testing.T) {
 	const old, problem = "listens on no port", `listens on port 3001, not 3000; set "port: 3001"`
 	for _, c := range []struct {
 		verb   string
-		states []func(*roost.ServiceStatus) // before, at once, and then look by look
+		states []func(*core.ServiceStatus) // before, at once, and then look by look
 		code   int
 		want   string
 	}{
-		{"wake", []func(*roost.ServiceStatus){stopped, starting, starting, in("running", 2, "")}, exitOK, "shop is running; waking took 71 ms\n"},
-		{"wake", []func(*roost.ServiceStatus){running, running}, exitOK, "shop is already running\n"},
-		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("starting", 2, old), in("starting", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
-		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("paused", 2, old)}, exitFail, "roost: shop: " + old + "\n"},
-		{"wake", []func(*roost.ServiceStatus){stopped, starting}, exitTimeout, "roost: not done after 2s; shop is starting, and the operation continues\n"},
-		{"sleep", []func(*roost.ServiceStatus){running, frozen}, exitOK, "shop is frozen; the next byte wakes it\n"},
-		{"sleep", []func(*roost.ServiceStatus){running, running}, exitFail,
+		{"wake", []func(*core.ServiceStatus){stopped, starting, starting, in("running", 2, "")}, exitOK, "shop is running; waking took 71 ms\n"},
+		{"wake", []func(*core.ServiceStatus){running, running}, exitOK, "shop is already running\n"},
+		{"wake", []func(*core.ServiceStatus){in("paused", 1, old), in("starting", 2, old), in("starting", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
+		{"wake", []func(*core.ServiceStatus){in("paused", 1, old), in("paused", 2, old)}, exitFail, "roost: shop: " + old + "\n"},
+		{"wake", []func(*core.ServiceStatus){stopped, starting}, exitTimeout, "roost: not done after 2s; shop is starting, and the operation continues\n"},
+		{"sleep", []func(*core.ServiceStatus){running, frozen}, exitOK, "shop is frozen; the next byte wakes it\n"},
+		{"sleep", []func(*core.ServiceStatus){running, running}, exitFail,
 			"roost: shop: still running: it was not idle for a second, or cannot be frozen; see 'roost events'\n"},
-		{"stop", []func(*roost.ServiceStatus){running, in("draining", 1, ""), in("ending", 1, ""), stopped}, exitOK, "shop is stopped; the next connection starts it\n"},
-		{"stop", []func(*roost.ServiceStatus){running, in("draining", 1, ""), starting}, exitOK, "shop was stopped, and a connection has started it again\n"},
-		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), running, starting, in("running", 2, "")}, exitOK, "shop is running again; starting took 71 ms\n"},
-		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), in("paused", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
+		{"stop", []func(*core.ServiceStatus){running, in("draining", 1, ""), in("ending", 1, ""), stopped}, exitOK, "shop is stopped; the next connection starts it\n"},
+		{"stop", []func(*core.ServiceStatus){running, in("draining", 1, ""), starting}, exitOK, "shop was stopped, and a connection has started it again\n"},
+		{"restart", []func(*core.ServiceStatus){running, in("draining", 1, ""), running, starting, in("running", 2, "")}, exitOK, "shop is running again; starting took 71 ms\n"},
+		{"restart", []func(*core.ServiceStatus){running, in("draining", 1, ""), in("paused", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
 	} {
 		look := 0
 		next := func() any {
@@ -104,7 +104,7 @@ func TestServiceActionsCompleteOrReportFailure(t *testing.T) {
 
 func TestUnknownServiceIsAnError(t *testing.T) {
 	t.Parallel()
-	gone := api.Problem{Status: 404, Code: roost.CodeNoService, Detail: `there is no service "shop"`}
+	gone := api.Problem{Status: 404, Code: core.CodeNoService, Detail: `there is no service "shop"`}
 	rec := recorded{"GET /services/shop": gone, "GET /services/shop/logs?lines=50&follow=false": gone}
 	for _, verb := range []string{"wake", "logs"} {
 		if got := call(t.Context(), asking(rec.serve(t), "services", verb, "shop")...); got.code != exitFail || got.err != "roost: there is no service \"shop\"\n" {
@@ -139,7 +139,7 @@ func TestServiceLogsArePrintedUnchanged(t *testing.T) {
 
 func TestNamesOfServicesAreCompleted(t *testing.T) {
 	t.Parallel()
-	socket := recorded{"GET /services": []roost.ServiceStatus{shop()}}.serve(t)
+	socket := recorded{"GET /services": []core.ServiceStatus{shop()}}.serve(t)
 	for args, want := range map[string]string{"wake": "shop\trunning\n:4\n", "logs": "shop\trunning\n:4\n", "stop shop": ":4\n"} {
 		words := append([]string{"__complete", "services", "--socket", socket}, append(strings.Fields(args), "")...)
 		if got := call(t.Context(), words...); got.out != want {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 )
 
 // source holds the origin of a command's configuration: either a file or flags.
@@ -53,7 +53,7 @@ func (s *source) register(fs *pflag.FlagSet) {
 
 // load reads the configuration and prints its diagnostics. If they include errors, the returned
 // failure has no message of its own.
-func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error) {
+func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*core.Config, error) {
 	if s.file != "" {
 		var clash []string
 		mine := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -84,7 +84,7 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error
 }
 
 // read builds the configuration from the file or the flags, and the files that they name.
-func (s *source) read() (*roost.Config, config.Diagnostics, error) {
+func (s *source) read() (*core.Config, config.Diagnostics, error) {
 	if s.file != "" {
 		return config.Load(s.file)
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/client"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -57,7 +57,7 @@ const (
 )
 
 // showStatus prints a status that fits on one screen.
-func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
+func showStatus(w io.Writer, s *core.Status, now time.Time) error {
 	var b strings.Builder
 	var nodes int
 	var inFlight int64
@@ -120,7 +120,7 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 
 // problemLines formats each problem as its sentence, followed by indented lines with its details,
 // what to do, and its code and age.
-func problemLines(all []roost.Problem, now time.Time) (lines []string) {
+func problemLines(all []core.Problem, now time.Time) (lines []string) {
 	for _, p := range all {
 		text, age := clean(p.Text), ""
 		for _, detail := range p.Details {
@@ -135,10 +135,10 @@ func problemLines(all []roost.Problem, now time.Time) (lines []string) {
 }
 
 // balancers formats the number of reachable balancers.
-func balancers(s *roost.MembersStatus) string {
+func balancers(s *core.MembersStatus) string {
 	n := 0
 	for i := range s.Members {
-		if m := &s.Members[i]; m.Heard && strings.Contains(m.Roles, roost.Balancer.String()) {
+		if m := &s.Members[i]; m.Heard && strings.Contains(m.Roles, core.Balancer.String()) {
 			n++
 		}
 	}
@@ -158,7 +158,7 @@ func writeFirstLines(b *strings.Builder, lines []string) {
 
 func line(format string, args ...any) string { return clean(fmt.Sprintf(format, args...)) }
 
-func showListeners(w io.Writer, s *roost.Status) error {
+func showListeners(w io.Writer, s *core.Status) error {
 	if len(s.Listeners) == 0 {
 		return nil
 	}

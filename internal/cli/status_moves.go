@@ -3,11 +3,11 @@ package cli
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
-func movesUnderWay(s *roost.Status, _ time.Time) (lines []string) {
+func movesUnderWay(s *core.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		pool, m := s.Pools[i].ID, s.Pools[i].Moves
 		if m != nil && m.Rebalance == "running" {
@@ -25,12 +25,12 @@ func movesUnderWay(s *roost.Status, _ time.Time) (lines []string) {
 
 // clusterConnections returns the number of long connections, across all balancers, that are open at
 // a node or belong to it. It returns 0 for a pool without moves, where they are not counted.
-func clusterConnections(p *roost.PoolStatus, node roost.NodeID) int64 {
+func clusterConnections(p *core.PoolStatus, node core.NodeID) int64 {
 	n := loadOf(p, node)
 	return int64(max(n.Open, n.Connections))
 }
 
-func loadOf(p *roost.PoolStatus, node roost.NodeID) roost.NodeLoad {
+func loadOf(p *core.PoolStatus, node core.NodeID) core.NodeLoad {
 	if p.Moves != nil {
 		for _, n := range p.Moves.Nodes {
 			if n.ID == node {
@@ -38,11 +38,11 @@ func loadOf(p *roost.PoolStatus, node roost.NodeID) roost.NodeLoad {
 			}
 		}
 	}
-	return roost.NodeLoad{}
+	return core.NodeLoad{}
 }
 
 // returningGroups counts the device groups that are moving back to a node that takes traffic again.
-func returningGroups(m *roost.MovesStatus) (groups int) {
+func returningGroups(m *core.MovesStatus) (groups int) {
 	for _, n := range m.Nodes {
 		groups += n.Returning
 	}

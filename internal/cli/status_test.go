@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
-func statusOf(t *testing.T, s *roost.Status, args ...string) string {
+func statusOf(t *testing.T, s *core.Status, args ...string) string {
 	return call(t.Context(), asking(recorded{"GET /status": s}.serve(t), append([]string{"status"}, args...)...)...).out
 }
 
@@ -18,8 +18,8 @@ func TestStatusFindsTheProblemsOfAnEarlierRelease(t *testing.T) {
 	since := time.Now().Add(-3 * time.Hour)
 	s := healthy()
 	s.Members = split()
-	s.Pools[0].Sources = []roost.SourceStatus{{Source: "consul:api", Nodes: 3, Answered: &since, SilentSince: &since, Problem: "evil\x1b[2J"}}
-	s.StaleFiles = []roost.StaleFile{{Listener: "admin", Setting: "ticket_keys", File: "a.key", Since: since, Reason: "it is empty"}}
+	s.Pools[0].Sources = []core.SourceStatus{{Source: "consul:api", Nodes: 3, Answered: &since, SilentSince: &since, Problem: "evil\x1b[2J"}}
+	s.StaleFiles = []core.StaleFile{{Listener: "admin", Setting: "ticket_keys", File: "a.key", Since: since, Reason: "it is empty"}}
 	out := statusOf(t, s)
 	for _, want := range []string{"consul:api", "evil\ufffd[2J", "with 3 nodes, stays in use", "(warn: source_failing, for 3h0m)", "the ticket keys in a.key",
 		"lb3 is unreachable", "lb2 has a different table version", "lb2 has different routes or pools"} {
@@ -35,7 +35,7 @@ func TestStatusFindsTheProblemsOfAnEarlierRelease(t *testing.T) {
 func TestStatusShowsTheBalancersOwnProblemsAndProcess(t *testing.T) {
 	t.Parallel()
 	s := healthy()
-	s.PID, s.Problems = 4711, []roost.Problem{{Code: "of_a_later_release", Severity: "error", Text: "It rains.", Details: []string{"a lot"}, Fix: "Wait."}}
+	s.PID, s.Problems = 4711, []core.Problem{{Code: "of_a_later_release", Severity: "error", Text: "It rains.", Details: []string{"a lot"}, Fix: "Wait."}}
 	out := statusOf(t, s)
 	if !strings.HasPrefix(out, "1 problem") || !strings.Contains(out, "\n  It rains.\n    a lot\n    Wait. (error: of_a_later_release)\n") || !strings.Contains(out, ", process 4711, up") {
 		t.Error(out)
@@ -46,7 +46,7 @@ func TestStatusPointsOutADrainFromBeforeTheLastReload(t *testing.T) {
 	t.Parallel()
 	s := healthy()
 	n := &s.Pools[0].Nodes[2]
-	n.Duty, n.InFlight, n.Connections, n.Held = "draining", 0, 0, &roost.Held{Cause: "operator", Since: time.Now().Add(-time.Minute)}
+	n.Duty, n.InFlight, n.Connections, n.Held = "draining", 0, 0, &core.Held{Cause: "operator", Since: time.Now().Add(-time.Minute)}
 	s.Reload.At = time.Now()
 	if out := statusOf(t, s); !strings.HasPrefix(out, "No problems, but 1 node is drained or down") || !strings.Contains(out, "'roost nodes undrain c'") {
 		t.Error(out)

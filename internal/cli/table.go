@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -25,7 +25,7 @@ func tableCommand() *cobra.Command {
 	o.register(cmd.Flags())
 	o.registerPool(cmd, cmd.Flags())
 	cmd.Flags().BoolVar(&rows, "rows", false, "print the homes of every slot")
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool core.PoolID, _ []string) error {
 		t, err := c.Table(cmd.Context(), pool, rows)
 		if err != nil {
 			return err

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -44,13 +44,13 @@ func (w *waiting) check(cmd *cobra.Command) error {
 // "" once the condition holds, or returns an error if it no longer can. n is nil if the node has
 // been removed.
 type wish interface {
-	missing(n *roost.NodeStatus) (string, error)
-	done(node roost.NodeID) string  // message for success
-	stays(node roost.NodeID) string // message for the state that remains after a timeout
+	missing(n *core.NodeStatus) (string, error)
+	done(node core.NodeID) string  // message for success
+	stays(node core.NodeID) string // message for the state that remains after a timeout
 }
 
 // wait polls the node until the condition holds.
-func (w *waiting) wait(cmd *cobra.Command, c *client.Client, pool roost.PoolID, node roost.NodeID, want wish) error {
+func (w *waiting) wait(cmd *cobra.Command, c *client.Client, pool core.PoolID, node core.NodeID, want wish) error {
 	return w.until(cmd, want.done(node), want.stays(node), func(ctx context.Context) (string, error) { return look(ctx, c, pool, node, want) })
 }
 
@@ -100,10 +100,10 @@ func (w *waiting) until(cmd *cobra.Command, done, stays string, look func(contex
 	return &failure{exitTimeout, fmt.Errorf("%s; %s", why, stays)}
 }
 
-func look(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.NodeID, want wish) (string, error) {
+func look(ctx context.Context, c *client.Client, pool core.PoolID, node core.NodeID, want wish) (string, error) {
 	n, err := c.Node(ctx, pool, node)
 	var p *client.Problem
-	if errors.As(err, &p) && p.Problem.Code == roost.CodeNoNode {
+	if errors.As(err, &p) && p.Problem.Code == core.CodeNoNode {
 		n, err = nil, nil
 	}
 	if err != nil {
@@ -118,7 +118,7 @@ func look(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.N
 
 // groupsLeft describes what still keeps a node from being drained in a pool with moves. local
 // describes this balancer's open requests and connections at the node.
-func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.NodeID, local string) (string, error) {
+func groupsLeft(ctx context.Context, c *client.Client, pool core.PoolID, node core.NodeID, local string) (string, error) {
 	p, err := c.Pool(ctx, pool)
 	if err != nil || p.Moves == nil {
 		return local, err
@@ -147,11 +147,11 @@ func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node r
 // untilIdle waits until a drained or down node has no open requests or connections.
 type untilIdle struct{ duty string }
 
-func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
+func (u untilIdle) missing(n *core.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
 		return "", nil
-	case n.Duty == roost.Up.String():
+	case n.Duty == core.Up.String():
 		return "", fmt.Errorf("%s takes traffic again: it was undrained during the wait", n.ID)
 	case n.InFlight == 0 && n.Connections == 0:
 		return "", nil
@@ -163,31 +163,31 @@ func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
 	return human.Count(n.InFlight, "request") + " and " + human.Count(n.Connections, "connection"), nil
 }
 
-func (u untilIdle) done(node roost.NodeID) string {
+func (u untilIdle) done(node core.NodeID) string {
 	return fmt.Sprintf("%s is drained", node)
 }
 
-func (u untilIdle) stays(node roost.NodeID) string {
+func (u untilIdle) stays(node core.NodeID) string {
 	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.duty, node)
 }
 
 // untilHealthy waits until a node is healthy.
 type untilHealthy struct{}
 
-func (untilHealthy) missing(n *roost.NodeStatus) (string, error) {
+func (untilHealthy) missing(n *core.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
 		return "", errors.New("the node was removed from the pool during the wait")
-	case n.Verdict == roost.Well.String():
+	case n.Verdict == core.Well.String():
 		return "", nil
 	case n.Reason == "":
-		return fmt.Sprintf("%s to be healthy (now %s)", n.ID, roost.HealthOf(n.Verdict)), nil
+		return fmt.Sprintf("%s to be healthy (now %s)", n.ID, core.HealthOf(n.Verdict)), nil
 	}
-	return fmt.Sprintf("%s to be healthy (now %s: %s)", n.ID, roost.HealthOf(n.Verdict), n.Reason), nil
+	return fmt.Sprintf("%s to be healthy (now %s: %s)", n.ID, core.HealthOf(n.Verdict), n.Reason), nil
 }
 
-func (untilHealthy) done(node roost.NodeID) string { return fmt.Sprintf("%s is healthy", node) }
+func (untilHealthy) done(node core.NodeID) string { return fmt.Sprintf("%s is healthy", node) }
 
-func (untilHealthy) stays(node roost.NodeID) string {
+func (untilHealthy) stays(node core.NodeID) string {
 	return fmt.Sprintf("%s stays in the pool: undo with 'roost nodes rm %s'", node, node)
 }

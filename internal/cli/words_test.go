@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // oldWords are those that only JSON, metrics, settings and the code still have; docs/LEXICON.md has the new ones.
@@ -69,8 +69,8 @@ func TestTablesAvoidRetiredTerms(t *testing.T) {
 func TestOlderBalancerIsShownWithCurrentTerms(t *testing.T) {
 	t.Parallel()
 	for verdict, health := range map[string]string{"unproven": "checking", "well": "healthy", "ailing": "degraded", "dead": "unhealthy"} {
-		pool := roost.PoolStatus{ID: "fn", Nodes: []roost.NodeStatus{{ID: "a", Verdict: verdict, Duty: "draining"}}}
-		socket := recorded{"GET /status": roost.Status{Pools: []roost.PoolStatus{pool}}, "GET /pools/fn": pool,
+		pool := core.PoolStatus{ID: "fn", Nodes: []core.NodeStatus{{ID: "a", Verdict: verdict, Duty: "draining"}}}
+		socket := recorded{"GET /status": core.Status{Pools: []core.PoolStatus{pool}}, "GET /pools/fn": pool,
 			"POST /explain": api.Explanation{Choice: "a", Why: "spill", Candidates: []api.Candidate{{Node: "a", Verdict: verdict, Duty: "draining"}}},
 		}.serve(t)
 		for _, args := range []string{"status", "nodes", "nodes --pool fn", "pools show", "explain /a"} {

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/format/textfile"
 	"roost/internal/traffic/route"
@@ -25,8 +25,8 @@ const (
 )
 
 // readACME reads the acme setting, written as an address, as true, or as a block.
-func (d *decoder) readACME(v value) *roost.ACME {
-	a := &roost.ACME{Directory: letsEncrypt, MaxOrders: defaultOrders}
+func (d *decoder) readACME(v value) *core.ACME {
+	a := &core.ACME{Directory: letsEncrypt, MaxOrders: defaultOrders}
 	switch {
 	case d.collect != nil:
 	case !v.written():
@@ -119,7 +119,7 @@ func (d *decoder) certificateName(v value) string {
 }
 
 // base64Secret reads a file with a secret of at least the given size, in either base64 alphabet.
-func (d *decoder) base64Secret(v value, what string, size int) roost.Secret {
+func (d *decoder) base64Secret(v value, what string, size int) core.Secret {
 	file, ok := d.readSecretFile(v, what)
 	if !ok {
 		return nil
@@ -158,7 +158,7 @@ func (d *decoder) checkACME(f *configDraft) {
 func (d *decoder) checkACMESetup(f *configDraft, l *listenerDraft) {
 	a, gossip := l.conf.TLS.ACME, &f.cfg.Gossip
 	clearText := func(l *listenerDraft) bool {
-		return l.conf.TLS == nil && l.conf.Service == "" && l.conf.Settings.Protocol == roost.ServesHTTP
+		return l.conf.TLS == nil && l.conf.Service == "" && l.conf.Settings.Protocol == core.ServesHTTP
 	}
 	terminatesTLS := func(l *listenerDraft) bool {
 		return l.conf.TLS != nil && l.conf.TLS.ACME != nil && l.conf.ServedBy == ""
@@ -171,7 +171,7 @@ func (d *decoder) checkACMESetup(f *configDraft, l *listenerDraft) {
 		d.fail(l.at, CodeConflict, "use the challenge http-01", "the challenge tls-alpn-01 is supported only by Roost itself, but %s serves listener %s", l.conf.ServedBy, l.conf.Name)
 	case (onlyRendered || a.Challenge == "http-01") && !slices.ContainsFunc(f.listeners, clearText):
 		d.fail(l.at, CodeMissing, `add the listener plain: { address: ":80", redirect: https }`, "the challenge http-01 needs an HTTP listener without TLS")
-	case slices.ContainsFunc(gossip.Keys, func(key roost.Secret) bool { return bytes.Equal(key, a.BalancerKey) }):
+	case slices.ContainsFunc(gossip.Keys, func(key core.Secret) bool { return bytes.Equal(key, a.BalancerKey) }):
 		d.fail(l.at, CodeConflict, "make another key with roost keygen", "balancer_key is the gossip key, so every agent could read the private keys")
 	case a.BalancerKey == nil && !shared(f.cfg.Store) && len(gossip.Join)+len(gossip.Seeds) > 0:
 		d.warn(l.at, CodeMissing, "make a key with roost keygen, copy it to the balancers only, and name it in acme.balancer_key",

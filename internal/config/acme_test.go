@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // acmeWorld is testWorld with one.key, a file as 'roost keygen' prints it.
@@ -36,7 +36,7 @@ func acmeFile(acme, more string) string {
 
 func TestACMEIsReadInEveryFormAndItsEffectiveConfigurationLoads(t *testing.T) {
 	w := acmeWorld(t)
-	for text, want := range map[string]roost.ACME{
+	for text, want := range map[string]core.ACME{
 		"true":                   {Directory: letsEncrypt, MaxOrders: 90},
 		"mailto:ops@example.com": {Email: "ops@example.com", Directory: letsEncrypt, MaxOrders: 90},
 		"{ names: 'B.example.com, c.example.com', directory: staging, challenge: tls-alpn-01, orders_per_hour: 5 }": {

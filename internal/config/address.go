@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxUnixPath is the maximum length of a Unix socket path: sun_path minus its final NUL.
@@ -239,13 +239,13 @@ func (d *decoder) unixAddress(v value, name string) (address, bool) {
 }
 
 // shortNode parses a node's short form, [NAME=]ADDRESS[*WEIGHT].
-func (d *decoder) shortNode(v value, text string, readAddress func(value, string) (address, bool)) (n roost.Node, a address, ok bool) {
-	n.Weight = roost.WeightOne
+func (d *decoder) shortNode(v value, text string, readAddress func(value, string) (address, bool)) (n core.Node, a address, ok bool) {
+	n.Weight = core.WeightOne
 	if name, rest, ok := strings.Cut(text, "="); ok && !strings.ContainsAny(name, ":/[") {
 		if !d.isName(v, name) {
 			return n, a, false
 		}
-		n.ID = roost.NodeID(name)
+		n.ID = core.NodeID(name)
 		v, text = v.atOffset(len(name)+1), rest
 	}
 	if i := strings.LastIndexByte(text, '*'); i >= 0 && !strings.HasPrefix(strings.Trim(text, spaces), "unix:") && !strings.Contains(text[i:], "@") {
@@ -261,13 +261,13 @@ func (d *decoder) shortNode(v value, text string, readAddress func(value, string
 }
 
 // shortForm formats a node in the form that shortNode parses.
-func shortForm(n roost.Node) string {
+func shortForm(n core.Node) string {
 	text := n.Addr
 	if n.ID != "" {
 		text = string(n.ID) + "=" + text
 	}
-	if n.Weight != roost.WeightOne {
-		text += "*" + strconv.FormatFloat(float64(n.Weight)/roost.WeightOne, 'f', -1, 64)
+	if n.Weight != core.WeightOne {
+		text += "*" + strconv.FormatFloat(float64(n.Weight)/core.WeightOne, 'f', -1, 64)
 	}
 	return text
 }
@@ -275,26 +275,26 @@ func shortForm(n roost.Node) string {
 // Node parses a node's short form, [NAME=]ADDRESS[*WEIGHT], as used by --nodes and in files. The
 // address is canonicalized, and the ID defaults to the address. Node does not check for link-local
 // addresses, because whether they are allowed depends on the pool.
-func Node(text string) (roost.Node, error) {
+func Node(text string) (core.Node, error) {
 	d := &decoder{bytesLeft: maxText}
 	return d.node(text, d.nodeAddress)
 }
 
 // NodeWithPorts is like Node, but for a node with named ports. If the address has no port, Addr is
 // just the host, which the caller must complete, and the ID defaults to the host.
-func NodeWithPorts(text string) (roost.Node, error) {
+func NodeWithPorts(text string) (core.Node, error) {
 	d := &decoder{bytesLeft: maxText}
 	return d.node(text, d.hostOrAddress)
 }
 
-func (d *decoder) node(text string, readAddress func(value, string) (address, bool)) (roost.Node, error) {
+func (d *decoder) node(text string, readAddress func(value, string) (address, bool)) (core.Node, error) {
 	n, a, ok := d.shortNode(value{}, text, readAddress)
 	if ok && a.scheme == "https" {
 		d.fail(value{}, CodeValue, fmt.Sprintf("write %q", a.text), "TLS to nodes is set on the pool, not in the address")
 		ok = false
 	}
 	if !ok {
-		return roost.Node{}, d.firstError("node", text)
+		return core.Node{}, d.firstError("node", text)
 	}
 	if n.ID == "" {
 		n.ID = a.defaultID()
@@ -328,7 +328,7 @@ func (d *decoder) weight(v value, text string) (uint32, bool) {
 		d.fail(v, CodeRange, "", "%s is out of range (%v to %v)", quoted(text), minWeight, maxWeight)
 		return 0, false
 	}
-	return uint32(w*roost.WeightOne + 0.5), true
+	return uint32(w*core.WeightOne + 0.5), true
 }
 
 // minWeight is the smallest weight that a table can represent. Above maxWeight, one node would

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // adminDraft holds the admin section before validation.
@@ -25,7 +25,7 @@ type adminDraft struct {
 
 // read declares the settings of the admin listener and socket. The state setting must be read
 // first.
-func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
+func (a *adminDraft) read(d *decoder, v value, cfg *core.Config) {
 	a.at = v
 	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
 		if text, ok := d.text(v); ok && text != off {
@@ -38,7 +38,7 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 		setting{name: "listen", kind: "host:port, :port or [v6]:port, or off", def: "127.0.0.1:7070", read: func(v value) { a.readListen(d, v) },
 			doc: "The TCP address of the admin API. Every request needs the bearer token, except for `/healthz`, `/readyz` and the web page, to which `roost web` logs you in. The default is loopback, because the token gives full control. Any other address needs `tls`."},
 		setting{name: "tls", kind: "a block of settings, as in { cert: FILE, key: FILE }", nested: true, read: func(v value) {
-			if t := (roost.TLS{MinVersion: tls.VersionTLS12}); v.written() || d.collect != nil {
+			if t := (core.TLS{MinVersion: tls.VersionTLS12}); v.written() || d.collect != nil {
 				if d.readCertificate(v, &t); len(t.Certificates) > 0 {
 					conf.TLS = &t
 				}
@@ -54,7 +54,7 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 		d.toggle("open_metrics", "false", &conf.OpenMetrics, "Serve `/metrics` without a token. Off by default, because the names of pools and nodes reveal your infrastructure."),
 		setting{name: "metrics_listen", kind: "host:port, :port or [v6]:port, or off", def: off, read: func(v value) { a.readMetricsListen(d, v, conf) },
 			doc: "A second TCP address, for Prometheus and the kubelet. It serves only `/metrics`, `/healthz` and `/readyz`, in clear text and without a token, so anyone who can reach it can read the names of pools and nodes."},
-		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []roost.ShowKeys{roost.ShowKeysAuto, roost.ShowKeysAll, roost.ShowKeysNone}, &conf.ShowKeys,
+		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []core.ShowKeys{core.ShowKeysAuto, core.ShowKeysAll, core.ShowKeysNone}, &conf.ShowKeys,
 			"Which keys `roost top`, the web page and the access log show in full; the others appear as a short hash. Except with `all`, the log also hides query parameters and captures whose names suggest a credential. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if other keys are secret too, such as those from a query."),
 	)
 	if d.collect == nil && a.parsed.text != "" {
@@ -77,7 +77,7 @@ func (a *adminDraft) readListen(d *decoder, v value) {
 	}
 }
 
-func (a *adminDraft) readMetricsListen(d *decoder, v value, conf *roost.Admin) {
+func (a *adminDraft) readMetricsListen(d *decoder, v value, conf *core.Admin) {
 	text, ok := d.text(v)
 	if !ok || text == off {
 		return
@@ -90,7 +90,7 @@ func (a *adminDraft) readMetricsListen(d *decoder, v value, conf *roost.Admin) {
 	}
 }
 
-func readAdminName(d *decoder, v value, conf *roost.Admin) {
+func readAdminName(d *decoder, v value, conf *core.Admin) {
 	text, ok := d.text(v)
 	if !ok {
 		return
@@ -106,7 +106,7 @@ func readAdminName(d *decoder, v value, conf *roost.Admin) {
 
 // readSocket reads the path of the admin socket, which the command line uses. It defaults to a file
 // in the runtime directory, or else in the state directory.
-func (a *adminDraft) readSocket(d *decoder, v value, cfg *roost.Config) {
+func (a *adminDraft) readSocket(d *decoder, v value, cfg *core.Config) {
 	if d.collect != nil {
 		return
 	}
@@ -140,7 +140,7 @@ func (a *adminDraft) readSocket(d *decoder, v value, cfg *roost.Config) {
 	cfg.Admin.Socket = name
 }
 
-func (a *adminDraft) readToken(d *decoder, v value, cfg *roost.Config) {
+func (a *adminDraft) readToken(d *decoder, v value, cfg *core.Config) {
 	if d.collect != nil {
 		return
 	}
@@ -155,7 +155,7 @@ func (a *adminDraft) readToken(d *decoder, v value, cfg *roost.Config) {
 
 // check validates the admin TCP listener. It always needs a token, and needs TLS if other machines
 // can reach it.
-func (a *adminDraft) check(d *decoder, cfg *roost.Config) {
+func (a *adminDraft) check(d *decoder, cfg *core.Config) {
 	if !a.parsed.isLocal() && cfg.Admin.TLS == nil && !d.hasErrorIn(value{path: join(a.at.path, "tls")}) {
 		fix := "give admin.tls a certificate, or write for example 127.0.0.1:7070"
 		if d.flags != nil {

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 	"roost/internal/traffic/route"
 )
@@ -20,14 +20,14 @@ import (
 // AgentService is a service in an agent's configuration. The agent starts it if it has a Command,
 // and announces it if it has Domains.
 type AgentService struct {
-	roost.Service
+	core.Service
 	Domains  []string // sorted
 	Protocol string
 	Key      string
 	Address  netip.AddrPort // address for balancers; the IP defaults to the agent's
 	Weight   uint32
-	Token    roost.Secret
-	Health   roost.HealthSettings
+	Token    core.Secret
+	Health   core.HealthSettings
 }
 
 // Sleeps reports whether the program may be frozen or stopped when idle, in which case a health
@@ -116,7 +116,7 @@ func (d *decoder) agentServices(documents ...value) (all []AgentService, _ Diagn
 				return
 			}
 			s := d.agentService(v)
-			s.ID = roost.ServiceID(key.n.Value)
+			s.ID = core.ServiceID(key.n.Value)
 			all = append(all, s)
 		})
 	}
@@ -192,13 +192,13 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		s.Listeners[0] = s.Address.String()
 	}
 	if s.Protocol == "h2c" {
-		s.Health.Protocol = roost.ProtocolH2C
+		s.Health.Protocol = core.ProtocolH2C
 	}
 	if s.Sleeps() {
-		if probe.isExplicit() && s.Health.Kind != roost.HealthNone {
+		if probe.isExplicit() && s.Health.Kind != core.HealthNone {
 			d.warn(probe, CodeConflict, "write instances: 1 for a program that always runs", "the service gets no health checks, because they would keep it awake")
 		}
-		s.Health.Kind = roost.HealthNone
+		s.Health.Kind = core.HealthNone
 	}
 	return s
 }
@@ -221,7 +221,7 @@ func (d *decoder) serviceAddress(v value) netip.AddrPort {
 		a.ip = netip.Addr{}
 	case !a.ip.IsValid():
 		d.fail(v, CodeValue, "write for example 10.0.0.14, or leave it out to use the agent's address", "balancers accept only IP addresses from agents")
-	case roost.Forbidden(a.ip):
+	case core.Forbidden(a.ip):
 		d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, which could expose credentials", a.ip)
 	}
 	return netip.AddrPortFrom(a.ip, uint16(a.port))

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestEquivalentAgentServiceFormsParseAlike(t *testing.T) {
@@ -55,7 +55,7 @@ func TestScaleToZeroServiceGetsNoHealthCheck(t *testing.T) {
 	got, _, diags := parseServices("s.yaml", []byte(`
 a: { command: a, domains: a.org, port: 1, health: { probe: /healthz } }
 b: { command: b, domains: b.org, port: 1, address: ":2", instances: 1, health: { probe: /healthz } }`), realSystem(""))
-	if len(diags) != 1 || diags.Failed() || got[0].Health.Kind != roost.HealthNone || got[1].Health.Kind != roost.HealthHTTP || got[1].Listeners[0] != ":2" {
+	if len(diags) != 1 || diags.Failed() || got[0].Health.Kind != core.HealthNone || got[1].Health.Kind != core.HealthHTTP || got[1].Listeners[0] != ":2" {
 		t.Errorf("%+v %v", got, diags)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/traffic/route"
 )
@@ -17,7 +17,7 @@ const maxTokens = 8
 // announceDraft holds a rule of the "announced" section before validation.
 type announceDraft struct {
 	at        value
-	conf      roost.AnnounceRule
+	conf      core.AnnounceRule
 	listeners []reference // empty means all
 }
 
@@ -104,7 +104,7 @@ func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, d
 
 // token reads the secret that signs announcements. It normalizes encoding and whitespace, so that
 // agents and balancers get the same secret however their files were saved.
-func (d *decoder) token(v value) roost.Secret {
+func (d *decoder) token(v value) core.Secret {
 	file, ok := d.readSecretFile(v, "the token")
 	if !ok {
 		return nil
@@ -135,10 +135,10 @@ func (d *decoder) resolveAnnounced(f *configDraft) {
 // name. An announced name would make it wait for one, which would hang clients that expect the
 // server to send first.
 func (l *listenerDraft) isOpaqueTCP() bool {
-	return l.conf.Settings.Protocol == roost.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.Hello
+	return l.conf.Settings.Protocol == core.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.Hello
 }
 
 // servesAnnounced reports whether any "announced" rule uses the listener.
 func (f *configDraft) servesAnnounced(listener string) bool {
-	return slices.ContainsFunc(f.cfg.Announced, func(r roost.AnnounceRule) bool { return slices.Contains(r.Listeners, listener) })
+	return slices.ContainsFunc(f.cfg.Announced, func(r core.AnnounceRule) bool { return slices.Contains(r.Listeners, listener) })
 }

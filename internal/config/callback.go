@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func isHTTPURL(text string) bool {
@@ -30,7 +30,7 @@ func (d *decoder) callback(v value) string {
 	case u.Hostname() == "" || u.Port() != "" && !isPort(u.Port()):
 		d.fail(v, CodeValue, "", "the URL needs a host, and its port must be from 1 to 65535")
 	default:
-		if ip, err := netip.ParseAddr(u.Hostname()); err == nil && roost.Forbidden(ip) {
+		if ip, err := netip.ParseAddr(u.Hostname()); err == nil && core.Forbidden(ip) {
 			d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, which could expose credentials", ip)
 		}
 		shown := hideURLSecrets(text)

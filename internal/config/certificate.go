@@ -4,13 +4,13 @@ import (
 	"crypto/x509"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/traffic/route"
 )
 
 // checkCertificate reports problems with the certificate files that would affect a TLS handshake.
-func (d *decoder) checkCertificate(cert, key, ocsp value, f roost.CertFile) {
+func (d *decoder) checkCertificate(cert, key, ocsp value, f core.CertFile) {
 	certFile, err := d.read(f.Cert)
 	if err != nil {
 		d.fail(cert, CodeFile, "", "the certificate cannot be read: %v", err)

@@ -8,13 +8,13 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
 // config reads the whole configuration and cross-checks its parts. It returns a nil configuration
 // if there is any error.
-func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
+func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	f := d.root(value{n: root, kind: "a block of settings", effective: &yaml.Node{}})
 	d.checkPorts(f)
 	for _, p := range f.pools {
@@ -43,7 +43,7 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; hasCertificates(&f.tls) && !slices.ContainsFunc(f.listeners, shared) {
 		d.warn(f.tlsAt, CodeUnusedTLS, "write tls: true in a listener", "no listener uses these certificates: each uses clear text or has its own")
 	}
-	cfg := f.config(roost.Digest(d.digest.Sum(nil)))
+	cfg := f.config(core.Digest(d.digest.Sum(nil)))
 	d.checkLoops(f, cfg)
 	if d.found.Failed() {
 		return nil, d.found.sorted()
@@ -125,7 +125,7 @@ func (d *decoder) first(v value) string {
 
 // checkNodes reports duplicate nodes in a pool.
 func (d *decoder) checkNodes(p *poolDraft) {
-	ids, addresses := map[roost.NodeID]int{}, map[string]int{}
+	ids, addresses := map[core.NodeID]int{}, map[string]int{}
 	for i := range p.nodes {
 		n := &p.conf.Intent.Nodes[i]
 		if j, ok := ids[n.ID]; ok {
@@ -148,10 +148,10 @@ func (d *decoder) resolve(f *configDraft) {
 		d.fail(value{path: "routes"}, CodeMissing, "", "routes are required when there are several pools")
 	}
 	var pools []string
-	refs := map[roost.PoolID]roost.PoolRef{}
+	refs := map[core.PoolID]core.PoolRef{}
 	for i, p := range f.pools {
 		pools = append(pools, string(p.conf.ID))
-		refs[p.conf.ID] = roost.PoolRef(i)
+		refs[p.conf.ID] = core.PoolRef(i)
 	}
 	names := map[string]*routeDraft{}
 	for _, r := range f.routes {
@@ -210,7 +210,7 @@ func (d *decoder) hasErrorIn(v value) bool {
 	return false
 }
 
-func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs map[roost.PoolID]roost.PoolRef) {
+func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs map[core.PoolID]core.PoolRef) {
 	if !r.pool.written() || r.broken && r.rt.PoolID == "" {
 		if len(f.pools) == 1 {
 			r.rt.PoolID = f.pools[0].conf.ID
@@ -253,7 +253,7 @@ func (d *decoder) bind(f *configDraft) {
 			}
 			l.conf.Want = want
 			l.bound, l.rules = append(l.bound, bound), append(l.rules, r)
-			l.conf.Hello = l.conf.Hello || l.conf.Settings.Protocol == roost.ServesTCP && route.NeedsHello(bound)
+			l.conf.Hello = l.conf.Hello || l.conf.Settings.Protocol == core.ServesTCP && route.NeedsHello(bound)
 		}
 	}
 }
@@ -280,7 +280,7 @@ func (d *decoder) findListeners(f *configDraft, names []reference) (found []int)
 
 // checkPools warns about pools that have no nodes or no route.
 func (d *decoder) checkPools(f *configDraft) {
-	used := map[roost.PoolID]bool{}
+	used := map[core.PoolID]bool{}
 	for _, r := range f.routes {
 		used[r.rt.PoolID] = true
 	}
@@ -319,7 +319,7 @@ func (d *decoder) checkReachability(f *configDraft) {
 // checkOrder warns about routes, and individual hosts of routes, that are shadowed by earlier
 // routes.
 func (f *configDraft) checkOrder(d *decoder) {
-	routes := make([]*roost.Route, len(f.routes))
+	routes := make([]*core.Route, len(f.routes))
 	for i, r := range f.routes {
 		routes[i] = &r.rt
 	}
@@ -381,7 +381,7 @@ func (s listenerSet) without(t listenerSet) listenerSet {
 }
 
 // config assembles the final configuration from the drafts.
-func (f *configDraft) config(digest roost.Digest) *roost.Config {
+func (f *configDraft) config(digest core.Digest) *core.Config {
 	cfg := f.cfg // a copy, so that the result does not keep the drafts alive
 	cfg.Digest, cfg.Effective = digest, effective(f.at.effective)
 	cfg.Pools = slices.Grow(cfg.Pools, len(f.pools))
@@ -391,9 +391,9 @@ func (f *configDraft) config(digest roost.Digest) *roost.Config {
 	for _, s := range f.services {
 		cfg.Services = append(cfg.Services, s.conf)
 	}
-	slices.SortFunc(cfg.Services, func(a, b roost.Service) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	first := map[*routeDraft]*roost.Route{}
-	var whole *roost.HostIndex // shared by listeners that have all routes
+	slices.SortFunc(cfg.Services, func(a, b core.Service) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	first := map[*routeDraft]*core.Route{}
+	var whole *core.HostIndex // shared by listeners that have all routes
 	for _, l := range f.listeners {
 		l.conf.Routes = l.bound
 		if l.conf.Settings.KeepAlive == 0 && l.servesDevices(cfg.Pools) {

@@ -27,7 +27,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // MaxFile is the maximum size of a configuration file. 100,000 hosts, 1,000 routes and 10,000 nodes
@@ -39,7 +39,7 @@ const readTimeout = 10 * time.Second
 
 // Load reads a configuration file. It returns an error only if the file cannot be read. Errors in
 // the contents are returned as diagnostics, with a nil configuration.
-func Load(path string) (*roost.Config, Diagnostics, error) {
+func Load(path string) (*core.Config, Diagnostics, error) {
 	// The path may be a pipe, as with a shell's <(...). A pipe without a writer must not block a
 	// running balancer.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
@@ -58,13 +58,13 @@ func Load(path string) (*roost.Config, Diagnostics, error) {
 
 // Parse parses a configuration. name is the file name used in diagnostics, and relative paths in
 // text are resolved against its directory.
-func Parse(name string, text []byte) (*roost.Config, Diagnostics) {
+func Parse(name string, text []byte) (*core.Config, Diagnostics) {
 	return parse(name, text, realSystem(filepath.Dir(name)))
 }
 
 // ParseEffective parses a Config.Effective for inspection. The result must not be served, because
 // redacted secrets are replaced with a placeholder.
-func ParseEffective(name string, text []byte) (*roost.Config, Diagnostics) {
+func ParseEffective(name string, text []byte) (*core.Config, Diagnostics) {
 	w := realSystem(".")
 	w.env = func(string) (string, bool) { return "redacted", true }
 	w.otel, w.ownIPs = nil, nil // the balancer may be on another machine
@@ -127,8 +127,8 @@ func (w *system) path(name string) string {
 	return filepath.Join(w.dir, name)
 }
 
-func parse(name string, text []byte, w system) (*roost.Config, Diagnostics) {
-	d := &decoder{system: w, file: name, valuesLeft: maxValues, bytesLeft: maxText, source: roost.Source{Kind: "file"}, digest: sha256.New()}
+func parse(name string, text []byte, w system) (*core.Config, Diagnostics) {
+	d := &decoder{system: w, file: name, valuesLeft: maxValues, bytesLeft: maxText, source: core.Source{Kind: "file"}, digest: sha256.New()}
 	d.files = []string{w.path(filepath.Base(name))}
 	d.digest.Write(text)
 	root := d.load(normalizeText(text))
@@ -139,7 +139,7 @@ func parse(name string, text []byte, w system) (*roost.Config, Diagnostics) {
 }
 
 // decode is like config, but on an error also records the files that the configuration names.
-func (d *decoder) decode(root *yaml.Node) (*roost.Config, Diagnostics) {
+func (d *decoder) decode(root *yaml.Node) (*core.Config, Diagnostics) {
 	named := d.noteFiles()
 	cfg, found := d.config(root)
 	if cfg == nil {

@@ -18,14 +18,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
 // read parses a configuration that must be right.
-func read(t *testing.T, text string) *roost.Config {
+func read(t *testing.T, text string) *core.Config {
 	t.Helper()
 	cfg, ds := parse("roost.yaml", []byte(text), testWorld(t))
 	if cfg == nil {
@@ -38,24 +38,24 @@ func read(t *testing.T, text string) *roost.Config {
 
 func TestTheSmallestFileIsAWholeConfiguration(t *testing.T) {
 	cfg := read(t, `pools: { fn: { nodes: [ "B.internal:8080" ] } }`)
-	cfg.Digest, cfg.Effective = roost.Digest{}, nil
-	rt := &roost.Route{Name: "fn", PoolID: "fn", Keys: []roost.KeyProgram{{Text: "path", Ops: []roost.KeyOp{{From: roost.FromPath}}}}}
-	want := &roost.Config{
+	cfg.Digest, cfg.Effective = core.Digest{}, nil
+	rt := &core.Route{Name: "fn", PoolID: "fn", Keys: []core.KeyProgram{{Text: "path", Ops: []core.KeyOp{{From: core.FromPath}}}}}
+	want := &core.Config{
 		Cluster: "roost",
-		Listeners: []roost.Listener{{Name: "web", Address: ":8080", Routes: []*roost.Route{rt}, Settings: roost.ListenerSettings{
+		Listeners: []core.Listener{{Name: "web", Address: ":8080", Routes: []*core.Route{rt}, Settings: core.ListenerSettings{
 			MaxStreams: 128, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: 620 * time.Second,
 			BodyTimeout: 30 * time.Second, SendTimeout: 30 * time.Second, MinBodyRate: 240, HTTP2: true, Upgrades: []string{"websocket"}}}},
-		Routes: []*roost.Route{rt},
-		Pools: []roost.Pool{{ID: "fn",
-			Intent: roost.Intent{
-				Nodes:  []roost.Node{{ID: "b.internal:8080", Addr: "b.internal:8080", Weight: 1000, Sources: []roost.Source{{Kind: "file"}}}},
-				Policy: roost.Policy{Homes: 3, WalkFloor: 4}},
-			Health: roost.HealthSettings{Kind: roost.HealthTCP, Expect: [][2]int{{200, 299}}, Interval: 2 * time.Second, Timeout: time.Second,
+		Routes: []*core.Route{rt},
+		Pools: []core.Pool{{ID: "fn",
+			Intent: core.Intent{
+				Nodes:  []core.Node{{ID: "b.internal:8080", Addr: "b.internal:8080", Weight: 1000, Sources: []core.Source{{Kind: "file"}}}},
+				Policy: core.Policy{Homes: 3, WalkFloor: 4}},
+			Health: core.HealthSettings{Kind: core.HealthTCP, Expect: [][2]int{{200, 299}}, Interval: 2 * time.Second, Timeout: time.Second,
 				Rise: 2, Fall: 3, SlowStart: 10 * time.Second, Burst: 5, Eject: 10 * time.Second},
-			Settings: roost.PoolSettings{ConnectTimeout: 2 * time.Second, HeadTimeout: time.Minute, BodyTimeout: time.Minute, MaxTries: 3,
+			Settings: core.PoolSettings{ConnectTimeout: 2 * time.Second, HeadTimeout: time.Minute, BodyTimeout: time.Minute, MaxTries: 3,
 				QueueLen: 128, QueueTimeout: 5 * time.Second, IdleConns: 128, IdleTimeout: 55 * time.Second, ReplayBody: 64 << 10}}},
-		Admin: roost.Admin{Address: "127.0.0.1:7070", Socket: "/var/lib/roost/roost.sock", Token: "/var/lib/roost/admin.token"},
-		Log:   roost.Log{Level: "info", Format: "text", Access: "off"},
+		Admin: core.Admin{Address: "127.0.0.1:7070", Socket: "/var/lib/roost/roost.sock", Token: "/var/lib/roost/admin.token"},
+		Log:   core.Log{Level: "info", Format: "text", Access: "off"},
 		State: "/var/lib/roost",
 		Store: "/var/lib/roost/roost.db", Engine: "auto",
 		Files: []string{"/etc/roost/roost.yaml"},
@@ -113,9 +113,9 @@ log: { level: debug, format: json, access: /var/log/roost.log }
 	check("cluster", cfg.Cluster, "west")
 	check("address", web.Address, "10.0.0.1:80")
 	check("localhost", edge.Address, "localhost:81")
-	check("tls", *web.TLS, roost.TLS{Certificates: []roost.CertFile{{Cert: "/etc/roost/good.pem", Key: "/etc/roost/good.key"}}, MinVersion: tls.VersionTLS13})
-	check("listener", web.Settings, roost.ListenerSettings{MaxConns: 5, MaxStreams: 128, MaxHead: 1024, MaxFields: 8, MaxBody: 10 << 20, HeadTimeout: 1500 * time.Millisecond,
-		IdleTimeout: 24 * time.Hour, BodyTimeout: time.Millisecond, SendTimeout: 2 * time.Minute, Forwarded: roost.ForwardBoth, DebugHeader: true, Logged: true,
+	check("tls", *web.TLS, core.TLS{Certificates: []core.CertFile{{Cert: "/etc/roost/good.pem", Key: "/etc/roost/good.key"}}, MinVersion: tls.VersionTLS13})
+	check("listener", web.Settings, core.ListenerSettings{MaxConns: 5, MaxStreams: 128, MaxHead: 1024, MaxFields: 8, MaxBody: 10 << 20, HeadTimeout: 1500 * time.Millisecond,
+		IdleTimeout: 24 * time.Hour, BodyTimeout: time.Millisecond, SendTimeout: 2 * time.Minute, Forwarded: core.ForwardBoth, DebugHeader: true, Logged: true,
 		Trust: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128"), netip.MustParsePrefix("192.0.2.1/32")}})
 	check("want of web", len(web.Want), 0)
 	check("want of edge", edge.Want, []string{"x-a", "x-c", "cookie"})
@@ -123,11 +123,11 @@ log: { level: debug, format: json, access: /var/log/roost.log }
 	check("routes of edge", len(edge.Routes), 3)
 	check("names", []string{cfg.Routes[0].Name, cfg.Routes[1].Name, cfg.Routes[2].Name}, []string{"two", "one", "one-2"})
 	m := edge.Routes[0]
-	check("match", m.Match, roost.Match{Host: "*.example.com", Text: "/a%2fb/{x}", Methods: []string{"PUT"},
-		Path:   []roost.Segment{{Literal: "a%2Fb", Capture: -1}, {Name: "x"}},
-		Fields: []roost.FieldMatch{{Want: 0, Name: "x-a", Exact: "b"}, {Want: 1, Name: "x-c"}}})
-	check("pool of the route", m.Pool, roost.PoolRef(1))
-	check("on missing", m.OnMissing, roost.MissingReject)
+	check("match", m.Match, core.Match{Host: "*.example.com", Text: "/a%2fb/{x}", Methods: []string{"PUT"},
+		Path:   []core.Segment{{Literal: "a%2Fb", Capture: -1}, {Name: "x"}},
+		Fields: []core.FieldMatch{{Want: 0, Name: "x-a", Exact: "b"}, {Want: 1, Name: "x-c"}}})
+	check("pool of the route", m.Pool, core.PoolRef(1))
+	check("on missing", m.OnMissing, core.MissingReject)
 	one := &cfg.Pools[0]
 	var nodes []string
 	for _, n := range one.Intent.Nodes {
@@ -135,20 +135,20 @@ log: { level: debug, format: json, access: /var/log/roost.log }
 	}
 	check("nodes", nodes, []string{"169.254.0.1:80 169.254.0.1:80 1000", "Big 10.0.0.2:80 2500", "[2001:db8::1]:80 [2001:db8::1]:80 1000",
 		"unix:/run/a.sock unix:/run/a.sock 1000", "10.0.0.7:1 10.0.0.7:1 1000", "x:1 x:1 1000"})
-	check("pins", one.Intent.Pins, []roost.PinIntent{{Key: "k/1", Homes: 4}, {Key: "k2", Nodes: []roost.NodeID{"Big", "169.254.0.1:80"}}})
-	check("policy", one.Intent.Policy, roost.Policy{Homes: 2, WalkFloor: roost.DefaultWalkFloor})
-	check("health", one.Health, roost.HealthSettings{Kind: roost.HealthHTTP, Protocol: roost.ProtocolH2C, Path: "/v?x=1", Host: "h:1", Expect: [][2]int{{200, 200}, {300, 302}, {404, 404}},
+	check("pins", one.Intent.Pins, []core.PinIntent{{Key: "k/1", Homes: 4}, {Key: "k2", Nodes: []core.NodeID{"Big", "169.254.0.1:80"}}})
+	check("policy", one.Intent.Policy, core.Policy{Homes: 2, WalkFloor: core.DefaultWalkFloor})
+	check("health", one.Health, core.HealthSettings{Kind: core.HealthHTTP, Protocol: core.ProtocolH2C, Path: "/v?x=1", Host: "h:1", Expect: [][2]int{{200, 200}, {300, 302}, {404, 404}},
 		MinVersion: "v1.2.3-rc.1", Interval: 500 * time.Millisecond, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3, AllowLinkLocal: true})
-	check("settings", one.Settings, roost.PoolSettings{Protocol: roost.ProtocolH2C, ConnectTimeout: time.Second, HeadTimeout: 2 * time.Second,
-		BodyTimeout: 3 * time.Second, MaxTries: 1, MaxInFlight: 7, IdleTimeout: 4 * time.Second, RetryOn503: roost.RetryNone, AllowLinkLocal: true})
-	check("no probe", cfg.Pools[1].Health.Kind, roost.HealthNone)
-	check("admin", cfg.Admin, roost.Admin{})
-	check("log", cfg.Log, roost.Log{Level: "debug", Format: "json", Access: "/var/log/roost.log"})
+	check("settings", one.Settings, core.PoolSettings{Protocol: core.ProtocolH2C, ConnectTimeout: time.Second, HeadTimeout: 2 * time.Second,
+		BodyTimeout: 3 * time.Second, MaxTries: 1, MaxInFlight: 7, IdleTimeout: 4 * time.Second, RetryOn503: core.RetryNone, AllowLinkLocal: true})
+	check("no probe", cfg.Pools[1].Health.Kind, core.HealthNone)
+	check("admin", cfg.Admin, core.Admin{})
+	check("log", cfg.Log, core.Log{Level: "debug", Format: "json", Access: "/var/log/roost.log"})
 }
 
 func TestTheDigestFollowsTheTextAndItsEnvironment(t *testing.T) {
 	w := testWorld(t)
-	digest := func(text, host string) roost.Digest {
+	digest := func(text, host string) core.Digest {
 		t.Helper()
 		w.env = func(string) (string, bool) { return host, true }
 		cfg, ds := parse("roost.yaml", []byte(text), w)
@@ -167,7 +167,7 @@ func TestTheDigestFollowsTheTextAndItsEnvironment(t *testing.T) {
 }
 
 func TestARouteTakesOneHostOrAList(t *testing.T) {
-	for text, want := range map[string]roost.Match{
+	for text, want := range map[string]core.Match{
 		`Shop.Example.com.`:                           {Host: "shop.example.com"},
 		`[ shop.example.com ]`:                        {Host: "shop.example.com"},
 		`"[2001:DB8::0]"`:                             {Host: "2001:db8::"},
@@ -197,7 +197,7 @@ func TestAFileMayHaveAHundredThousandHosts(t *testing.T) {
 		t.Errorf("%d hosts, indexes %p and %p", n, web.ByHost, api.ByHost)
 	}
 	for host, want := range map[string]int{"www.customer-99999.example.com": 0, "www.customer-100000.example.com": 1} {
-		if got := route.Match(&roost.ListenerView{Routes: web.Routes, ByHost: web.ByHost}, &roost.Request{Host: host}); got != web.Routes[want] {
+		if got := route.Match(&core.ListenerView{Routes: web.Routes, ByHost: web.ByHost}, &core.Request{Host: host}); got != web.Routes[want] {
 			t.Errorf("%s: %+v", host, got)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -26,14 +26,14 @@ const maxText = 2 * MaxFile
 type decoder struct {
 	system
 	file       string
-	source     roost.Source
+	source     core.Source
 	lines      []string
 	flags      map[*yaml.Node]flagOrigin // the flag behind each YAML node; nil for files
 	digest     hash.Hash                 // hash of the text and the variables that it uses
 	valuesLeft int                       // remaining budget of values
 	bytesLeft  int                       // remaining budget of bytes
 	files      []string                  // other files that are reread only on a reload
-	lookups    map[string]*roost.Lookup  // keyed by file name
+	lookups    map[string]*core.Lookup   // keyed by file name
 	renders    bool                      // other programs may serve the listeners
 	found      Diagnostics
 	wrong      map[*yaml.Node]bool // scalars with an error, to suppress follow-up errors

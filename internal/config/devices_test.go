@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // readTwice parses a configuration that must be right, and mean the same as its effective one.
-func readTwice(t *testing.T, w system, text string) *roost.Config {
+func readTwice(t *testing.T, w system, text string) *core.Config {
 	t.Helper()
 	cfg, ds := parse("roost.yaml", []byte(text), w)
 	if cfg == nil {
@@ -51,7 +51,7 @@ pools:
 `)
 	p, meters, l := cfg.Pools[0], cfg.Routes[4], cfg.Routes[5].Keys[0].Lookup
 	n := p.Intent.Nodes[0]
-	got := fmt.Sprintln(n.Addr, n.Public, n.Ports, p.UsedPorts, p.Health.Kind == roost.HealthMQTT, p.Health.Port, *p.Settings.Source) +
+	got := fmt.Sprintln(n.Addr, n.Public, n.Ports, p.UsedPorts, p.Health.Kind == core.HealthMQTT, p.Health.Port, *p.Settings.Source) +
 		fmt.Sprintln(meters.Port, meters.Keys[0].Lookup.Groups, l.URL, l.Timeout, l.Cache)
 	want := "10.0.1.1:1883 b1.example.com map[meters:7000 mqtt:1883 web:8080] [meters mqtt web] true mqtt [10.0.0.5 2001:db8::5]\n" +
 		"meters map[m1:acme] http://db/{key} 2s 5m0s\n"
@@ -81,8 +81,8 @@ pools:
 
 func TestOnlyExplicitRateLimitsNewConnections(t *testing.T) {
 	const grace, day = 30 * time.Second, 24 * time.Hour
-	w, usual := testWorld(t), roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
-	for pool, want := range map[string]roost.MoveSettings{
+	w, usual := testWorld(t), core.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
+	for pool, want := range map[string]core.MoveSettings{
 		"":                                     {},
 		"owner: available":                     usual,
 		"owner: strict, moves: false":          {},
@@ -102,7 +102,7 @@ func TestOnlyExplicitRateLimitsNewConnections(t *testing.T) {
 
 func TestRedirectsAreRead(t *testing.T) {
 	w := testWorld(t)
-	for text, want := range map[string]roost.Redirect{
+	for text, want := range map[string]core.Redirect{
 		"Auto":                                   {},
 		"{ text: auto }":                         {Text: "auto"},
 		`" GO {key} {x}\r\n"`:                    {Text: " GO {key} {x}\r\n"},
@@ -155,7 +155,7 @@ pools: { p: {} }`))
 func TestAFileOfGroupsBelongsToTheConfiguration(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "m.csv")
-	load := func(groups string) (*roost.Config, Diagnostics) {
+	load := func(groups string) (*core.Config, Diagnostics) {
 		if err := os.WriteFile(file, []byte(groups), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -56,11 +56,11 @@ func (ds Diagnostics) Files() []string {
 	return ds[0].files
 }
 
-// Mistakes converts the diagnostics to [roost.Mistake], for packages that do not import config.
-func (ds Diagnostics) Mistakes() (errors, warnings []roost.Mistake) {
+// Mistakes converts the diagnostics to [core.Mistake], for packages that do not import config.
+func (ds Diagnostics) Mistakes() (errors, warnings []core.Mistake) {
 	for i := range ds {
 		g := &ds[i]
-		m := roost.Mistake{File: g.File, Line: g.Line, Column: g.Col, Path: g.Path, Code: string(g.Code), Message: g.Message, Fix: g.Fix}
+		m := core.Mistake{File: g.File, Line: g.Line, Column: g.Col, Path: g.Path, Code: string(g.Code), Message: g.Message, Fix: g.Fix}
 		if g.Severity == Error {
 			errors = append(errors, m)
 		} else {

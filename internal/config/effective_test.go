@@ -11,12 +11,12 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/dburl"
 )
 
 // roundTrip reads the effective configuration of cfg again and wants the same. It returns what differs, or "".
-func roundTrip(cfg *roost.Config, w system) string {
+func roundTrip(cfg *core.Config, w system) string {
 	if bytes.Contains(cfg.Effective, []byte("${URL_SECRET}")) {
 		return "" // it lacks secrets on purpose
 	}
@@ -49,9 +49,9 @@ func roundTrip(cfg *roost.Config, w system) string {
 }
 
 // meaning is a configuration without what says where it came from.
-func meaning(cfg *roost.Config) *roost.Config {
+func meaning(cfg *core.Config) *core.Config {
 	c := *cfg
-	c.Digest, c.Effective, c.Files = roost.Digest{}, nil, nil
+	c.Digest, c.Effective, c.Files = core.Digest{}, nil, nil
 	c.Pools = nil
 	for _, p := range cfg.Pools {
 		nodes := p.Intent.Nodes

@@ -15,7 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/traffic/route"
 )
@@ -110,7 +110,7 @@ func TestExamplesKeepARoomAndAGroupOfDevicesOnOneNode(t *testing.T) {
 			t.Fatal(err, ds)
 		}
 		for _, p := range cfg.Pools {
-			owned[filepath.Base(name)+" "+string(p.ID)] = p.Intent.Policy.Owner == roost.Available
+			owned[filepath.Base(name)+" "+string(p.ID)] = p.Intent.Policy.Owner == core.Available
 		}
 	}
 	for _, pool := range []string{"rooms.yaml realtime", "devices.yaml fleet"} {
@@ -166,7 +166,7 @@ func TestTheFullExampleHasEverySetting(t *testing.T) {
 
 // TestExamplesRouteAsDocumented sends requests through the routes of the examples.
 func TestExamplesRouteAsDocumented(t *testing.T) {
-	configs := map[string]*roost.Config{}
+	configs := map[string]*core.Config{}
 	for _, name := range examples(t) {
 		cfg, _, err := Load(name)
 		if err != nil || cfg == nil {
@@ -209,14 +209,14 @@ func TestExamplesRouteAsDocumented(t *testing.T) {
 
 // ask sends a request through a listener's routes.
 // The client showed a certificate of the organisation acme.
-func ask(t *testing.T, cfg *roost.Config, listener, method, host, target string, fields ...string) (key, name string) {
+func ask(t *testing.T, cfg *core.Config, listener, method, host, target string, fields ...string) (key, name string) {
 	t.Helper()
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		if l.Name != listener {
 			continue
 		}
-		r := &roost.Request{Method: method, Host: host, Target: target, Client: addr("192.0.2.1"), Cert: &roost.CertNames{Orgs: []string{"acme"}}}
+		r := &core.Request{Method: method, Host: host, Target: target, Client: addr("192.0.2.1"), Cert: &core.CertNames{Orgs: []string{"acme"}}}
 		for _, f := range fields {
 			field, value, _ := strings.Cut(f, ": ")
 			for i, w := range l.Want {
@@ -225,7 +225,7 @@ func ask(t *testing.T, cfg *roost.Config, listener, method, host, target string,
 				}
 			}
 		}
-		rt := route.Match(&roost.ListenerView{Routes: l.Routes, Want: l.Want}, r)
+		rt := route.Match(&core.ListenerView{Routes: l.Routes, Want: l.Want}, r)
 		if rt == nil {
 			return "", "none"
 		}

@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 	"roost/internal/traffic/route"
 )
@@ -21,9 +21,9 @@ const maxKeyText = 256
 // Base is a configuration to which announced services are added. It never rereads files, so a
 // temporarily broken file cannot block announcements.
 type Base struct {
-	cfg   *roost.Config
+	cfg   *core.Config
 	rules *apps.Rules
-	pools map[roost.PoolID]bool
+	pools map[core.PoolID]bool
 	// fallbacks holds the names of the trailing catch-all routes. Announced routes go before these
 	// and after all others.
 	fallbacks map[string]bool
@@ -31,14 +31,14 @@ type Base struct {
 }
 
 type baseListener struct {
-	*roost.Listener
+	*core.Listener
 	first int          // number of routes that precede the announced ones
 	order *route.Order // order of those routes, followed by a catch-all route
 }
 
 // NewBase indexes a configuration, which must not be modified afterwards.
-func NewBase(cfg *roost.Config) *Base {
-	b := &Base{cfg: cfg, rules: apps.NewRules(cfg), pools: map[roost.PoolID]bool{}, fallbacks: map[string]bool{}, listeners: map[string]baseListener{}}
+func NewBase(cfg *core.Config) *Base {
+	b := &Base{cfg: cfg, rules: apps.NewRules(cfg), pools: map[core.PoolID]bool{}, fallbacks: map[string]bool{}, listeners: map[string]baseListener{}}
 	if len(cfg.Announced) == 0 {
 		return b
 	}
@@ -53,13 +53,13 @@ func NewBase(cfg *roost.Config) *Base {
 	}
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		first := slices.DeleteFunc(slices.Clone(l.Routes), func(r *roost.Route) bool { return b.fallbacks[r.Name] })
-		b.listeners[l.Name] = baseListener{l, len(first), route.NewOrder(append(first, &roost.Route{Match: roost.Match{Text: "/*", Path: []roost.Segment{{Capture: -1, Rest: true}}}}))}
+		first := slices.DeleteFunc(slices.Clone(l.Routes), func(r *core.Route) bool { return b.fallbacks[r.Name] })
+		b.listeners[l.Name] = baseListener{l, len(first), route.NewOrder(append(first, &core.Route{Match: core.Match{Text: "/*", Path: []core.Segment{{Capture: -1, Rest: true}}}}))}
 	}
 	return b
 }
 
-func matchesAll(m *roost.Match) bool {
+func matchesAll(m *core.Match) bool {
 	return m.Host == "" && len(m.Methods)+len(m.Fields)+len(m.Query) == 0 && (m.Text == "" || len(m.Path) == 1 && m.Path[0].Rest)
 }
 
@@ -73,20 +73,20 @@ type Extended struct {
 }
 
 type announcedRoute struct {
-	roost.Route
+	core.Route
 	listeners []string
 	rank      int // higher ranks are more specific, and come first
 	text      *yaml.Node
 }
 
 type announcedPool struct {
-	roost.Pool
+	core.Pool
 	rule int
 }
 
 // Extend decides which announced services to serve. As with flags, it builds the equivalent YAML
 // for their routes and decodes that.
-func (b *Base) Extend(all []roost.Announcer) *Extended {
+func (b *Base) Extend(all []core.Announcer) *Extended {
 	x := &Extended{base: b, want: map[string][]string{}}
 	for name, l := range b.listeners {
 		x.want[name] = l.Want
@@ -116,12 +116,12 @@ func (b *Base) Extend(all []roost.Announcer) *Extended {
 // checker implements the checks that apps.Decide needs.
 type checker struct{ *Extended }
 
-func (c checker) Check(a *roost.Announcement) string {
+func (c checker) Check(a *core.Announcement) string {
 	d := &decoder{}
 	switch {
 	case !d.isName(value{}, string(a.Service)):
 		return d.found[0].Message
-	case c.base.pools[roost.PoolID(a.Service)]:
+	case c.base.pools[core.PoolID(a.Service)]:
 		return "the configuration already has a pool with this name"
 	case !slices.Contains(serviceProtocols(), a.Protocol):
 		return fmt.Sprintf("protocol %s is not one of %s", quoted(a.Protocol), strings.Join(serviceProtocols(), ", "))
@@ -162,12 +162,12 @@ func (c checker) Add(app apps.Application) string {
 	cfg := c.base.cfg
 	rule, _ := c.base.rules.Find(app.Domains[0])
 	pool := cfg.Announced[rule].Pool
-	pool.ID, pool.Announced = roost.PoolID(app.Name), true
+	pool.ID, pool.Announced = core.PoolID(app.Name), true
 	if app.Protocol == "h2c" {
 		if pool.Settings.SendProxy != 0 || pool.Settings.TLS != nil {
 			return "h2c cannot be used, because the pool of the matching rule sets tls or send_proxy"
 		}
-		pool.Settings.Protocol, pool.Health.Protocol = roost.ProtocolH2C, roost.ProtocolH2C
+		pool.Settings.Protocol, pool.Health.Protocol = core.ProtocolH2C, core.ProtocolH2C
 	}
 	routes, why := c.base.routesOf(app)
 	if why != "" {
@@ -195,7 +195,7 @@ func (c checker) Add(app apps.Application) string {
 // takers returns the listeners of a rule that can serve a protocol.
 func (b *Base) takers(rule int, protocol string) []string {
 	return slices.DeleteFunc(slices.Clone(b.cfg.Announced[rule].Listeners), func(name string) bool {
-		return (b.listeners[name].Settings.Protocol == roost.ServesTCP) != (protocol == "tcp")
+		return (b.listeners[name].Settings.Protocol == core.ServesTCP) != (protocol == "tcp")
 	})
 }
 
@@ -241,24 +241,24 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 }
 
 // Config returns the configuration to serve. Its digests and Effective field are those of the base.
-func (x *Extended) Config() *roost.Config {
+func (x *Extended) Config() *core.Config {
 	if len(x.pools) == 0 {
 		return x.base.cfg
 	}
 	cfg := *x.base.cfg
 	cfg.Pools, cfg.Listeners = slices.Clone(cfg.Pools), slices.Clone(cfg.Listeners)
-	refs := map[roost.PoolID]roost.PoolRef{}
+	refs := map[core.PoolID]core.PoolRef{}
 	for i := range x.pools {
-		refs[x.pools[i].ID] = roost.PoolRef(len(cfg.Pools))
+		refs[x.pools[i].ID] = core.PoolRef(len(cfg.Pools))
 		cfg.Pools = append(cfg.Pools, x.pools[i].Pool)
 	}
-	all := make([]*roost.Route, len(x.routes))
+	all := make([]*core.Route, len(x.routes))
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		var routes []*roost.Route
+		var routes []*core.Route
 		for j := range x.routes {
 			if r := &x.routes[j]; slices.Contains(r.listeners, l.Name) {
-				var bound *roost.Route
+				var bound *core.Route
 				bound, l.Want, _ = route.Bind(&r.Route, slices.Clip(l.Want)) // Add checked that there is room
 				bound.Pool = refs[r.PoolID]
 				routes, all[j] = append(routes, bound), cmp.Or(all[j], bound)
@@ -266,7 +266,7 @@ func (x *Extended) Config() *roost.Config {
 		}
 		if len(routes) > 0 {
 			l.Routes = slices.Insert(slices.Clone(l.Routes), x.base.listeners[l.Name].first, routes...)
-			l.ByHost, l.Hello = route.IndexHosts(l.Routes), l.Settings.Protocol == roost.ServesTCP
+			l.ByHost, l.Hello = route.IndexHosts(l.Routes), l.Settings.Protocol == core.ServesTCP
 		}
 	}
 	cfg.Routes = slices.Insert(slices.Clone(cfg.Routes), len(cfg.Routes)-len(x.base.fallbacks), all...)
@@ -301,7 +301,7 @@ func (x *Extended) Effective() []byte {
 		for _, n := range memberNode(&rule, "pool", yaml.MappingNode).Content {
 			text.Content = append(text.Content, new(*n))
 		}
-		if p.Settings.Protocol == roost.ProtocolH2C && p.Settings.TLS == nil {
+		if p.Settings.Protocol == core.ProtocolH2C && p.Settings.TLS == nil {
 			*memberNode(text, "protocol", yaml.ScalarNode) = *textNode("h2c")
 		}
 		memberNode(text, "nodes", yaml.SequenceNode).Style = yaml.FlowStyle

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config/changes"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 )
 
@@ -40,7 +40,7 @@ pools:
 )
 
 // parseWithToken reads a file that has pay.token beside it, as Windows saves it.
-func parseWithToken(t testing.TB, text string) (*roost.Config, Diagnostics) {
+func parseWithToken(t testing.TB, text string) (*core.Config, Diagnostics) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "pay.token"), []byte("\ufeff"+payToken+"\r\n"), 0o600); err != nil {
@@ -59,15 +59,15 @@ func baseOf(t testing.TB, text string) *Base {
 }
 
 // announcers reads lines of "NUMBER SERVICE DOMAINS [OPTION...]", the oldest first. The agent is appNUMBER at 10.1.0.NUMBER.
-func announcers(lines ...string) (all []roost.Announcer) {
+func announcers(lines ...string) (all []core.Announcer) {
 	for i, line := range lines {
 		f := strings.Fields(line)
-		by := roost.Announcer{Member: roost.Member{ID: roost.MemberID("app" + f[0]), Addr: "10.1.0." + f[0] + ":7946"}, Heard: true}
-		a := roost.Announcement{Service: roost.ServiceID(f[1]), Domains: strings.Split(f[2], ","), Protocol: "http", Addr: "10.1.0." + f[0] + ":80", Weight: roost.WeightOne, Since: int64(i)}
+		by := core.Announcer{Member: core.Member{ID: core.MemberID("app" + f[0]), Addr: "10.1.0." + f[0] + ":7946"}, Heard: true}
+		a := core.Announcement{Service: core.ServiceID(f[1]), Domains: strings.Split(f[2], ","), Protocol: "http", Addr: "10.1.0." + f[0] + ":80", Weight: core.WeightOne, Since: int64(i)}
 		for _, option := range f[3:] {
 			switch name, value, _ := strings.Cut(option, "="); name {
 			case "signed":
-				a.Signature = apps.Sign(&a, "roost", roost.Secret(payToken+value))
+				a.Signature = apps.Sign(&a, "roost", core.Secret(payToken+value))
 			case "at":
 				a.Addr = value
 			case "key":
@@ -84,7 +84,7 @@ func announcers(lines ...string) (all []roost.Announcer) {
 				a.Protocol = name
 			}
 		}
-		by.Services = []roost.Announcement{a}
+		by.Services = []core.Announcement{a}
 		all = append(all, by)
 	}
 	return all
@@ -231,7 +231,7 @@ func TestAtALimitTheYoungestServiceIsLeftOut(t *testing.T) {
 	// With four pools and three routes, the limit on pools is reached first.
 	config := strings.NewReplacer(`"/.well-known/*" }, pool: site`, `"/.well-known/*" }, pool: acme`, "site: {", "site: { fallback: a,").Replace(announcingConfig) +
 		"  acme: { nodes: 10.0.0.1:80, fallback: b }\n  a: { nodes: 10.0.0.1:80 }\n  b: { nodes: 10.0.0.1:80 }\n"
-	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": roost.MaxWant, "1 s%d s%[1]d.internal": maxPools - 4} {
+	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": core.MaxWant, "1 s%d s%[1]d.internal": maxPools - 4} {
 		var lines []string
 		for i := n; i >= 0; i-- {
 			lines = append(lines, fmt.Sprintf(format, i))
@@ -317,7 +317,7 @@ func FuzzAnnouncement(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name, domain, protocol, key, addr string) {
 		all := announcers("3 shop shop.example.com", "7 x x")
 		a := &all[1].Services[0]
-		a.Service, a.Domains, a.Protocol, a.Key, a.Addr = roost.ServiceID(name), []string{domain, domain}, protocol, key, addr
+		a.Service, a.Domains, a.Protocol, a.Key, a.Addr = core.ServiceID(name), []string{domain, domain}, protocol, key, addr
 		x := base.Extend(all)
 		if len(x.Nodes["shop"]) == 0 {
 			t.Error("the other service is not served")

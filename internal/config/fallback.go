@@ -3,7 +3,7 @@ package config
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func (p *poolDraft) fallbackSetting(d *decoder) setting {
@@ -17,7 +17,7 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 		case p.conf.ID == "":
 			d.fail(v, CodeValue, "write try or refuse", "announced services cannot fall back to a pool")
 		case d.isName(v, text):
-			p.fallback, s.Fallback = v, roost.PoolID(text)
+			p.fallback, s.Fallback = v, core.PoolID(text)
 		}
 	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection: choose it if a failed check means the wrong node, such as a read-only replica. A pool's name sends new requests and connections there; they stay until they end."}
 }
@@ -27,7 +27,7 @@ func (d *decoder) checkFallbacks(f *configDraft) {
 	if !slices.ContainsFunc(f.pools, func(p *poolDraft) bool { return p.conf.Settings.Fallback != "" }) {
 		return
 	}
-	pools, routes := map[roost.PoolID]*poolDraft{}, map[roost.PoolID][]*routeDraft{}
+	pools, routes := map[core.PoolID]*poolDraft{}, map[core.PoolID][]*routeDraft{}
 	known := []string{"try", "refuse"}
 	for _, p := range f.pools {
 		pools[p.conf.ID], known = p, append(known, string(p.conf.ID))

@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Flags is the command-line equivalent of a configuration with one route and one pool. A zero field
@@ -79,7 +79,7 @@ type flagOrigin struct {
 // FromFlags builds a configuration from flags. It builds the equivalent YAML document and decodes
 // that, so flags and files have the same meaning and validation. Diagnostics name the flag and
 // point into its value.
-func FromFlags(f Flags) (*roost.Config, Diagnostics) {
+func FromFlags(f Flags) (*core.Config, Diagnostics) {
 	w := realSystem("")
 	w.env = nil // the shell has already expanded variables
 	cfg, found := fromFlags(f, w)
@@ -122,8 +122,8 @@ func serviceName(f Flags) string {
 	return cmp.Or(name[:min(len(name), maxName)], "service")
 }
 
-func fromFlags(f Flags, w system) (*roost.Config, Diagnostics) {
-	d := &decoder{system: w, valuesLeft: maxValues, bytesLeft: maxText, source: roost.Source{Kind: "flag"}, digest: sha256.New(), flags: map[*yaml.Node]flagOrigin{}}
+func fromFlags(f Flags, w system) (*core.Config, Diagnostics) {
+	d := &decoder{system: w, valuesLeft: maxValues, bytesLeft: maxText, source: core.Source{Kind: "flag"}, digest: sha256.New(), flags: map[*yaml.Node]flagOrigin{}}
 	fmt.Fprintf(d.digest, "%#v", f)
 	if (f.TLSCert == "") != (f.TLSKey == "") {
 		given, missing := "--tls-cert", "--tls-key"

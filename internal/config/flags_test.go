@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestFlagsAreEquivalentToFile(t *testing.T) {
@@ -33,12 +33,12 @@ gossip: { listen: 10.0.0.1, member: a, join: [ b, "c:1" ], key: gossip.key }
 admin: { listen: off, socket: /run/s.sock }
 log: { access: stdout, level: debug, format: json }
 `)
-	if got.Digest == want.Digest || got.Digest == (roost.Digest{}) {
+	if got.Digest == want.Digest || got.Digest == (core.Digest{}) {
 		t.Errorf("digest %v", got.Digest)
 	}
 	got.Digest, got.Files = want.Digest, want.Files
 	for i := range want.Pools[0].Intent.Nodes {
-		want.Pools[0].Intent.Nodes[i].Sources = []roost.Source{{Kind: "flag"}}
+		want.Pools[0].Intent.Nodes[i].Sources = []core.Source{{Kind: "flag"}}
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("by flags\n%+v\nby file\n%+v", got, want)
@@ -51,7 +51,7 @@ func TestRawConnectionsHaveTheirClientsAddressAsKey(t *testing.T) {
 		t.Fatal(ds)
 	}
 	for _, l := range cfg.Listeners {
-		if l.Settings.Protocol != roost.ServesTCP || l.Hello || len(l.Routes) != 1 || l.Routes[0].Keys[0].Text != "client_ip" {
+		if l.Settings.Protocol != core.ServesTCP || l.Hello || len(l.Routes) != 1 || l.Routes[0].Keys[0].Text != "client_ip" {
 			t.Errorf("%+v", l)
 		}
 	}

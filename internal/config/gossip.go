@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
@@ -38,7 +38,7 @@ type gossipDraft struct {
 
 // read declares the gossip settings. The store setting must be read first, because balancers that
 // share a store find each other through it.
-func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
+func (g *gossipDraft) read(d *decoder, v value, cfg *core.Config) {
 	g.at = v
 	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
 		if text, ok := d.text(v); ok && text != off {
@@ -76,7 +76,7 @@ func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
 	if g.join.written() && !d.hasErrorIn(g.listen) {
 		d.fail(g.join, CodeConflict, "leave one of them out", "join cannot be used when gossip is off")
 	}
-	*conf = roost.Gossip{}
+	*conf = core.Gossip{}
 	v.clearEffective()
 	v.setEffective(off)
 }
@@ -108,13 +108,13 @@ func (d *decoder) member(v value, text string, use purpose) (address, bool) {
 	return d.address(v, text, use)
 }
 
-func (g *gossipDraft) readMember(d *decoder, v value, conf *roost.Gossip) {
+func (g *gossipDraft) readMember(d *decoder, v value, conf *core.Gossip) {
 	if d.collect != nil {
 		return
 	}
 	if v.written() {
 		if text, ok := d.text(v); ok && d.isName(v, text) {
-			conf.Member = roost.MemberID(text)
+			conf.Member = core.MemberID(text)
 		}
 		return
 	}
@@ -126,7 +126,7 @@ func (g *gossipDraft) readMember(d *decoder, v value, conf *roost.Gossip) {
 		d.fail(v, CodeMissing, "", "this machine has no host name, so the balancer needs an explicit name")
 		return
 	}
-	conf.Member = roost.MemberID(name)
+	conf.Member = core.MemberID(name)
 	v.setEffective(name)
 }
 
@@ -142,7 +142,7 @@ func nameOf(host string) string {
 	return name[:min(len(name), maxName)]
 }
 
-func (g *gossipDraft) readAdvertise(d *decoder, v value, conf *roost.Gossip) {
+func (g *gossipDraft) readAdvertise(d *decoder, v value, conf *core.Gossip) {
 	text, ok := d.text(v)
 	if !ok {
 		return
@@ -167,7 +167,7 @@ func (g *gossipDraft) readAdvertise(d *decoder, v value, conf *roost.Gossip) {
 	v.setEffective(conf.Advertise)
 }
 
-func readSeed(d *decoder, v value, conf *roost.Gossip) {
+func readSeed(d *decoder, v value, conf *core.Gossip) {
 	text, ok := d.text(v)
 	if !ok || readSeedSource(d, v, text, conf) {
 		return
@@ -189,7 +189,7 @@ func Member(text string) (string, error) {
 }
 
 // readKeys reads the gossip keys from the configured files, or else from the environment.
-func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
+func (g *gossipDraft) readKeys(d *decoder, v value, conf *core.Gossip) {
 	if d.collect != nil {
 		return
 	}
@@ -210,14 +210,14 @@ func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
 	})
 }
 
-func (g *gossipDraft) addKeys(d *decoder, v value, conf *roost.Gossip, where string, text []byte) {
+func (g *gossipDraft) addKeys(d *decoder, v value, conf *core.Gossip, where string, text []byte) {
 	keys, err := GossipKeys(text)
 	if err != nil {
 		d.fail(v, CodeFile, "make one with 'roost keygen'", "%s %v", where, err)
 		return
 	}
 	for _, key := range keys {
-		if !slices.ContainsFunc(conf.Keys, func(k roost.Secret) bool { return bytes.Equal(k, key) }) {
+		if !slices.ContainsFunc(conf.Keys, func(k core.Secret) bool { return bytes.Equal(k, key) }) {
 			conf.Keys = append(conf.Keys, key)
 		}
 	}
@@ -228,7 +228,7 @@ func (g *gossipDraft) addKeys(d *decoder, v value, conf *roost.Gossip, where str
 
 // GossipKeys parses keys as printed by 'roost keygen', one per line. A # starts a comment. Error
 // messages omit their subject, as in "has no key", and never quote the text.
-func GossipKeys(text []byte) (keys []roost.Secret, err error) {
+func GossipKeys(text []byte) (keys []core.Secret, err error) {
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(pki.ASCII(text)))
 	for i, line := range strings.Split(lines, "\n") {
 		line, _, _ = strings.Cut(line, "#")
@@ -250,7 +250,7 @@ func GossipKeys(text []byte) (keys []roost.Secret, err error) {
 }
 
 // check requires a gossip key, unless a shared store or a bucket provides one.
-func (g *gossipDraft) check(d *decoder, cfg *roost.Config) {
+func (g *gossipDraft) check(d *decoder, cfg *core.Config) {
 	if g.keyed || shared(cfg.Store) || hasBucket(&cfg.Gossip) || cfg.Store == "" {
 		return
 	}

@@ -7,15 +7,15 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const onePool = "\npools: { fn: { nodes: [ 'a:1' ] } }\n"
 
 func TestGossipIsOffUntilConfigured(t *testing.T) {
-	one, two := roost.Secret(bytes.Repeat([]byte{1}, 32)), roost.Secret(bytes.Repeat([]byte{2}, 32))
-	both := []roost.Secret{one, two}
-	for text, want := range map[string]roost.Gossip{
+	one, two := core.Secret(bytes.Repeat([]byte{1}, 32)), core.Secret(bytes.Repeat([]byte{2}, 32))
+	both := []core.Secret{one, two}
+	for text, want := range map[string]core.Gossip{
 		"":            {},
 		"gossip: off": {},
 		"gossip: { listen: off, member: a, key: gossip.key }":                 {},

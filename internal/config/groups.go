@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -143,8 +143,8 @@ func (r *groupsReader) split(line string) (what, fix string) {
 		return fmt.Sprintf("group %s has no client", quoted(r.group)), ""
 	case r.name != "" && r.group == "":
 		return fmt.Sprintf("%s has no group", quoted(r.name)), "write two columns, with the same separator in all lines, or begin the line with #"
-	case max(len(r.name), len(r.group)) > roost.MaxKey:
-		return fmt.Sprintf("a value has more than %d bytes", roost.MaxKey), ""
+	case max(len(r.name), len(r.group)) > core.MaxKey:
+		return fmt.Sprintf("a value has more than %d bytes", core.MaxKey), ""
 	case strings.Contains(r.name, "E+") && roundedNumber.MatchString(r.name):
 		return fmt.Sprintf("%s is a number that a spreadsheet has rounded", quoted(r.name)), "format the column as text, and enter the values again"
 	}

@@ -7,7 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -16,7 +16,7 @@ import (
 const maxHeaderRules = 64
 
 // headerRules declares request_headers or response_headers. r is nil for a listener.
-func (d *decoder) headerRules(name string, into *[]roost.HeaderRule, r *routeDraft, pathOK *bool, doc string) setting {
+func (d *decoder) headerRules(name string, into *[]core.HeaderRule, r *routeDraft, pathOK *bool, doc string) setting {
 	doc += " A text sets a header, an empty text removes it, and `+Name` adds one beside those with the same name. Values take the braces of [keys](#keys), `{request_id}` and `{scheme}`. A list uses its first value that the request has."
 	return setting{name: name, kind: "values by name", doc: doc, read: func(v value) {
 		d.eachEntry(v, "NAME", maxHeaderRules, func(key, v value) {
@@ -27,7 +27,7 @@ func (d *decoder) headerRules(name string, into *[]roost.HeaderRule, r *routeDra
 			}
 			before := d.found.count(Error)
 			rule.Values = d.headerValues(v, rule.Name, r.scope(), *pathOK)
-			sets := func(o roost.HeaderRule) bool { return !o.Append && !rule.Append && route.SameField(o.Name, rule.Name) }
+			sets := func(o core.HeaderRule) bool { return !o.Append && !rule.Append && route.SameField(o.Name, rule.Name) }
 			switch {
 			case d.found.count(Error) > before:
 			case slices.ContainsFunc(*into, sets):
@@ -52,15 +52,15 @@ func (r *routeDraft) scope() (sc route.Scope) {
 	sc.Captures = route.Captures(r.rt.Match.Path, r.rt.Match.Paths...)
 	for _, k := range r.rt.Keys {
 		for _, op := range k.Ops {
-			if op.From == roost.FromJWT && sc.Token == nil {
-				sc.Token, sc.Verify = &roost.KeyOp{From: op.Token.From, Name: op.Token.Name, Field: op.Field}, op.Verify
+			if op.From == core.FromJWT && sc.Token == nil {
+				sc.Token, sc.Verify = &core.KeyOp{From: op.Token.From, Name: op.Token.Name, Field: op.Field}, op.Verify
 			}
 		}
 	}
 	return sc
 }
 
-func (d *decoder) headerValues(v value, name string, sc route.Scope, pathOK bool) (values []roost.Template) {
+func (d *decoder) headerValues(v value, name string, sc route.Scope, pathOK bool) (values []core.Template) {
 	v.kind = "the header's value, a list of values, or empty to remove it"
 	if isNull(v.n) {
 		v.setEffective("")
@@ -80,7 +80,7 @@ func (d *decoder) headerValues(v value, name string, sc route.Scope, pathOK bool
 			d.failTemplate(v, text, err, CodeValue, pathOK)
 			return
 		}
-		switch program := (roost.KeyProgram{Ops: t.Ops}); {
+		switch program := (core.KeyProgram{Ops: t.Ops}); {
 		case inList && len(values) > 0 && !slices.ContainsFunc(values[len(values)-1].Ops, isPlaceholder):
 			d.warn(v, CodeUnreachable, "to send several values, write them in one text with commas", "this value is never used: a list uses its first value that is present")
 		case program.Unverified():
@@ -93,7 +93,7 @@ func (d *decoder) headerValues(v value, name string, sc route.Scope, pathOK bool
 	return values
 }
 
-func isPlaceholder(op roost.KeyOp) bool { return op.From != roost.FromLiteral }
+func isPlaceholder(op core.KeyOp) bool { return op.From != core.FromLiteral }
 
 // nginxVariable returns the placeholder for a value that is one of nginx's variables, or "".
 func nginxVariable(text string) string {

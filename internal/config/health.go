@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -31,10 +31,10 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 		return
 	}
 	if p.conf.Service != "" {
-		if at.probe.isExplicit() && h.Kind != roost.HealthNone {
+		if at.probe.isExplicit() && h.Kind != core.HealthNone {
 			d.fail(at.probe, CodeConflict, "leave it out", "health checks would keep service %s awake", quoted(string(p.conf.Service)))
 		}
-		h.Kind = roost.HealthNone
+		h.Kind = core.HealthNone
 		at.probe.setEffective("none")
 	}
 	p.checkProbe(d, &at)
@@ -60,17 +60,17 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) (probe, host, exp
 		switch text, ok := d.text(v); {
 		case !ok:
 		case text == "tcp":
-			h.Kind = roost.HealthTCP
+			h.Kind = core.HealthTCP
 		case text == "mqtt":
-			h.Kind = roost.HealthMQTT
+			h.Kind = core.HealthMQTT
 		case text == "none":
-			h.Kind = roost.HealthNone
+			h.Kind = core.HealthNone
 		case !strings.HasPrefix(text, "/"):
 			d.fail(v, CodeValue, didYouMean(text, v.words), "%s is not tcp, mqtt, none or a path such as /healthz", quoted(text))
 		case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }):
 			d.fail(v, CodeValue, "write it percent-encoded", "%s is not a valid request path", quoted(text))
 		default:
-			h.Kind, h.Path = roost.HealthHTTP, text
+			h.Kind, h.Path = core.HealthHTTP, text
 		}
 	}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT and waits for the response, which detects a hung broker. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`, because a check would wake programs."}.storeIn(&at.probe)
 	host = setting{name: "host", kind: "host", read: func(v value) {
@@ -96,7 +96,7 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) (probe, host, exp
 }
 
 func (p *poolDraft) checkProbe(d *decoder, at *probeValues) {
-	if p.conf.Health.Kind != roost.HealthHTTP {
+	if p.conf.Health.Kind != core.HealthHTTP {
 		for _, v := range []value{at.host, at.expect, at.version} {
 			if v.isExplicit() {
 				d.fail(v, CodeConflict, "check a path, as in probe: /version", "this needs an HTTP health check")

@@ -7,7 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -44,10 +44,10 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 		return
 	}
 	var from value
-	var regex roost.Matcher
+	var regex core.Matcher
 	var verify []route.VerifyKey
 	var token value
-	var lookup *roost.Lookup
+	var lookup *core.Lookup
 	var decode, lower bool
 	if v.written() && v.n.Kind == yaml.MappingNode && v.n.Style&yaml.FlowStyle != 0 && len(v.n.Content) == 2 && isNull(v.n.Content[1]) {
 		d.fail(v, CodeKind, fmt.Sprintf(`write "{%s}"`, clip(v.n.Content[0].Value)), "YAML reads unquoted braces as a block of settings")
@@ -101,17 +101,17 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 		return
 	}
 	k.Lookup, k.Decode, k.Lower = lookup, decode, lower
-	if hasPart(k, roost.FromConversation) && (regex != nil || lookup != nil || decode || lower) {
+	if hasPart(k, core.FromConversation) && (regex != nil || lookup != nil || decode || lower) {
 		d.fail(from, CodeConflict, "remove regex, look_up, decode and lower", "conversation yields a hash, not the text of the message, so it cannot be transformed or looked up")
 	}
-	if (len(verify) > 0 || token.written()) && !hasPart(k, roost.FromJWT) {
+	if (len(verify) > 0 || token.written()) && !hasPart(k, core.FromJWT) {
 		d.fail(from, CodeConflict, "write jwt:CLAIM", "JWT settings are given, but the key does not use a JWT")
 	}
 }
 
 // addKey compiles a key and adds it to the route. It returns nil if the key is invalid or uses
 // captures of an invalid path.
-func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex roost.Matcher, pathOK bool) *roost.KeyProgram {
+func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex core.Matcher, pathOK bool) *core.KeyProgram {
 	text, ok := d.text(v)
 	if !ok {
 		return nil
@@ -142,13 +142,13 @@ func (d *decoder) failTemplate(v value, text string, err error, code Code, pathO
 
 // checkKeyNames warns about a name that looks like an expression, as in {query:room|lower}. Such a
 // name is legal, but requests are unlikely to have it.
-func (d *decoder) checkKeyNames(v value, k *roost.KeyProgram) {
+func (d *decoder) checkKeyNames(v value, k *core.KeyProgram) {
 	for _, op := range k.Ops {
 		operators := "|{("
 		switch op.From {
-		case roost.FromQuery:
+		case core.FromQuery:
 			operators += " =&?,"
-		case roost.FromField, roost.FromCookie, roost.FromJWT, roost.FromJSON, roost.FromMQTT:
+		case core.FromField, core.FromCookie, core.FromJWT, core.FromJSON, core.FromMQTT:
 		default:
 			continue
 		}
@@ -161,7 +161,7 @@ func (d *decoder) checkKeyNames(v value, k *roost.KeyProgram) {
 
 // checkCookie checks that a route with on_missing_key: set_cookie has a cookie to set.
 func (r *routeDraft) checkCookie(d *decoder) {
-	if r.rt.OnMissing != roost.MissingSetCookie {
+	if r.rt.OnMissing != core.MissingSetCookie {
 		return
 	}
 	r.http = append(r.http, reference{r.onMissing, "set_cookie"})
@@ -173,20 +173,20 @@ func (r *routeDraft) checkCookie(d *decoder) {
 // checkSpellings warns if a name in the path and the same name in the query would give different
 // keys in a pool with an owner. A query is always decoded, but a path only on request.
 func (d *decoder) checkSpellings(f *configDraft) {
-	queries := map[roost.PoolID]string{}
+	queries := map[core.PoolID]string{}
 	for _, r := range f.routes {
 		for i := range r.rt.Keys {
-			if k := &r.rt.Keys[i]; hasPart(k, roost.FromQuery) && queries[r.rt.PoolID] == "" {
+			if k := &r.rt.Keys[i]; hasPart(k, core.FromQuery) && queries[r.rt.PoolID] == "" {
 				queries[r.rt.PoolID] = k.Text
 			}
 		}
 	}
 	for _, r := range f.routes {
 		query := queries[r.rt.PoolID]
-		if query == "" || f.pools[r.rt.Pool].conf.Intent.Policy.Owner == roost.Shared {
+		if query == "" || f.pools[r.rt.Pool].conf.Intent.Policy.Owner == core.Shared {
 			continue
 		}
-		raw := func(k roost.KeyProgram) bool { return !k.Decode && hasPart(&k, roost.FromCapture, roost.FromSegment) }
+		raw := func(k core.KeyProgram) bool { return !k.Decode && hasPart(&k, core.FromCapture, core.FromSegment) }
 		if i := slices.IndexFunc(r.rt.Keys, raw); i >= 0 {
 			text := strings.TrimSuffix(r.rt.Keys[i].Text, " by regex")
 			d.warn(r.keyValue(), CodeKey, fmt.Sprintf("write { from: %q, decode: true }", text),
@@ -195,6 +195,6 @@ func (d *decoder) checkSpellings(f *configDraft) {
 	}
 }
 
-func hasPart(k *roost.KeyProgram, from ...roost.KeySource) bool {
-	return slices.ContainsFunc(k.Ops, func(op roost.KeyOp) bool { return slices.Contains(from, op.From) })
+func hasPart(k *core.KeyProgram, from ...core.KeySource) bool {
+	return slices.ContainsFunc(k.Ops, func(op core.KeyOp) bool { return slices.Contains(from, op.From) })
 }

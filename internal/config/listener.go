@@ -8,18 +8,18 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // listenerDraft holds a listener before validation.
 type listenerDraft struct {
 	at      value // the listener's name
-	conf    roost.Listener
+	conf    core.Listener
 	address value
 	parsed  address
 	shared  value // set by tls: true, which selects the top-level certificates
 	service value
-	bound   []*roost.Route
+	bound   []*core.Route
 	rules   []*routeDraft // drafts of the routes in bound, at the same indexes
 }
 
@@ -38,7 +38,7 @@ func (f *configDraft) readListeners(d *decoder, v value) {
 		f.listeners = append(f.listeners, l)
 	})
 	if len(f.listeners) == 0 && d.found.count(Error) == before && d.collect == nil {
-		l := &listenerDraft{at: value{parent: v.position(), path: v.path}, conf: roost.Listener{Name: "web"}}
+		l := &listenerDraft{at: value{parent: v.position(), path: v.path}, conf: core.Listener{Name: "web"}}
 		l.read(d, value{parent: v.position(), path: join(v.path, "web"), effective: v.effectiveMember("web")})
 		f.listeners = append(f.listeners, l)
 	}
@@ -53,10 +53,10 @@ func (l *listenerDraft) read(d *decoder, v value) {
 	all := []setting{
 		{name: "service", kind: "name of a service", read: func(v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
-				l.service, l.conf.Service = v, roost.ServiceID(text)
+				l.service, l.conf.Service = v, core.ServiceID(text)
 			}
 		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. It can only be combined with `address`; routes, TLS and the like need a pool."},
-		choice(d, "protocol", "http", []string{"http", "tcp"}, []roost.ListenProtocol{roost.ServesHTTP, roost.ServesTCP}, &s.Protocol,
+		choice(d, "protocol", "http", []string{"http", "tcp"}, []core.ListenProtocol{core.ServesHTTP, core.ServesTCP}, &s.Protocol,
 			"The protocol that clients use. `tcp` forwards bytes in both directions without interpreting them. The key comes from data that is available before the first byte goes to a node; see [TCP](#tcp)."),
 		{name: "address", kind: "host:port, :port, [v6]:port or unix:/path", def: ":8080", read: func(v value) {
 			if text, ok := d.text(v); ok {
@@ -79,7 +79,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 			}
 		}, auto, off),
 		d.networks("trusted_proxies", maxList, &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because it depends on your network. The old name `trust` still works; setting both is an error.").formerly("trust"),
-		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []roost.Forwarding{roost.ForwardX, roost.ForwardRFC, roost.ForwardBoth, roost.ForwardOff}, &s.Forwarded,
+		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []core.Forwarding{core.ForwardX, core.ForwardRFC, core.ForwardBoth, core.ForwardOff}, &s.Forwarded,
 			"Which forwarding headers are sent to nodes. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
 		http(setting{name: "via", kind: "a pseudonym, or off", def: "off", read: func(v value) { l.readVia(d, v) },
 			doc: "The name that Roost puts into the `Via` header, by which proxies detect loops (RFC 9110, 7.6.3). Off by default, because nginx and IIS send uncompressed pages when a request has this header."}),
@@ -129,9 +129,9 @@ func orWords(s setting, take func(word string), words ...string) setting {
 const deviceKeepAlive = 2 * time.Hour
 
 // servesDevices reports whether the listener forwards raw TCP to a pool whose keys have an owner.
-func (l *listenerDraft) servesDevices(pools []roost.Pool) bool {
-	return l.conf.Settings.Protocol == roost.ServesTCP && slices.ContainsFunc(l.bound, func(r *roost.Route) bool {
-		return int(r.Pool) < len(pools) && pools[r.Pool].Intent.Policy.Owner != roost.Shared
+func (l *listenerDraft) servesDevices(pools []core.Pool) bool {
+	return l.conf.Settings.Protocol == core.ServesTCP && slices.ContainsFunc(l.bound, func(r *core.Route) bool {
+		return int(r.Pool) < len(pools) && pools[r.Pool].Intent.Policy.Owner != core.Shared
 	})
 }
 
@@ -141,7 +141,7 @@ func (l *listenerDraft) httpOnly(d *decoder, s setting) setting {
 	read := s.reader()
 	s.read = func(v value) {
 		switch {
-		case l.conf.Settings.Protocol == roost.ServesHTTP:
+		case l.conf.Settings.Protocol == core.ServesHTTP:
 			read(v)
 		case v.isExplicit():
 			d.fail(v, CodeConflict, "leave it out", "%s applies only to HTTP, but this listener has protocol: tcp", s.name)
@@ -153,7 +153,7 @@ func (l *listenerDraft) httpOnly(d *decoder, s setting) setting {
 }
 
 // readLimits declares a listener's limits on clients.
-func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64, http func(setting) setting) {
+func (d *decoder) readLimits(v value, s *core.ListenerSettings, maxBody *int64, http func(setting) setting) {
 	const day = 24 * time.Hour
 	head, record := int64(s.MaxHead), int64(0)
 	d.section(v,
@@ -175,7 +175,7 @@ func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64,
 func (l *listenerDraft) readTLS(d *decoder, v value) {
 	switch {
 	case d.collect != nil:
-		d.readTLS(v, &roost.TLS{})
+		d.readTLS(v, &core.TLS{})
 	case !v.written() || isNull(v.n):
 	case v.n.Kind == yaml.ScalarNode:
 		if on, ok := d.boolean(v); ok && on {
@@ -183,7 +183,7 @@ func (l *listenerDraft) readTLS(d *decoder, v value) {
 		}
 	default:
 		before := d.found.count(Error)
-		l.conf.TLS = &roost.TLS{}
+		l.conf.TLS = &core.TLS{}
 		if d.readTLS(v, l.conf.TLS); !hasCertificates(l.conf.TLS) && d.found.count(Error) == before {
 			d.fail(v, CodeMissing, "", "TLS needs acme: EMAIL, or certificates: [ { cert: FILE, key: FILE } ]")
 		}
@@ -251,7 +251,7 @@ func (l *listenerDraft) readUpgrades(d *decoder, v value) {
 	})
 }
 
-func (d *decoder) http2Setting(s *roost.ListenerSettings) setting {
+func (d *decoder) http2Setting(s *core.ListenerSettings) setting {
 	return setting{name: "http2", kind: "true, false or only", def: "true", read: func(v value) {
 		_, s.HTTP2Only = findWord([]string{"only"}, v.n.Value)
 		if s.HTTP2Only {

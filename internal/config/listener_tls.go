@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
 // readTLS declares the TLS settings, which are the same at the top level and in a listener.
-func (d *decoder) readTLS(v value, t *roost.TLS) {
+func (d *decoder) readTLS(v value, t *core.TLS) {
 	var auth, ca, crl value
 	d.section(v,
 		setting{name: "certificates", kind: "list of certificates", nested: true, read: func(v value) {
@@ -22,7 +22,7 @@ func (d *decoder) readTLS(v value, t *roost.TLS) {
 			doc: "Obtain and renew certificates automatically, for the hosts of the listener's routes and for announced names. Names that a file in `certificates` covers are left out. By turning it on, you accept the authority's terms of service. See [CERTIFICATES.md](CERTIFICATES.md)."},
 		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
 			"The oldest version of TLS that clients may use. 1.0 and 1.1 are broken (RFC 8996). `1.3` excludes clients from before 2018."),
-		choice(d, "client_auth", "off", []string{"off", "optional", "required"}, []roost.ClientAuth{roost.ClientAuthOff, roost.ClientAuthOptional, roost.ClientAuthRequired}, &t.ClientAuth,
+		choice(d, "client_auth", "off", []string{"off", "optional", "required"}, []core.ClientAuth{core.ClientAuthOff, core.ClientAuthOptional, core.ClientAuthRequired}, &t.ClientAuth,
 			"Whether clients need a certificate. `optional` asks for one, and refuses clients with an invalid one. `required` also refuses clients without one. Keys can then be made from the certificate (`cert:cn`). Off by default, because browsers without a certificate would ask their users for one.").storeIn(&auth),
 		setting{name: "client_ca", kind: "files", read: func(v value) {
 			ca = v
@@ -44,17 +44,17 @@ func (d *decoder) readTLS(v value, t *roost.TLS) {
 	)
 	switch {
 	case d.collect != nil || d.hasErrorIn(auth) || d.hasErrorIn(ca):
-	case t.ClientAuth != roost.ClientAuthOff && len(t.ClientCA) == 0:
+	case t.ClientAuth != core.ClientAuthOff && len(t.ClientCA) == 0:
 		d.fail(auth, CodeMissing, "write client_ca: FILE", "client_auth needs a CA to verify client certificates")
-	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCA) > 0:
+	case t.ClientAuth == core.ClientAuthOff && len(t.ClientCA) > 0:
 		d.fail(ca, CodeConflict, "write client_auth: required, or optional", "this setting has no effect without client_auth")
-	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCRL) > 0:
+	case t.ClientAuth == core.ClientAuthOff && len(t.ClientCRL) > 0:
 		d.fail(crl, CodeConflict, "write client_auth: required, or optional", "this setting has no effect without client_auth")
 	}
 }
 
 // readAuthorities reads the name of a CA file and validates its contents.
-func (d *decoder) readAuthorities(v value, t *roost.TLS) {
+func (d *decoder) readAuthorities(v value, t *core.TLS) {
 	name := d.fileName(v)
 	if name == "" {
 		return
@@ -71,7 +71,7 @@ func (d *decoder) readAuthorities(v value, t *roost.TLS) {
 	t.ClientCA = append(t.ClientCA, name)
 }
 
-func (d *decoder) readTicketKey(v value, t *roost.TLS) {
+func (d *decoder) readTicketKey(v value, t *core.TLS) {
 	name := d.fileName(v)
 	if name == "" {
 		return
@@ -89,8 +89,8 @@ func (d *decoder) readTicketKey(v value, t *roost.TLS) {
 	t.TicketKeys = append(t.TicketKeys, name)
 }
 
-func (d *decoder) readCertificate(v value, t *roost.TLS) {
-	var f roost.CertFile
+func (d *decoder) readCertificate(v value, t *core.TLS) {
+	var f core.CertFile
 	var cert, key, ocsp value
 	v.kind = "a block of settings, as in { cert: FILE, key: FILE }"
 	d.section(v,
@@ -111,7 +111,7 @@ func (d *decoder) readCertificate(v value, t *roost.TLS) {
 
 // readRevocations adds the file to t.ClientCRL if it contains revocation lists. It returns false if
 // the file is readable and valid but contains none.
-func (d *decoder) readRevocations(v value, name string, t *roost.TLS) bool {
+func (d *decoder) readRevocations(v value, name string, t *core.TLS) bool {
 	text, err := d.read(name)
 	lists, parseErr := pki.RevocationLists(text)
 	if err = cmp.Or(err, parseErr); err != nil {
@@ -143,7 +143,7 @@ func opensslName(s *tls.CipherSuite) string {
 	return strings.NewReplacer("TLS_RSA_WITH_", "", "TLS_", "", "WITH_", "", "AES_", "AES", "CBC_", "", "POLY1305_SHA256", "POLY1305", "_", "-").Replace(s.Name)
 }
 
-func (d *decoder) readCiphers(v value, t *roost.TLS) {
+func (d *decoder) readCiphers(v value, t *core.TLS) {
 	all := cipherSuites()
 	add := func(s *tls.CipherSuite) {
 		if !slices.Contains(t.Ciphers, s.ID) {
@@ -177,4 +177,4 @@ func (d *decoder) readCiphers(v value, t *roost.TLS) {
 	})
 }
 
-func hasCertificates(t *roost.TLS) bool { return len(t.Certificates) > 0 || t.ACME != nil }
+func hasCertificates(t *core.TLS) bool { return len(t.Certificates) > 0 || t.ACME != nil }

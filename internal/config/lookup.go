@@ -6,15 +6,15 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // readLookup declares the settings of look_up.
-func (d *decoder) readLookup(v value) *roost.Lookup {
+func (d *decoder) readLookup(v value) *core.Lookup {
 	if d.collect == nil && !v.written() {
 		return nil
 	}
-	l := &roost.Lookup{}
+	l := &core.Lookup{}
 	if d.collect == nil && v.n.Kind != yaml.MappingNode {
 		text, ok := d.text(v)
 		if !ok {
@@ -49,15 +49,15 @@ func (d *decoder) lookupURL(v value) string {
 }
 
 // lookupFile reads a file of device groups. All keys that name the same file share one copy.
-func (d *decoder) lookupFile(v value) *roost.Lookup {
+func (d *decoder) lookupFile(v value) *core.Lookup {
 	name := d.fileName(v)
 	if l, known := d.lookups[name]; known || name == "" {
 		return l
 	}
 	if d.lookups == nil {
-		d.lookups = map[string]*roost.Lookup{}
+		d.lookups = map[string]*core.Lookup{}
 	}
-	l := &roost.Lookup{File: name}
+	l := &core.Lookup{File: name}
 	d.lookups[name] = l
 	text, err := d.readLarge(name)
 	if err != nil {

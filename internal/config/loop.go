@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -22,17 +22,17 @@ type nodeRef struct{ pool, node int }
 
 // loopFinder finds the nodes that lead requests in a circle. It does not resolve host names.
 type loopFinder struct {
-	cfg      *roost.Config
+	cfg      *core.Config
 	machine  string              // host name
 	ownIPs   func() []netip.Addr // addresses of the machine's interfaces
 	byPort   map[string][]int    // indexes of listeners, by port or socket path
-	pools    map[roost.PoolID]int
+	pools    map[core.PoolID]int
 	hopCache map[poolPort][]hop
 }
 
 // poolPort is the destination of a route.
 type poolPort struct {
-	pool roost.PoolID
+	pool core.PoolID
 	port string
 }
 
@@ -43,9 +43,9 @@ type hop struct {
 }
 
 // findLoops returns the nodes that send requests in a circle, each with the listener that it is.
-func findLoops(cfg *roost.Config, w *system) map[nodeRef]*roost.Listener {
+func findLoops(cfg *core.Config, w *system) map[nodeRef]*core.Listener {
 	f := &loopFinder{cfg: cfg, machine: lowerASCII(w.machine), ownIPs: func() []netip.Addr { return nil },
-		byPort: map[string][]int{}, pools: map[roost.PoolID]int{}, hopCache: map[poolPort][]hop{}}
+		byPort: map[string][]int{}, pools: map[core.PoolID]int{}, hopCache: map[poolPort][]hop{}}
 	if w.ownIPs != nil {
 		f.ownIPs = sync.OnceValue(w.ownIPs)
 	}
@@ -56,7 +56,7 @@ func findLoops(cfg *roost.Config, w *system) map[nodeRef]*roost.Listener {
 	for i := range cfg.Pools {
 		f.pools[cfg.Pools[i].ID] = i
 	}
-	loops := map[nodeRef]*roost.Listener{}
+	loops := map[nodeRef]*core.Listener{}
 	for _, r := range cfg.Routes {
 		if r != nil && len(f.hops(r)) > 0 {
 			f.follow(r, loops)
@@ -67,7 +67,7 @@ func findLoops(cfg *roost.Config, w *system) map[nodeRef]*roost.Listener {
 
 // follow traces the requests that r matches through the listeners, and adds the nodes on a cycle to
 // loops.
-func (f *loopFinder) follow(r *roost.Route, loops map[nodeRef]*roost.Listener) {
+func (f *loopFinder) follow(r *core.Route, loops map[nodeRef]*core.Listener) {
 	next := map[int][]hop{} // by listener
 	var visit func(listener int, seen map[int]bool)
 	visit = func(listener int, seen map[int]bool) {
@@ -98,7 +98,7 @@ func (f *loopFinder) follow(r *roost.Route, loops map[nodeRef]*roost.Listener) {
 }
 
 // hops returns the nodes that are listeners among those of r's pool and its fallback. r may be nil.
-func (f *loopFinder) hops(r *roost.Route) []hop {
+func (f *loopFinder) hops(r *core.Route) []hop {
 	if r == nil {
 		return nil
 	}
@@ -165,7 +165,7 @@ func interfaceIPs() (ips []netip.Addr) {
 	return ips
 }
 
-func describeLoop(n *roost.Node, l *roost.Listener) string {
+func describeLoop(n *core.Node, l *core.Listener) string {
 	return fmt.Sprintf("node %s is this balancer's own listener %s (%s), so requests would loop", quoted(string(n.ID)), l.Name, l.Address)
 }
 
@@ -173,7 +173,7 @@ const loopFix = "use the address of your server, or give the listener another po
 
 // checkLoops reports nodes that send requests in a circle. That is an error only if there is no
 // other destination, because such a configuration cannot serve any request.
-func (d *decoder) checkLoops(f *configDraft, cfg *roost.Config) {
+func (d *decoder) checkLoops(f *configDraft, cfg *core.Config) {
 	loops := findLoops(cfg, &d.system)
 	if len(loops) == 0 {
 		return
@@ -201,7 +201,7 @@ func (d *decoder) checkLoops(f *configDraft, cfg *roost.Config) {
 }
 
 // CheckLoop returns an error if a node of cfg sends requests in a circle through cfg's listeners.
-func CheckLoop(cfg *roost.Config, pool roost.PoolID, node roost.NodeID) error {
+func CheckLoop(cfg *core.Config, pool core.PoolID, node core.NodeID) error {
 	w := realSystem("")
 	for at, l := range findLoops(cfg, &w) {
 		p := &cfg.Pools[at.pool]

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -35,7 +35,7 @@ func (r *routeDraft) readMatch(d *decoder, v value) (ok bool) {
 			if v.written() {
 				r.http = append(r.http, reference{v, "headers"})
 			}
-			d.eachEntry(v, "NAME", roost.MaxWant, func(key, v value) { r.readField(d, key, v) })
+			d.eachEntry(v, "NAME", core.MaxWant, func(key, v value) { r.readField(d, key, v) })
 		}, doc: "Headers that the request must have, each with exactly this value. An empty value allows any, and `false` means that the header must be absent; quote it to match the word. If a header occurs several times, the first one counts."},
 		setting{name: "query", kind: "values by name", nested: true, read: func(v value) {
 			if v.written() {
@@ -74,7 +74,7 @@ func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 	return ok && m.Text != ""
 }
 
-func hasStrayBar(seg roost.Segment) bool { return !seg.Choice && strings.Contains(seg.Literal, "|") }
+func hasStrayBar(seg core.Segment) bool { return !seg.Choice && strings.Contains(seg.Literal, "|") }
 
 func (d *decoder) listenerNames(v value) (names []reference) {
 	d.oneOrMore(d.splitList(v, maxListeners), maxListeners, func(v value) {
@@ -163,7 +163,7 @@ func (r *routeDraft) readParam(d *decoder, key, v value) {
 }
 
 // condition reads the required value of a header field or query parameter.
-func (d *decoder) condition(v value, name, kind string) (m roost.FieldMatch, ok bool) {
+func (d *decoder) condition(v value, name, kind string) (m core.FieldMatch, ok bool) {
 	m.Name, v.kind = name, kind
 	if isNull(v.n) {
 		v.setEffectiveNull()

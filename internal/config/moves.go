@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -20,7 +20,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 	when := "needed"
 	switch {
 	case d.collect != nil:
-	case p.conf.Intent.Policy.Owner == roost.Shared:
+	case p.conf.Intent.Policy.Owner == core.Shared:
 		if v.written() && !d.hasErrorIn(p.owner) {
 			d.fail(v, CodeConflict, "write owner: available, or leave it out", "moves apply only to a pool with an owner")
 		}

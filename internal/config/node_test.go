@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestANodeIsReadAsInAFile(t *testing.T) {
-	for text, want := range map[string]roost.Node{
+	for text, want := range map[string]core.Node{
 		"A.internal:8080":    {ID: "a.internal:8080", Addr: "a.internal:8080", Weight: 1000},
 		"[2001:DB8::0:1]:80": {ID: "[2001:db8::1]:80", Addr: "[2001:db8::1]:80", Weight: 1000},
 		"Big=10.0.0.2:80*.5": {ID: "Big", Addr: "10.0.0.2:80", Weight: 500},
@@ -52,7 +52,7 @@ func TestInvalidNodeErrorHasReasonAndHint(t *testing.T) {
 func TestErrorsAreExposedAsDiagnostics(t *testing.T) {
 	_, ds := parse("roost.yaml", []byte("pools: { fn: { homse: 3 }, b: {} }\nroutes: [ { pool: fn, key: pth } ]\n"), testWorld(t))
 	errors, warnings := ds.Mistakes()
-	want := []roost.Mistake{
+	want := []core.Mistake{
 		{File: "roost.yaml", Line: 1, Column: 16, Path: "pools.fn", Code: "unknown", Message: `unknown setting "homse"`, Fix: `did you mean "homes"?`},
 		{File: "roost.yaml", Line: 2, Column: 28, Path: "routes[0].key", Code: "key", Message: `"pth" is not a part of a request`, Fix: `did you mean "path"?`},
 	}

@@ -9,13 +9,13 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
 // readNodeTLS reads the TLS settings for a pool's nodes. It returns nil for plaintext.
-func (d *decoder) readNodeTLS(v value) *roost.NodeTLS {
-	t := &roost.NodeTLS{MinVersion: tls.VersionTLS12}
+func (d *decoder) readNodeTLS(v value) *core.NodeTLS {
+	t := &core.NodeTLS{MinVersion: tls.VersionTLS12}
 	switch {
 	case d.collect != nil:
 		d.readNodeTLSSettings(v, t)
@@ -34,7 +34,7 @@ func (d *decoder) readNodeTLS(v value) *roost.NodeTLS {
 }
 
 // readNodeTLSSettings declares the TLS settings for connections to nodes.
-func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
+func (d *decoder) readNodeTLSSettings(v value, t *core.NodeTLS) {
 	verify := true
 	var verifyAt, caAt, cert, key value
 	d.section(v,

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -16,7 +16,7 @@ import (
 type poolDraft struct {
 	fallback  value
 	at        value // the pool's name
-	conf      roost.Pool
+	conf      core.Pool
 	service   value
 	services  []*serviceDraft // all local services, for looking up the pool's
 	nodes     []nodePlace     // positions of conf.Intent.Nodes, at the same indexes
@@ -41,7 +41,7 @@ func (f *configDraft) readPools(d *decoder, v value) {
 			if !d.isName(key, key.n.Value) {
 				return
 			}
-			p.conf.ID = roost.PoolID(key.n.Value)
+			p.conf.ID = core.PoolID(key.n.Value)
 		}
 		v.kind = "a block of settings"
 		p.read(d, v)
@@ -63,7 +63,7 @@ func (f *configDraft) readPools(d *decoder, v value) {
 // read declares the settings of a pool.
 func (p *poolDraft) read(d *decoder, v value) {
 	s, in := &p.conf.Settings, &p.conf.Intent
-	in.Policy = roost.Policy{Owner: roost.Shared, WalkFloor: roost.DefaultWalkFloor}
+	in.Policy = core.Policy{Owner: core.Shared, WalkFloor: core.DefaultWalkFloor}
 	var homes int
 	var protocol, proxy, hold, remember value
 	var spoken string
@@ -72,7 +72,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		d.toggle("allow_link_local", "false", &p.linkLocal, "Allow nodes with link-local addresses. Off by default: cloud machines get their credentials from such an address (169.254.169.254), so anyone who can add a node could read them."),
 		setting{name: "service", kind: "name of a service", read: func(v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
-				p.service, p.conf.Service = v, roost.ServiceID(text)
+				p.service, p.conf.Service = v, core.ServiceID(text)
 			}
 		}, doc: "The program in `services` whose instances are the nodes, instead of `nodes`. Each starts with the first request for one of its keys, and sleeps while its keys are idle; see [requests by key](SERVICES.md#requests-by-key). The nodes are named after the service: `shop-1`, `shop-2` and so on."},
 		d.namedPorts(&p.conf.Ports, "Ports that every node has, discovered ones included, at most 16. Routes and health checks choose one by its name. All ports of a node share its keys, its health and its drain.").storeIn(&p.ports),
@@ -92,10 +92,10 @@ func (p *poolDraft) read(d *decoder, v value) {
 				// mistaken for settings.
 				read = d.oneOrMore
 			}
-			read(d.splitList(v, roost.MaxNodes), roost.MaxNodes, func(v value) { p.readNode(d, v) })
+			read(d.splitList(v, core.MaxNodes), core.MaxNodes, func(v value) { p.readNode(d, v) })
 			p.broken = d.found.count(Error) > before || p.ports.written() && d.hasErrorIn(p.ports)
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [DISCOVERY.md](DISCOVERY.md)."},
-		d.count("homes", strconv.Itoa(roost.DefaultHomes), 1, roost.MaxHomes, &homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
+		d.count("homes", strconv.Itoa(core.DefaultHomes), 1, core.MaxHomes, &homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
 		d.toggle("spread", "true", &spread, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [LOAD.md](LOAD.md). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`."),
 		d.durationOrOff("remember", off, time.Second, 24*time.Hour, &s.Remember, "Balance keys when they begin, and then keep them in place: a key that was not seen for this long takes the least busy of its candidates, and stays there while that node is below its limit. This suits conversations with language models; see [LLM.md](LLM.md#remember).").storeIn(&remember),
 		p.fallbackSetting(d),
@@ -103,7 +103,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		setting{name: "moves", kind: "off, when_idle, or a block of settings", words: []string{off, whenIdle}, nested: true, read: func(v value) { p.readMoves(d, v) },
 			doc: "With an `owner`: how Roost moves long connections and streams when their key goes to another node. With `off` they stay where they are, so a group may be on two nodes. That is the default in a pool with `service`."},
 		d.duration("hold_for", "3s", 0, 3*time.Second, &in.Policy.HoldFor, "With an `owner`: how long a request may wait when the owner of its key cannot be reached. Meanwhile the balancers agree whether the owner is unhealthy, or find one of them that reaches it. They need at most 2 s; a client that has waited longer should get an error. `0s` makes the request fail at once.").storeIn(&hold),
-		choice(d, "relay", "auto", []string{"auto", "always", "off"}, []roost.RelayUse{roost.RelayAuto, roost.RelayAlways, roost.RelayOff}, &s.Relay,
+		choice(d, "relay", "auto", []string{"auto", "always", "off"}, []core.RelayUse{core.RelayAuto, core.RelayAlways, core.RelayOff}, &s.Relay,
 			"When to reach a node through another balancer, if this one cannot reach it. `auto`: only if the request would fail otherwise, because its key has an owner or this balancer reaches no node of the pool. `always`: also before a key leaves its home, at the cost of an extra hop. `off`: never. This needs health checks, which show which balancer can reach which node."),
 		choice(d, "protocol", "auto", []string{"auto", "http1", "h2c", "h2"}, []string{"auto", "http1", "h2c", "h2"}, &spoken,
 			"The protocol used with nodes. `auto` is HTTP/1.1, except for gRPC, which needs HTTP/2. `http1` is always HTTP/1.1. `h2c` is HTTP/2 in clear text, with prior knowledge. `h2` is HTTP/2 over TLS, by ALPN.").storeIn(&protocol),
@@ -129,7 +129,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 			doc: "Keys that you pin. Each entry names a key, and gives either its homes or their number. A pin takes precedence over the table."},
 	)
 	s.NoSpread = !spread
-	s.Protocol = map[string]roost.NodeProtocol{"http1": roost.ProtocolHTTP1, "h2c": roost.ProtocolH2C, "h2": roost.ProtocolH2C}[spoken]
+	s.Protocol = map[string]core.NodeProtocol{"http1": core.ProtocolHTTP1, "h2c": core.ProtocolH2C, "h2": core.ProtocolH2C}[spoken]
 	switch {
 	case spoken == "h2c" && s.TLS != nil:
 		d.fail(protocol, CodeConflict, "write h2", "h2c is clear text, but the pool has tls")
@@ -139,20 +139,20 @@ func (p *poolDraft) read(d *decoder, v value) {
 	if !d.hasErrorIn(value{path: join(v.path, "tls")}) {
 		d.checkSchemes(p)
 	}
-	if in.Policy.Owner == roost.Shared && d.collect == nil {
+	if in.Policy.Owner == core.Shared && d.collect == nil {
 		if hold.isExplicit() && !d.hasErrorIn(p.owner) {
 			d.fail(hold, CodeConflict, "write owner: available, or leave it out", "hold_for applies only to a pool with an owner: other keys go to their next home at once")
 		}
 		hold.clearEffective()
 		in.Policy.HoldFor = 0
 	}
-	if s.Remember > 0 && in.Policy.Owner != roost.Shared {
+	if s.Remember > 0 && in.Policy.Owner != core.Shared {
 		d.fail(remember, CodeConflict, "leave one of them out", "remember does not apply to a pool with an owner: only the table decides on a key's owner")
 	}
 	if p.conf.Service != "" && p.conf.Ports != nil {
 		d.fail(p.ports, CodeConflict, "leave it out", "the instances of service %s have only one port", quoted(string(p.conf.Service)))
 	}
-	if s.SendProxy != 0 && s.Protocol == roost.ProtocolH2C {
+	if s.SendProxy != 0 && s.Protocol == core.ProtocolH2C {
 		d.fail(proxy, CodeConflict, "write protocol: http1", "HTTP/2 connections are shared by clients, but a PROXY header identifies only one client")
 	}
 	in.Policy.Homes, p.conf.Health.SendProxy, p.conf.Health.Protocol = uint8(homes), s.SendProxy, s.Protocol
@@ -177,8 +177,8 @@ func (d *decoder) checkSchemes(p *poolDraft) {
 }
 
 // ownerSetting declares the owner setting, which controls whether each key lives on a single node.
-func ownerSetting(d *decoder, into *roost.Ownership) setting {
-	return choice(d, "owner", "none", []string{"none", "available", "strict"}, []roost.Ownership{roost.Shared, roost.Available, roost.Strict}, into,
+func ownerSetting(d *decoder, into *core.Ownership) setting {
+	return choice(d, "owner", "none", []string{"none", "available", "strict"}, []core.Ownership{core.Shared, core.Available, core.Strict}, into,
 		"Whether each key lives on a single node. With `none`, a key's requests go to its next home when the first is busy or unreachable, which suits functions and caches. With `available`, they stay on the first home, which suits rooms, games and documents in memory. The key gets another home only when the balancers agree that the first is unhealthy. While the network is split, each side may give the key an owner. With `strict`, the side without a majority of the balancers, or without the lease of a shared store, takes no new clients.")
 }
 
@@ -217,12 +217,12 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 }
 
 // readRetry declares the retry settings.
-func readRetry(d *decoder, v value, s *roost.PoolSettings) {
+func readRetry(d *decoder, v value, s *core.PoolSettings) {
 	body := int64(s.ReplayBody)
 	d.section(v,
-		d.count("tries", "3", 1, roost.MaxTries, &s.MaxTries, "The number of nodes that one request may try, including the first. If three in a row fail, the problem is the pool, not the node."),
+		d.count("tries", "3", 1, core.MaxTries, &s.MaxTries, "The number of nodes that one request may try, including the first. If three in a row fail, the problem is the pool, not the node."),
 		d.size("body", "64KiB", 0, 1<<20, false, &body, "How much of a request body is held until the response begins, so that the request can be sent again. API calls fit; uploads are not held."),
-		choice(d, "on_503", "idempotent", []string{"idempotent", "true", "false"}, []roost.BusyRetry{roost.RetryIdempotent, roost.RetryAll, roost.RetryNone}, &s.RetryOn503,
+		choice(d, "on_503", "idempotent", []string{"idempotent", "true", "false"}, []core.BusyRetry{core.RetryIdempotent, core.RetryAll, core.RetryNone}, &s.RetryOn503,
 			"Which requests are retried after a 503 with `Retry-After`. `idempotent`: those that may be repeated, such as GET and PUT, because the application may have done half of the work. `true`: POSTs too. Use it for servers that send this response only if they have not started, such as function servers (fn's \"too busy\"). `false`: none."),
 		d.toggle("on_timeout", "false", &s.RetryOnTimeout, "Retry an idempotent request on another node if the first has not responded within `limits.head_timeout`. Off by default, because the first node is still working: the work would be done twice, and the client would wait twice."),
 	)
@@ -231,7 +231,7 @@ func readRetry(d *decoder, v value, s *roost.PoolSettings) {
 
 // readNode declares the settings of a node. It also accepts the short form, a single string.
 func (p *poolDraft) readNode(d *decoder, v value) {
-	n, at := roost.Node{Sources: []roost.Source{d.source}}, nodePlace{at: v}
+	n, at := core.Node{Sources: []core.Source{d.source}}, nodePlace{at: v}
 	v.kind = "an address or a block of settings"
 	readAddress := func(v value, text string) (address, bool) {
 		if len(n.Ports)+len(p.conf.Ports) > 0 || p.ports.written() && d.hasErrorIn(p.ports) {
@@ -284,9 +284,9 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 		if d.collect != nil || d.found.count(Error) > before {
 			return
 		}
-		n.ID = roost.NodeID(name)
+		n.ID = core.NodeID(name)
 	}
-	if roost.Forbidden(at.ip) && !p.linkLocal {
+	if core.Forbidden(at.ip) && !p.linkLocal {
 		fix := "to allow it, set allow_link_local: true in the pool"
 		if d.flags != nil {
 			fix = "to allow it, use a configuration file and set allow_link_local: true in the pool"
@@ -305,7 +305,7 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 // readPins declares the settings of pins.
 func (p *poolDraft) readPins(d *decoder, v value) {
 	d.eachEntry(v, "KEY", maxPins, func(key, v value) {
-		var pin roost.PinIntent
+		var pin core.PinIntent
 		var homes int
 		var homesAt value
 		v.kind = "a block of settings"
@@ -335,8 +335,8 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 			return
 		}
 		switch {
-		case key.n.Value == "" || len(key.n.Value) > roost.MaxKey:
-			d.fail(key, CodeValue, "", "a key must have 1 to %d bytes", roost.MaxKey)
+		case key.n.Value == "" || len(key.n.Value) > core.MaxKey:
+			d.fail(key, CodeValue, "", "a key must have 1 to %d bytes", core.MaxKey)
 		case len(pin.Nodes) == 0 && homes == 0:
 			d.fail(key, CodeMissing, "write homes: NUMBER or nodes: [ NAME ]", "the pin is empty")
 		case len(pin.Nodes) > 0 && homes > 0:
@@ -356,14 +356,14 @@ const (
 )
 
 // nodeID returns the ID of the node that a pin names. Nodes must be read before pins.
-func (p *poolDraft) nodeID(d *decoder, v value, id string) roost.NodeID {
+func (p *poolDraft) nodeID(d *decoder, v value, id string) core.NodeID {
 	var known []string
 	if at := slices.IndexFunc(p.services, func(s *serviceDraft) bool { return s.conf.ID == p.conf.Service }); at >= 0 {
 		for i := range p.services[at].conf.Max {
 			known = append(known, string(p.services[at].conf.Node(i+1)))
 		}
 		if slices.Contains(known, id) {
-			return roost.NodeID(id)
+			return core.NodeID(id)
 		}
 	} else if p.conf.Service != "" {
 		return "" // the unknown service is reported elsewhere
@@ -379,7 +379,7 @@ func (p *poolDraft) nodeID(d *decoder, v value, id string) roost.NodeID {
 		return ""
 	}
 	if len(p.conf.Sources) > 0 {
-		return roost.NodeID(id) // a node source may list it later
+		return core.NodeID(id) // a node source may list it later
 	}
 	d.fail(v, CodeNode, didYouMean(id, known), "the pool has no node %s", quoted(id))
 	return ""

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // namedPorts declares the ports setting of a node or pool. A port with an invalid number is kept,
@@ -18,7 +18,7 @@ import (
 func (d *decoder) namedPorts(into *map[string]uint16, doc string) setting {
 	return setting{name: "ports", kind: "ports by name, as in { mqtt: 1883, web: 8080 }", doc: doc, read: func(v value) {
 		ports := map[string]uint16{}
-		d.eachEntry(v, "NAME", roost.MaxPorts, func(key, v value) {
+		d.eachEntry(v, "NAME", core.MaxPorts, func(key, v value) {
 			v.kind = "a number from 1 to 65535"
 			if isPort(key.n.Value) {
 				d.fail(key, CodeValue, "write for example web: 8080", "a port name cannot be a number")
@@ -67,11 +67,11 @@ func (d *decoder) hostOrAddress(v value, text string) (a address, ok bool) {
 
 func (a address) lacksPort() bool { return !a.unix && a.port == 0 }
 
-func (a address) defaultID() roost.NodeID {
+func (a address) defaultID() core.NodeID {
 	if a.lacksPort() {
-		return roost.NodeID(a.host)
+		return core.NodeID(a.host)
 	}
-	return roost.NodeID(a.text)
+	return core.NodeID(a.text)
 }
 
 // publicHost reads the host that is sent to redirected clients. An IPv6 address is returned without
@@ -109,7 +109,7 @@ func (p *poolDraft) portNames(i int) []string { return slices.Sorted(maps.Keys(p
 func (p *poolDraft) completeAddresses() {
 	for i, n := range p.nodes {
 		if ports := p.portsOf(i); n.lacksPort() && len(ports) > 0 { // ports is empty if they were invalid
-			port := roost.MainPort(ports, p.conf.Health.Port)
+			port := core.MainPort(ports, p.conf.Health.Port)
 			p.conf.Intent.Nodes[i].Addr = n.text + ":" + strconv.Itoa(int(port))
 		}
 	}
@@ -129,11 +129,11 @@ func (p *poolDraft) ambiguousNode() int {
 // read first.
 func (p *poolDraft) checkProbedPort(d *decoder, probe, port value) {
 	switch h, i := &p.conf.Health, p.ambiguousNode(); {
-	case h.Port != "" && h.Kind == roost.HealthNone:
+	case h.Port != "" && h.Kind == core.HealthNone:
 		d.fail(port, CodeConflict, "leave it out", "this pool has no health checks")
 	case h.Port != "":
 		p.usePort(d, port, h.Port)
-	case i >= 0 && !port.written() && (h.Kind == roost.HealthHTTP || h.Kind == roost.HealthMQTT):
+	case i >= 0 && !port.written() && (h.Kind == core.HealthHTTP || h.Kind == core.HealthMQTT):
 		d.warn(probe, CodeNodePort, "add port: NAME to the health settings", "node %s has several ports, and its health check uses %s, the first by name", quoted(string(p.conf.Intent.Nodes[i].ID)), p.portNames(i)[0])
 	}
 }

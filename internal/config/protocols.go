@@ -1,7 +1,7 @@
 package config
 
 import (
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -11,7 +11,7 @@ import (
 func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	var raw, http *listenerDraft
 	for _, l := range takers {
-		if l.conf.Settings.Protocol == roost.ServesTCP {
+		if l.conf.Settings.Protocol == core.ServesTCP {
 			raw = l
 		} else {
 			http = l
@@ -23,7 +23,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	if raw != nil && http == nil && !r.key.isExplicit() && r.answer == "" {
 		k, err := route.ParseKey("client_ip", route.Scope{})
 		if err == nil {
-			r.rt.Keys = []roost.KeyProgram{k}
+			r.rt.Keys = []core.KeyProgram{k}
 			r.key.setEffective(k.Text)
 		}
 	}
@@ -36,16 +36,16 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 		k := &r.rt.Keys[i]
 		for j := range k.Ops {
 			switch op := &k.Ops[j]; op.From {
-			case roost.FromPath, roost.FromCapture, roost.FromSegment, roost.FromMethod, roost.FromQuery, roost.FromField, roost.FromCookie, roost.FromJWT, roost.FromHost,
-				roost.FromConversation:
+			case core.FromPath, core.FromCapture, core.FromSegment, core.FromMethod, core.FromQuery, core.FromField, core.FromCookie, core.FromJWT, core.FromHost,
+				core.FromConversation:
 				if raw != nil {
 					d.fail(r.keyValue(), CodeConflict, r.tcpKeyHint(op), "the key %s applies only to HTTP, but listener %s has protocol: tcp", quoted(k.Text), raw.conf.Name)
 				}
-			case roost.FromBytes:
+			case core.FromBytes:
 				if http != nil {
 					d.fail(r.keyValue(), CodeConflict, r.listenerHint(), "the key %s applies only to TCP connections, but listener %s has protocol: http", quoted(k.Text), http.conf.Name)
 				}
-			case roost.FromProxyTLV:
+			case core.FromProxyTLV:
 				for _, l := range takers {
 					if !l.conf.Settings.ProxyProtocol {
 						d.fail(r.keyValue(), CodeConflict, "write proxy_protocol: true in the listener", "the key %s needs a PROXY header, but listener %s does not accept one", quoted(k.Text), l.conf.Name)
@@ -74,8 +74,8 @@ func (r *routeDraft) listenerHint() string {
 }
 
 // tcpKeyHint returns a hint on which keys can replace op on TCP listeners.
-func (r *routeDraft) tcpKeyHint(op *roost.KeyOp) string {
-	if op.From == roost.FromHost {
+func (r *routeDraft) tcpKeyHint(op *core.KeyOp) string {
+	if op.From == core.FromHost {
 		return "write sni"
 	}
 	if !r.key.isExplicit() {

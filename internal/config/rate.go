@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 	"roost/internal/traffic/rate"
 )
@@ -32,14 +32,14 @@ func (r *routeDraft) rates(d *decoder) setting {
 		case v.written() && isNull(v.n):
 			d.wrongKind(v)
 		default:
-			d.oneOrMore(v, roost.MaxRates, func(v value) { r.readRate(d, v) })
+			d.oneOrMore(v, core.MaxRates, func(v value) { r.readRate(d, v) })
 		}
 	}, doc: "Limits the requests of each client or key, across all balancers of a cluster; see [Rate limits](ROUTES.md#rate-limits). Further requests get a 429. With `protocol: tcp` it limits new connections. From a list, every limit applies. Off by default."}
 }
 
 // readRate reads one limit, written either as a string or as a block with options.
 func (r *routeDraft) readRate(d *decoder, v value) {
-	var limit roost.Rate
+	var limit core.Rate
 	var by, burst value
 	before := d.found.count(Error)
 	if d.collect == nil && v.n.Kind == yaml.ScalarNode {
@@ -80,7 +80,7 @@ func (r *routeDraft) hasNoKey() bool {
 }
 
 // readLimit reads a count and a period into limit.
-func (d *decoder) readLimit(v value, limit *roost.Rate) {
+func (d *decoder) readLimit(v value, limit *core.Rate) {
 	text, ok := d.text(v)
 	if !ok || text == off && v.words != nil || !d.checkLookalikes(v, text) {
 		return
@@ -141,7 +141,7 @@ func splitRate(text string) (number, period string, ok bool) {
 
 // compileRates sets the derived fields of all limits.
 func (f *configDraft) compileRates() {
-	var routes []*roost.Route
+	var routes []*core.Route
 	for _, r := range f.routes {
 		routes = append(routes, &r.rt)
 	}
@@ -151,7 +151,7 @@ func (f *configDraft) compileRates() {
 // checkRates warns about limits by the default key, which would count each path separately.
 func (d *decoder) checkRates(f *configDraft) {
 	for _, r := range f.routes {
-		if !r.key.isExplicit() && r.rt.Reads(roost.FromPath) && slices.ContainsFunc(r.rt.Rates, func(l roost.Rate) bool { return l.ByKey }) {
+		if !r.key.isExplicit() && r.rt.Reads(core.FromPath) && slices.ContainsFunc(r.rt.Rates, func(l core.Rate) bool { return l.ByKey }) {
 			d.warn(r.rate, CodeConflict, "give the route a key, or write key: path if this is intended", "the route has no key setting, so by: key counts each path separately")
 		}
 	}

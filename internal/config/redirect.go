@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxRedirectText is the maximum size of the text sent to each redirected client.
@@ -20,7 +20,7 @@ func (r *routeDraft) readRedirect(d *decoder, v value) {
 	if d.collect == nil && !v.written() {
 		return
 	}
-	c := &roost.Redirect{}
+	c := &core.Redirect{}
 	if d.collect == nil && v.n.Kind != yaml.MappingNode {
 		switch text, ok := d.text(v); {
 		case !ok || text == off:
@@ -119,7 +119,7 @@ func (d *decoder) redirectText(v value) string {
 func (p *poolDraft) checkRedirect(d *decoder, r *routeDraft) {
 	switch {
 	case r.rt.Redirect == nil || r.broken || d.hasErrorIn(p.at):
-	case p.conf.Intent.Policy.Owner == roost.Shared:
+	case p.conf.Intent.Policy.Owner == core.Shared:
 		d.fail(r.redirect, CodeConflict, "write owner: available in the pool", "the keys of pool %s have no owner to send clients to", p.conf.ID)
 	case p.conf.Service != "":
 		d.fail(r.redirect, CodeConflict, "leave it out", "clients reach the instances of service %s only through Roost", quoted(string(p.conf.Service)))

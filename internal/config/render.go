@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
@@ -20,7 +20,7 @@ const maxRenders = 16
 // renderDraft holds an entry of the render section before validation.
 type renderDraft struct {
 	at          value // the entry's name
-	conf        roost.Render
+	conf        core.Render
 	file        value
 	listenersAt value
 	listeners   []reference
@@ -33,7 +33,7 @@ func (f *configDraft) renderSetting(d *decoder) setting {
 
 func (f *configDraft) readRenders(d *decoder, v value) {
 	d.eachEntry(v, "NAME", maxRenders, func(key, v value) {
-		r := &renderDraft{at: key, conf: roost.Render{Dir: d.dir}}
+		r := &renderDraft{at: key, conf: core.Render{Dir: d.dir}}
 		if d.collect == nil {
 			if !d.isName(key, key.n.Value) {
 				return
@@ -72,12 +72,12 @@ func (r *renderDraft) read(d *decoder, v value) {
 		d.duration("interval", "2s", 10*time.Millisecond, time.Hour, &c.Interval, "The minimum time between two reloads, because each closes idle connections. Changes in between are batched."),
 		d.duration("timeout", "10s", 100*time.Millisecond, 10*time.Minute, &c.Timeout, "How long each command may take, and how long the program may take to answer after a reload."),
 	)
-	known := []string{roost.Nginx, roost.HAProxy}
+	known := []string{core.Nginx, core.HAProxy}
 	switch {
 	case d.collect != nil || d.hasErrorIn(v):
 	case !slices.Contains(known, c.Name) && (c.TemplateFile == "" || c.Reload == nil):
 		d.fail(r.at, CodeMissing, didYouMean(c.Name, known), "a program other than nginx and haproxy needs template and reload")
-	case c.Socket != "" && (c.Name != roost.HAProxy || c.TemplateFile != ""):
+	case c.Socket != "" && (c.Name != core.HAProxy || c.TemplateFile != ""):
 		d.fail(socket, CodeConflict, "leave it out", "socket applies only to haproxy without a template")
 	}
 }
@@ -159,16 +159,16 @@ func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 		for _, k := range r.rt.Keys {
 			if k.Lookup != nil {
 				refuse(r.key, "look_up")
-			} else if hasPart(&k, roost.FromMQTT, roost.FromJSON, roost.FromConversation) {
+			} else if hasPart(&k, core.FromMQTT, core.FromJSON, core.FromConversation) {
 				refuse(r.key, "the key "+quoted(k.Text))
 			}
 		}
 		switch p := f.pools[r.rt.Pool]; {
 		case r.rt.Redirect != nil:
 			refuse(r.redirect, "redirect_to_node")
-		case p.conf.Intent.Policy.Owner == roost.Strict:
+		case p.conf.Intent.Policy.Owner == core.Strict:
 			refuse(p.owner, "strict")
-		case p.conf.Intent.Policy.Owner == roost.Available && r.rt.Port != "":
+		case p.conf.Intent.Policy.Owner == core.Available && r.rt.Port != "":
 			d.warn(r.port, CodeConflict, fix, "%s places keys by itself, so a group may be on another node here than at other ports", l.conf.ServedBy)
 		}
 	}
@@ -176,7 +176,7 @@ func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 
 // checkRenderedRules rejects rules that the file for another program could not enforce. It needs the
 // complete configuration.
-func (d *decoder) checkRenderedRules(f *configDraft, cfg *roost.Config) {
+func (d *decoder) checkRenderedRules(f *configDraft, cfg *core.Config) {
 	if len(f.renders) == 0 || !render.HasMandatoryRules(cfg) {
 		return
 	}
@@ -197,7 +197,7 @@ func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*
 	var known []string
 	for _, l := range all {
 		known = append(known, l.conf.Name)
-		able := l.conf.Service == "" && (l.conf.Settings.Protocol == roost.ServesHTTP || r.conf.TemplateFile != "")
+		able := l.conf.Service == "" && (l.conf.Settings.Protocol == core.ServesHTTP || r.conf.TemplateFile != "")
 		named := slices.IndexFunc(r.listeners, func(ref reference) bool { return ref.name == l.conf.Name })
 		if able && (named >= 0 || !r.listenersAt.written()) {
 			found = append(found, l)
@@ -216,7 +216,7 @@ func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*
 // onlyForRenderedListeners reports whether Roost lacks permission to read a certificate that may be
 // meant for a more privileged program in the render section. If Roost serves the listener itself,
 // opening the listener fails later.
-func (d *decoder) onlyForRenderedListeners(f roost.CertFile) bool {
+func (d *decoder) onlyForRenderedListeners(f core.CertFile) bool {
 	return d.renders && slices.ContainsFunc([]string{f.Cert, f.Key}, func(name string) bool {
 		_, err := d.read(name)
 		return errors.Is(err, fs.ErrPermission)

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/textfile"
 	"roost/internal/traffic/route"
 )
@@ -39,7 +39,7 @@ func (r *routeDraft) readRewrite(d *decoder, v value, pathOK bool) {
 	r.rt.Rewrite = r.target(d, v, pathOK, route.ParseRewrite)
 }
 
-func (r *routeDraft) target(d *decoder, v value, pathOK bool, parse func(string, *roost.Match) (*roost.Template, error)) *roost.Template {
+func (r *routeDraft) target(d *decoder, v value, pathOK bool, parse func(string, *core.Match) (*core.Template, error)) *core.Template {
 	text, ok := d.text(v)
 	if !ok || !d.checkLookalikes(v, text) {
 		return nil
@@ -85,7 +85,7 @@ func (r *routeDraft) readLocation(d *decoder, v value, pathOK bool) {
 				"The status of the redirect. The default keeps the method, and browsers do not remember it, so a mistake can be undone. 301 and 308 are permanent."))
 	}
 	if to.written() {
-		r.rt.Reply = &roost.Reply{Status: status, Location: r.target(d, to, pathOK, route.ParseLocation)}
+		r.rt.Reply = &core.Reply{Status: status, Location: r.target(d, to, pathOK, route.ParseLocation)}
 	}
 }
 
@@ -109,7 +109,7 @@ func (r *routeDraft) readRespond(d *decoder, v value) {
 			setting{name: "file", kind: "file", read: func(v value) { file = v },
 				doc: "A file with the body, of at most 1 MiB. Its extension selects the `Content-Type`. It is read again on a reload."})
 	}
-	reply := &roost.Reply{Status: uint16(code)}
+	reply := &core.Reply{Status: uint16(code)}
 	var name string
 	switch {
 	case d.collect != nil:
@@ -200,9 +200,9 @@ func mediaType(name, body string) string {
 }
 
 // deriveFromRoutes sets the listener settings that summarize its routes.
-func deriveFromRoutes(l *roost.Listener) {
+func deriveFromRoutes(l *core.Listener) {
 	s := &l.Settings
 	s.Restricted = slices.ContainsFunc(l.Routes, route.Restricts)
-	s.RequestIDs = strings.Contains(s.ErrorPage, "{request_id}") || route.UsesSource(&s.Headers, roost.FromRequestID) ||
-		slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return route.UsesSource(&r.Headers, roost.FromRequestID) })
+	s.RequestIDs = strings.Contains(s.ErrorPage, "{request_id}") || route.UsesSource(&s.Headers, core.FromRequestID) ||
+		slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return route.UsesSource(&r.Headers, core.FromRequestID) })
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // configDraft holds a decoded configuration before names are resolved and its parts are
@@ -12,14 +12,14 @@ import (
 type configDraft struct {
 	at        value // the root of the document
 	routesAt  value
-	cfg       roost.Config
+	cfg       core.Config
 	listeners []*listenerDraft
 	routes    []*routeDraft
 	pools     []*poolDraft
 	services  []*serviceDraft
 	announced []*announceDraft
 	renders   []*renderDraft
-	tls       roost.TLS
+	tls       core.TLS
 	tlsAt     value
 
 	stateAt value

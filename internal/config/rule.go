@@ -1,11 +1,11 @@
 package config
 
-import "roost"
+import "roost/internal/core"
 
 // routeDraft holds a route before validation.
 type routeDraft struct {
 	at          value // the route
-	rt          roost.Route
+	rt          core.Route
 	name        value
 	listeners   []reference // empty means all
 	onListeners listenerSet // set once the listeners are resolved
@@ -60,12 +60,12 @@ func (r *routeDraft) read(d *decoder, v value) {
 			doc: "A redirect, in place of a pool. It is written like `rewrite`, or as a URL in which `{scheme}` and `{host}` are those of the request."}),
 		forwarding(setting{name: "key", kind: "a key, a block of settings, a list of these, or none", def: "path", nested: true, read: func(v value) { r.key = v; r.readKeys(d, v, pathOK) },
 			doc: "The part of a request that selects its node; see [Keys](#keys). From a list, the first key that the request has is used. `none` means that no request has a key, so that `on_missing_key` applies to all. The default is the whole path, as in fnlb, because every request has one. For a route whose listeners all have `protocol: tcp`, it is the client's address."}),
-		forwarding(choice(d, "on_missing_key", "balance", []string{"balance", "reject", "client_ip", "set_cookie"}, []roost.OnMissing{roost.MissingBalance, roost.MissingReject, roost.MissingClientIP, roost.MissingSetCookie}, &r.rt.OnMissing,
+		forwarding(choice(d, "on_missing_key", "balance", []string{"balance", "reject", "client_ip", "set_cookie"}, []core.OnMissing{core.MissingBalance, core.MissingReject, core.MissingClientIP, core.MissingSetCookie}, &r.rt.OnMissing,
 			"What happens to a request without a key. `balance` sends it to the less busy of two nodes. `reject` responds with 400. `client_ip` uses the client's address as the key. `set_cookie` makes a random key and sets it as the key's cookie, which gives sticky sessions without the application's help. The default is `balance`, because a response from any node is better than none.").storeIn(&r.onMissing)),
 		forwarding(setting{name: "pool", kind: "name of a pool", nested: true, read: func(v value) {
 			r.pool = v
 			if text, ok := d.text(v); ok {
-				r.rt.PoolID = roost.PoolID(text)
+				r.rt.PoolID = core.PoolID(text)
 			}
 		}, doc: "The pool that the requests go to. You can leave it out if there is only one."}),
 		forwarding(d.portName(&r.rt.Port, "Which of the nodes' `ports` the requests go to. You can leave it out if each node has a port in its address, or only one port.").storeIn(&r.port)),

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -54,18 +54,18 @@ func hasSeedCommand(list string) bool {
 	})
 }
 
-func hasBucket(conf *roost.Gossip) bool {
-	return slices.ContainsFunc(conf.Seeds, func(s roost.SeedSource) bool { return s.Bucket != nil })
+func hasBucket(conf *core.Gossip) bool {
+	return slices.ContainsFunc(conf.Seeds, func(s core.SeedSource) bool { return s.Bucket != nil })
 }
 
 // readSeedSource reads an entry of join that names a seed source. It reports whether text is a seed
 // source, valid or not.
-func readSeedSource(d *decoder, v value, text string, conf *roost.Gossip) bool {
+func readSeedSource(d *decoder, v value, text string, conf *core.Gossip) bool {
 	scheme, rest := cutSeedSource(text)
 	rest = strings.TrimLeft(rest, spaces)
 	at := v.atOffset(len(text) - len(rest))
 	rest = strings.TrimRight(rest, spaces)
-	var s roost.SeedSource
+	var s core.SeedSource
 	switch {
 	case scheme == "" && (strings.HasPrefix(rest, "/") || strings.HasPrefix(rest, "./")):
 		d.fail(v, CodeValue, fmt.Sprintf("write %q", "file:"+clip(rest)), "the path of an address file needs the prefix file:")
@@ -92,7 +92,7 @@ func readSeedSource(d *decoder, v value, text string, conf *roost.Gossip) bool {
 	s.Text = scheme + rest
 	v.setEffective(s.Text)
 	switch {
-	case slices.ContainsFunc(conf.Seeds, func(other roost.SeedSource) bool { return other.Text == s.Text }):
+	case slices.ContainsFunc(conf.Seeds, func(other core.SeedSource) bool { return other.Text == s.Text }):
 	case s.Bucket != nil && hasBucket(conf):
 		d.fail(v, CodeConflict, "leave one of them out", "a cluster can use only one bucket")
 	case len(conf.Seeds) == maxSeedSources:
@@ -117,10 +117,10 @@ func readSeedCommand(d *decoder, v value, text string) []string {
 }
 
 // readBucket parses //BUCKET/OBJECT?region=R&endpoint=URL.
-func readBucket(d *decoder, v value, text string) *roost.BucketObject {
+func readBucket(d *decoder, v value, text string) *core.BucketObject {
 	const example = `write for example "s3://my-bucket/roost?region=eu-west-1&endpoint=https://s3.example.com"`
-	o := &roost.BucketObject{}
-	bad := func(fix, why string) *roost.BucketObject {
+	o := &core.BucketObject{}
+	bad := func(fix, why string) *core.BucketObject {
 		d.fail(v, CodeValue, fix, "%s", why)
 		return o
 	}

@@ -6,22 +6,22 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestJoinTakesSourcesBesideHosts(t *testing.T) {
 	const join = `lb2 SRV:_Roost._tcp.a file:my seeds, s3://abc/x/Y?region=eu-1&endpoint=S3.a:9000/ exec:./list a,b "c; d"`
-	want := []roost.SeedSource{
+	want := []core.SeedSource{
 		{Text: "srv:_roost._tcp.a", SRV: "_roost._tcp.a"},
 		{Text: "file:/etc/roost/my seeds", File: "/etc/roost/my seeds"},
-		{Text: "s3://abc/x/Y?region=eu-1&endpoint=S3.a:9000/", Bucket: &roost.BucketObject{Bucket: "abc", Key: "x/Y", Region: "eu-1", Endpoint: "https://s3.a:9000"}},
+		{Text: "s3://abc/x/Y?region=eu-1&endpoint=S3.a:9000/", Bucket: &core.BucketObject{Bucket: "abc", Key: "x/Y", Region: "eu-1", Endpoint: "https://s3.a:9000"}},
 		{Text: `exec:./list a,b "c; d"`, Command: []string{"./list", "a,b", "c; d"}, Dir: "/etc/roost"},
 	}
 	byFlag, ds := fromFlags(Flags{Nodes: []string{"a:1"}, Join: []string{join}, State: off, Admin: off}, testWorld(t))
 	if byFlag == nil {
 		t.Fatal(ds)
 	}
-	for _, cfg := range []*roost.Config{byFlag, read(t, "gossip: { join: '"+join+"' }"+onePool)} {
+	for _, cfg := range []*core.Config{byFlag, read(t, "gossip: { join: '"+join+"' }"+onePool)} {
 		if g := cfg.Gossip; !reflect.DeepEqual(g.Seeds, want) || fmt.Sprint(g.Join) != "[lb2:7946]" {
 			t.Errorf("%+v", g)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 // serviceDraft holds a local service before validation.
 type serviceDraft struct {
 	at        value // the service's name
-	conf      roost.Service
+	conf      core.Service
 	listener  *listenerDraft // nil if no listener leads to the service
 	pooled    bool           // its instances are the nodes of a pool
 	dependsOn []value        // positions of the items of conf.DependsOn
@@ -37,7 +37,7 @@ func (f *configDraft) readServices(d *decoder, v value) {
 			if !d.isName(key, key.n.Value) {
 				return
 			}
-			s.conf.ID = roost.ServiceID(key.n.Value)
+			s.conf.ID = core.ServiceID(key.n.Value)
 		}
 		v.kind = "a block of settings, as in { command: [ node, server.js ], port: 3000 }"
 		d.section(v, s.settings(d)...)

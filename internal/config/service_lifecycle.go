@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // readySettings declares the readiness checks of a service.
@@ -41,7 +41,7 @@ func (s *serviceDraft) readDependsOn(d *decoder, v value) {
 	d.oneOrMore(v, maxServices, func(v value) {
 		v.kind = "the name of a service"
 		if name, ok := d.text(v); ok {
-			s.conf.DependsOn, s.dependsOn = append(s.conf.DependsOn, roost.ServiceID(name)), append(s.dependsOn, v)
+			s.conf.DependsOn, s.dependsOn = append(s.conf.DependsOn, core.ServiceID(name)), append(s.dependsOn, v)
 		}
 	})
 }
@@ -49,7 +49,7 @@ func (s *serviceDraft) readDependsOn(d *decoder, v value) {
 // checkDependencies rejects unknown names and cycles in depends_on. names lists the names of all
 // local services.
 func (d *decoder) checkDependencies(all []*serviceDraft, names []string) {
-	byName := map[roost.ServiceID]*serviceDraft{}
+	byName := map[core.ServiceID]*serviceDraft{}
 	for _, s := range all {
 		byName[s.conf.ID] = s
 	}

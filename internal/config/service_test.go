@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestServicesReachTheConfiguration(t *testing.T) {
@@ -24,9 +24,9 @@ services:
     idle: { freeze: off, stop: 1h }
   jobs: { command: ./jobs --all, port: "81", instances: 1, stop_timeout: 1m, depends_on: shop, ready: { http: /up, command: test -e up, delay: 1s } }
 `)
-	want := []roost.Service{
+	want := []core.Service{
 		{ID: "jobs", Command: []string{"./jobs", "--all"}, Dir: "/etc/roost", Port: 81, Min: 1, Max: 1, Stop: 10 * time.Minute,
-			StopTimeout: time.Minute, DependsOn: []roost.ServiceID{"shop"}, Ready: roost.Readiness{Delay: time.Second, HTTP: "/up", Command: []string{"test", "-e", "up"}}},
+			StopTimeout: time.Minute, DependsOn: []core.ServiceID{"shop"}, Ready: core.Readiness{Delay: time.Second, HTTP: "/up", Command: []string{"test", "-e", "up"}}},
 		{ID: "shop", Command: []string{"node", "server.js"}, Dir: "/etc/roost/shop", User: "shop:www", Environment: []string{"HOST=10.0.0.7", "KEY=10.0.0.7!", "NODE_ENV=production"},
 			Port: 3000, Max: 1, Stop: time.Hour, StopTimeout: 10 * time.Second, Listeners: []string{":80"}},
 	}
@@ -117,7 +117,7 @@ func TestACommandLineMakesAService(t *testing.T) {
 	if cfg == nil {
 		t.Fatal(ds)
 	}
-	want := []roost.Service{{ID: "node", Command: []string{"/usr/bin/node", "a b", "${HOST}"}, Dir: "/etc/roost", Environment: []string{"A=b=${HOST}"},
+	want := []core.Service{{ID: "node", Command: []string{"/usr/bin/node", "a b", "${HOST}"}, Dir: "/etc/roost", Environment: []string{"A=b=${HOST}"},
 		Port: 3000, Max: 1, Stop: 10 * time.Minute, StopTimeout: 10 * time.Second, Listeners: []string{":80"}}}
 	if !reflect.DeepEqual(cfg.Services, want) || len(cfg.Pools) > 0 || len(ds) > 0 {
 		t.Errorf("%+v, %v", cfg.Services, ds)

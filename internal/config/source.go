@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
-	"roost/internal/format/sourcekind"
+	"roost/internal/core"
+	"roost/internal/core/sourcekind"
 )
 
 // maxSources limits the node sources of a pool, because each is queried separately.
@@ -32,7 +32,7 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	if !d.checkLookalikes(v, text) {
 		return true
 	}
-	s := roost.NodeSource{Scheme: kind.Scheme}
+	s := core.NodeSource{Scheme: kind.Scheme}
 	off, fix, why := len(scheme)+1, "", ""
 	if len(kind.QueryKeys) > 0 {
 		var query string

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
-	"roost/internal/format/sourcekind"
+	"roost/internal/core"
+	"roost/internal/core/sourcekind"
 )
 
 func TestSourcesCanBeMixedWithNodes(t *testing.T) {
@@ -18,7 +18,7 @@ pools:
       "kubernetes:default/api:http", "kubernetes:api", "srv:api.service.consul?server=::1" ]
     pins: { big: { nodes: "10.0.0.99:80" } }
 `)
-	want := []roost.NodeSource{{Scheme: "srv", Name: "_http._tcp.api.internal"}, {Scheme: "dns", Name: "api.internal", Port: "8080"},
+	want := []core.NodeSource{{Scheme: "srv", Name: "_http._tcp.api.internal"}, {Scheme: "dns", Name: "api.internal", Port: "8080"},
 		{Scheme: "docker", Name: "app=api"}, {Scheme: "docker", Name: "com.example/role=web:api", Port: "80"}, {Scheme: "docker", Name: `a="b*2"`}, {Scheme: "consul", Name: "api", Query: "dc=eu&tag=v2"},
 		{Scheme: "kubernetes", Name: "default/api", Port: "http"}, {Scheme: "kubernetes", Name: "api"},
 		{Scheme: "srv", Name: "api.service.consul", Query: "server=[::1]:53"}}

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestDefaultStateDirectory(t *testing.T) {
@@ -84,8 +84,8 @@ func TestStateIsRequiredWithoutHomeDirectory(t *testing.T) {
 
 func TestNonLoopbackAdminListenerRequiresTLS(t *testing.T) {
 	cfg := read(t, "admin: { listen: ':7070', tls: { cert: good.pem, key: good.key }, names: [ LB.Example.com., x ], open_metrics: true, show_keys: none }\npools: { fn: { nodes: [ 'a:1' ] } }\n")
-	want := roost.Admin{Address: ":7070", TLS: &roost.TLS{Certificates: []roost.CertFile{{Cert: "/etc/roost/good.pem", Key: "/etc/roost/good.key"}}, MinVersion: 0x303},
-		Names: []string{"lb.example.com", "x"}, Socket: "/var/lib/roost/roost.sock", Token: "/var/lib/roost/admin.token", OpenMetrics: true, ShowKeys: roost.ShowKeysNone}
+	want := core.Admin{Address: ":7070", TLS: &core.TLS{Certificates: []core.CertFile{{Cert: "/etc/roost/good.pem", Key: "/etc/roost/good.key"}}, MinVersion: 0x303},
+		Names: []string{"lb.example.com", "x"}, Socket: "/var/lib/roost/roost.sock", Token: "/var/lib/roost/admin.token", OpenMetrics: true, ShowKeys: core.ShowKeysNone}
 	if !reflect.DeepEqual(cfg.Admin, want) {
 		t.Errorf("%+v", cfg.Admin)
 	}

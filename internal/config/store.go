@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/dburl"
 )
 
@@ -20,7 +20,7 @@ var databases = []string{"postgres", "postgresql", "mysql", "etcd", "etcds"}
 func shared(store string) bool { return strings.Contains(store, "://") }
 
 // KeepsDefault reports whether cfg uses the default store, the SQLite file in the state directory.
-func KeepsDefault(cfg *roost.Config) bool {
+func KeepsDefault(cfg *core.Config) bool {
 	return cfg.State != "" && cfg.Store == filepath.Join(cfg.State, databaseName)
 }
 

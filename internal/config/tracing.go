@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // readTracing declares the tracing settings. A bare URL is short for the endpoint setting, and "on"
 // for an empty block. Omitted settings come from OpenTelemetry's variables; see tracing_env.go.
-func (d *decoder) readTracing(v value, t *roost.Tracing) {
+func (d *decoder) readTracing(v value, t *core.Tracing) {
 	if d.collect == nil {
 		if !v.written() || isNull(v.n) {
 			v.setEffective(off)
@@ -79,7 +79,7 @@ func (d *decoder) readTracing(v value, t *roost.Tracing) {
 	)
 	switch {
 	case disabled:
-		*t = roost.Tracing{}
+		*t = core.Tracing{}
 		v.clearEffective()
 		v.setEffective(off)
 		v.addComment("turned off by " + env.disabledBy())
@@ -128,8 +128,8 @@ func (d *decoder) share(v value) float64 {
 	return 0
 }
 
-func (d *decoder) secretHeaders(v value) map[string]roost.Secret {
-	headers := map[string]roost.Secret{}
+func (d *decoder) secretHeaders(v value) map[string]core.Secret {
+	headers := map[string]core.Secret{}
 	d.eachEntry(v, "NAME", maxHeaders, func(key, val value) {
 		text, ok := d.text(val)
 		name := textproto.CanonicalMIMEHeaderKey(key.n.Value)
@@ -142,7 +142,7 @@ func (d *decoder) secretHeaders(v value) map[string]roost.Secret {
 		case strings.ContainsFunc(text, unicode.IsControl):
 			d.fail(val, CodeValue, "", "the value of %s has a line break or another control character", quoted(name))
 		default:
-			headers[name] = roost.Secret(text)
+			headers[name] = core.Secret(text)
 		}
 		if val.effective != nil {
 			val.effective.Value, val.effective.Tag = "${"+headerVariable(name)+"}", "!!str"

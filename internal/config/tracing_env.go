@@ -17,7 +17,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -196,7 +196,7 @@ func (e otelEnv) resource() map[string]string {
 }
 
 // addHeaders adds the environment's header fields to t, except those that t already has.
-func (e otelEnv) addHeaders(t *roost.Tracing) {
+func (e otelEnv) addHeaders(t *core.Tracing) {
 	name, text := e.option("HEADERS")
 	pairs := e.pairs(name, text, func(key, value string) bool {
 		return isToken(key) && !strings.Contains(key, "/") && !strings.ContainsFunc(value, unicode.IsControl)
@@ -204,9 +204,9 @@ func (e otelEnv) addHeaders(t *roost.Tracing) {
 	if len(pairs) == 0 {
 		return
 	}
-	headers := map[string]roost.Secret{}
+	headers := map[string]core.Secret{}
 	for key, val := range pairs {
-		headers[textproto.CanonicalMIMEHeaderKey(key)] = roost.Secret(val)
+		headers[textproto.CanonicalMIMEHeaderKey(key)] = core.Secret(val)
 	}
 	maps.Copy(headers, t.Headers)
 	t.Headers = headers

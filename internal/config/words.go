@@ -15,7 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Users and tools spell values in more ways than are documented. Helm and Ansible write `off` as
@@ -212,7 +212,7 @@ func splitFlagLists(given []string) []string {
 			lines = [][]string{strings.Split(text, ",")}
 		}
 		for _, item := range slices.Concat(lines...) {
-			for _, p := range parts(item, marks+spaces, roost.MaxNodes) {
+			for _, p := range parts(item, marks+spaces, core.MaxNodes) {
 				all = append(all, p.text)
 			}
 		}

@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/consul"
 	"roost/internal/discover/dns"
 	"roost/internal/discover/docker"
@@ -44,14 +44,14 @@ type Options struct {
 	// Go runs f until the balancer shuts down or stop is called.
 	Go func(name string, f func(context.Context) error) (stop func())
 	// List passes a source's current nodes to the balancer.
-	List func(context.Context, roost.Listing) error
+	List func(context.Context, core.Listing) error
 	// Reach returns the host at which other balancers reach this machine, or "" if there are no
 	// other balancers. known is false until that has been determined.
 	Reach func() (host string, known bool)
 	// Pools returns the pools with the health of their nodes, for FollowHealth.
-	Pools func() []roost.PoolStatus
+	Pools func() []core.PoolStatus
 	// Open creates a source. If nil, the built-in sources are used.
-	Open func(roost.NodeSource) (Source, error)
+	Open func(core.NodeSource) (Source, error)
 }
 
 // Sources manages the node sources of one balancer's pools.
@@ -64,7 +64,7 @@ type Sources struct {
 	unsaved   atomic.Bool // something changed since the last write began
 	mu        sync.Mutex  // guards the fields below
 	followers []*follower
-	saved     []roost.Listing // node lists cached by the previous process
+	saved     []core.Listing // node lists cached by the previous process
 }
 
 // answersName is the name of the file that caches the last node lists.
@@ -90,7 +90,7 @@ func New(o Options) *Sources {
 }
 
 // open returns the client for a source. It must handle every kind in package sourcekind.
-func (s *Sources) open(conf roost.NodeSource) (Source, error) {
+func (s *Sources) open(conf core.NodeSource) (Source, error) {
 	switch conf.Scheme {
 	case "dns", "srv":
 		return dns.New(conf), nil
@@ -113,12 +113,12 @@ const firstAnswer = 3 * time.Second
 //
 // The caller must then call settle. If the pools took effect (applied), settle stops the removed
 // sources. Otherwise it undoes the switch.
-func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roost.Listing, settle func(applied bool)) {
+func (s *Sources) Follow(ctx context.Context, pools []core.Pool) (listed []core.Listing, settle func(applied bool)) {
 	s.mu.Lock()
 	all := s.followers
 	type key struct {
-		pool roost.PoolID
-		conf roost.NodeSource
+		pool core.PoolID
+		conf core.NodeSource
 	}
 	unused := make(map[key]*follower, len(all))
 	for _, f := range all {
@@ -143,7 +143,7 @@ func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roos
 	s.mu.Unlock()
 	before := slices.DeleteFunc(slices.Clone(all), func(f *follower) bool { return kept[f] })
 	for _, f := range before {
-		listed = append(listed, roost.Listing{Source: f.listing().Source, Pool: f.pool})
+		listed = append(listed, core.Listing{Source: f.listing().Source, Pool: f.pool})
 	}
 	limit := time.NewTimer(firstAnswer)
 	defer limit.Stop()
@@ -189,7 +189,7 @@ func (s *Sources) Stop() {
 }
 
 // Describe adds the sources to the status of their pools.
-func (s *Sources) Describe(pools []roost.PoolStatus) {
+func (s *Sources) Describe(pools []core.PoolStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range pools {
@@ -202,8 +202,8 @@ func (s *Sources) Describe(pools []roost.PoolStatus) {
 }
 
 // before returns the nodes that the previous process cached for a source.
-func (s *Sources) before(pool roost.PoolID, conf roost.NodeSource) (nodes []roost.Node, rev uint64) {
-	i := slices.IndexFunc(s.saved, func(l roost.Listing) bool { return l.Pool == pool && l.Source.Kind == conf.String() })
+func (s *Sources) before(pool core.PoolID, conf core.NodeSource) (nodes []core.Node, rev uint64) {
+	i := slices.IndexFunc(s.saved, func(l core.Listing) bool { return l.Pool == pool && l.Source.Kind == conf.String() })
 	if i < 0 {
 		return nil, 0
 	}
@@ -224,7 +224,7 @@ func (s *Sources) save() {
 	s.mu.Lock()
 	followers := slices.Clone(s.followers)
 	s.mu.Unlock()
-	all := []roost.Listing{}
+	all := []core.Listing{}
 	for _, f := range followers {
 		if l := f.listing(); len(l.Nodes) > 0 {
 			all = append(all, l)

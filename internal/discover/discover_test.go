@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
+	"roost/internal/core/sourcekind"
 	"roost/internal/discover/nodelist"
-	"roost/internal/format/sourcekind"
 	"roost/internal/machine/clocktest"
 )
 
@@ -85,7 +85,7 @@ func newBalancer(t *testing.T, state string) *balancer {
 	b := &balancer{t: t, told: map[string]*told{}, listed: map[string]string{}, lock: make(chan struct{}, 1)}
 	ctx, stop := context.WithCancel(t.Context())
 	b.sources = New(Options{State: state, Log: slog.New(slog.NewTextHandler(&b.log, nil)), List: b.list,
-		Open: func(conf roost.NodeSource) (Source, error) { return b.source(conf.String()), nil },
+		Open: func(conf core.NodeSource) (Source, error) { return b.source(conf.String()), nil },
 		Go: func(_ string, f func(context.Context) error) func() {
 			ctx, stop := context.WithCancel(ctx)
 			b.wg.Go(func() { f(ctx) })
@@ -104,7 +104,7 @@ func (b *balancer) source(name string) *told {
 	return b.told[name]
 }
 
-func (b *balancer) list(ctx context.Context, l roost.Listing) error {
+func (b *balancer) list(ctx context.Context, l core.Listing) error {
 	select {
 	case b.lock <- struct{}{}:
 	case <-ctx.Done():
@@ -114,7 +114,7 @@ func (b *balancer) list(ctx context.Context, l roost.Listing) error {
 	return b.List(ctx, l)
 }
 
-func (b *balancer) List(_ context.Context, l roost.Listing) error {
+func (b *balancer) List(_ context.Context, l core.Listing) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refuses {
@@ -142,9 +142,9 @@ func (b *balancer) configure(pools map[string]string) {
 // tryToConfigure is configure where the balancer may refuse the pools.
 func (b *balancer) tryToConfigure(pools map[string]string, applied bool) {
 	b.t.Helper()
-	cfg := &roost.Config{}
+	cfg := &core.Config{}
 	for _, id := range slices.Sorted(maps.Keys(pools)) {
-		cfg.Pools = append(cfg.Pools, roost.Pool{ID: roost.PoolID(id), Sources: []roost.NodeSource{{Scheme: "test", Name: pools[id]}}})
+		cfg.Pools = append(cfg.Pools, core.Pool{ID: core.PoolID(id), Sources: []core.NodeSource{{Scheme: "test", Name: pools[id]}}})
 	}
 	b.lock <- struct{}{}
 	defer func() { <-b.lock }()
@@ -173,8 +173,8 @@ func (b *balancer) expect(when string, changes ...string) {
 	b.changes = nil
 }
 
-func (b *balancer) status(pool string) roost.SourceStatus {
-	ps := []roost.PoolStatus{{ID: roost.PoolID(pool)}}
+func (b *balancer) status(pool string) core.SourceStatus {
+	ps := []core.PoolStatus{{ID: core.PoolID(pool)}}
 	b.sources.Describe(ps)
 	if len(ps[0].Sources) != 1 {
 		b.t.Fatalf("pool %s has the sources %+v", pool, ps[0].Sources)
@@ -358,8 +358,8 @@ func (s busy) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 func TestOnlyLatestAnswerIsQueuedForBusyBalancer(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, "")
-		b.sources.o.Open = func(roost.NodeSource) (Source, error) { return busy{100}, nil }
-		b.sources.o.List = func(ctx context.Context, l roost.Listing) error {
+		b.sources.o.Open = func(core.NodeSource) (Source, error) { return busy{100}, nil }
+		b.sources.o.List = func(ctx context.Context, l core.Listing) error {
 			time.Sleep(time.Second)
 			return b.list(ctx, l)
 		}
@@ -372,7 +372,7 @@ func TestOnlyLatestAnswerIsQueuedForBusyBalancer(t *testing.T) {
 func TestEverySourceKindCanBeOpened(t *testing.T) {
 	s := New(Options{})
 	for kind := range sourcekind.All() {
-		source, err := s.open(roost.NodeSource{Scheme: kind.Scheme, Name: "api"})
+		source, err := s.open(core.NodeSource{Scheme: kind.Scheme, Name: "api"})
 		if source == nil || err != nil {
 			t.Errorf("open %s: source %v, error %v", kind.Scheme, source, err)
 		}
@@ -383,7 +383,7 @@ func TestUnknownSchemeIsReportedInTheStatus(t *testing.T) {
 	b := newBalancer(t, "")
 	b.sources.o.Open = b.sources.open
 	b.tryToConfigure(map[string]string{"api": "api"}, true) // uses the scheme "test"
-	pools := []roost.PoolStatus{{ID: "api"}}
+	pools := []core.PoolStatus{{ID: "api"}}
 	b.sources.Describe(pools)
 	if got := pools[0].Sources; len(got) != 1 || !strings.Contains(got[0].Problem, `unknown scheme "test"`) {
 		t.Errorf("sources = %+v, want one with an unknown scheme", got)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 )
 
@@ -27,25 +27,25 @@ const (
 // follower follows one node source of one pool.
 type follower struct {
 	all   *Sources
-	pool  roost.PoolID
-	conf  roost.NodeSource
+	pool  core.PoolID
+	conf  core.NodeSource
 	stop  func()
 	ended chan struct{} // closed when run has returned
 	asked chan struct{} // closed after the source's first response or failure
 
 	guard       nodelist.Guard // this and the next three fields are owned by take
-	accepted    []roost.Node
+	accepted    []core.Node
 	unconfirmed bool // the last answer awaits confirmation
 	applied     bool // the balancer has accepted the current nodes
 
 	mu     sync.Mutex // guards the fields below
-	nodes  []roost.Node
+	nodes  []core.Node
 	rev    uint64 // time of the last change to nodes, in Unix nanoseconds
-	status roost.SourceStatus
+	status core.SourceStatus
 	health healthUser // the source, if it implements healthUser
 }
 
-func newFollower(all *Sources, pool roost.PoolID, conf roost.NodeSource) *follower {
+func newFollower(all *Sources, pool core.PoolID, conf core.NodeSource) *follower {
 	f := &follower{all: all, pool: pool, conf: conf, stop: func() {}, ended: make(chan struct{}), asked: make(chan struct{})}
 	f.nodes, f.rev = all.before(pool, conf)
 	f.accepted, f.guard.Accepted = f.nodes, nodelist.IDs(f.nodes)
@@ -125,7 +125,7 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 		for _, address := range a.Ended {
 			ended[address] = true
 		}
-		f.accepted = slices.DeleteFunc(slices.Clone(f.accepted), func(n roost.Node) bool { return ended[n.Addr] })
+		f.accepted = slices.DeleteFunc(slices.Clone(f.accepted), func(n core.Node) bool { return ended[n.Addr] })
 		f.guard.Accepted = nodelist.IDs(f.accepted)
 	}
 	unconfirmed := !f.guard.Accept(time.Now(), nodelist.IDs(nodes), false)
@@ -153,7 +153,7 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 }
 
 // answered records a successful response, and reports whether the nodes changed.
-func (f *follower) answered(nodes []roost.Node, notes []string) (changed bool) {
+func (f *follower) answered(nodes []core.Node, notes []string) (changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.status.SilentSince != nil {
@@ -191,13 +191,13 @@ func (f *follower) failed(err error) {
 }
 
 // listing returns the source's current nodes.
-func (f *follower) listing() roost.Listing {
+func (f *follower) listing() core.Listing {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return roost.Listing{Source: roost.Source{Kind: f.conf.String(), Rev: f.rev}, Pool: f.pool, Nodes: f.nodes}
+	return core.Listing{Source: core.Source{Kind: f.conf.String(), Rev: f.rev}, Pool: f.pool, Nodes: f.nodes}
 }
 
-func (f *follower) describe() roost.SourceStatus {
+func (f *follower) describe() core.SourceStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.status

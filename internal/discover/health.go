@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // healthUser is a Source whose answers depend on which nodes are unhealthy.
@@ -45,7 +45,7 @@ func (s *Sources) FollowHealth(ctx context.Context) error {
 		for _, pool := range s.o.Pools() {
 			unhealthy := map[string]bool{}
 			for i := range pool.Nodes {
-				if n := &pool.Nodes[i]; n.Verdict == roost.Dead.String() {
+				if n := &pool.Nodes[i]; n.Verdict == core.Dead.String() {
 					unhealthy[n.Address] = true
 				}
 			}
@@ -56,10 +56,10 @@ func (s *Sources) FollowHealth(ctx context.Context) error {
 	}
 }
 
-func (s *Sources) healthUsers() map[roost.PoolID][]healthUser {
+func (s *Sources) healthUsers() map[core.PoolID][]healthUser {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	users := map[roost.PoolID][]healthUser{}
+	users := map[core.PoolID][]healthUser{}
 	for _, f := range s.followers {
 		f.mu.Lock()
 		if f.health != nil {

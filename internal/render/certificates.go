@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Automatic describes the certificates that Roost obtains by ACME.
@@ -32,12 +32,12 @@ const ListPattern = "haproxy-*.list"
 const challengePath = "^/[.]well-known/acme-challenge/([-_A-Za-z0-9]+)$"
 
 // AnswersChallenges reports whether an authority's HTTP-01 requests can arrive at a listener.
-func AnswersChallenges(l *roost.Listener) bool {
-	return l.TLS == nil && l.Service == "" && l.Settings.Protocol == roost.ServesHTTP
+func AnswersChallenges(l *core.Listener) bool {
+	return l.TLS == nil && l.Service == "" && l.Settings.Protocol == core.ServesHTTP
 }
 
 // thumbprint returns the account's thumbprint if l must answer challenges, and otherwise "".
-func (m *Machine) thumbprint(l *roost.Listener) string {
+func (m *Machine) thumbprint(l *core.Listener) string {
 	if !AnswersChallenges(l) || !isPlain(m.Automatic.Thumbprint, "-_") {
 		return ""
 	}
@@ -46,13 +46,13 @@ func (m *Machine) thumbprint(l *roost.Listener) string {
 
 // certificate is a certificate that a listener serves.
 type certificate struct {
-	roost.CertFile
+	core.CertFile
 	names []string
 }
 
 // certificatesOf returns a listener's certificate files, followed by its automatic certificates.
 // Agents choose names, so an automatic certificate that cannot be rendered is omitted alone.
-func (m *Machine) certificatesOf(w *writer, l *roost.Listener) (all []certificate) {
+func (m *Machine) certificatesOf(w *writer, l *core.Listener) (all []certificate) {
 	if l.TLS == nil {
 		return nil
 	}
@@ -64,14 +64,14 @@ func (m *Machine) certificatesOf(w *writer, l *roost.Listener) (all []certificat
 	}
 	for _, c := range m.Automatic.Certificates[l.Name] {
 		if isPath(c.File) && isHost(c.Name) {
-			all = append(all, certificate{roost.CertFile{Cert: c.File, Key: c.File}, []string{c.Name}})
+			all = append(all, certificate{core.CertFile{Cert: c.File, Key: c.File}, []string{c.Name}})
 		} else {
 			w.note("", "listener %s: the certificate for %s cannot be rendered", l.Name, c.Name)
 		}
 	}
 	if len(all) == 0 {
 		w.comment("", "listener %s has a self-signed certificate until Roost has obtained one", l.Name)
-		all = append(all, certificate{CertFile: roost.CertFile{Cert: m.Automatic.Placeholder, Key: m.Automatic.Placeholder}})
+		all = append(all, certificate{CertFile: core.CertFile{Cert: m.Automatic.Placeholder, Key: m.Automatic.Placeholder}})
 	}
 	return all
 }

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
-func withACME(t *testing.T, r roost.Render, m render.Machine) *render.Output {
+func withACME(t *testing.T, r core.Render, m render.Machine) *render.Output {
 	t.Helper()
 	cfg, diags := config.Parse("roost.yaml", []byte(`
 state: /state
@@ -29,8 +29,8 @@ pools: { fn: { nodes: [ "10.0.0.1:80" ] } }`))
 	return out
 }
 
-func renderEntries() []roost.Render {
-	return []roost.Render{{Name: roost.Nginx}, {Name: roost.HAProxy}, {Name: roost.HAProxy, Socket: "/sock"},
+func renderEntries() []core.Render {
+	return []core.Render{{Name: core.Nginx}, {Name: core.HAProxy}, {Name: core.HAProxy, Socket: "/sock"},
 		{Name: "other", TemplateFile: "t", Template: "{{.Thumbprint}}{{range .Listeners}}{{range .Certificates}} {{.Cert}} {{.Names}}{{end}}{{end}}"}}
 }
 
@@ -59,7 +59,7 @@ func TestAutomaticCertificateThatCannotBeRenderedIsOmittedAlone(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(out.Notes), "certificate for long.test cannot be rendered") || !strings.Contains(withLists(out), "/state/n9999.pem") {
 			t.Errorf("%s: notes %q", r.Name, out.Notes)
 		}
-		if r.Name == roost.HAProxy && strings.Contains(string(out.Text), "/state/n0.pem") {
+		if r.Name == core.HAProxy && strings.Contains(string(out.Text), "/state/n0.pem") {
 			t.Error("the certificates are on HAProxy's bind line, which is limited to 64 words")
 		}
 	}

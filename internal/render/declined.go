@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Reasons why a route cannot be rendered.
@@ -19,7 +19,7 @@ const declinedRedirect = "route %s: its redirect cannot be rendered, so its requ
 
 // declineBody adds a note for a reply whose body cannot be rendered, and returns the status to send
 // without it.
-func declineBody(w *writer, indent string, r *roost.Route) (status uint16) {
+func declineBody(w *writer, indent string, r *core.Route) (status uint16) {
 	status = r.Reply.Status
 	if status < 400 {
 		status = 503
@@ -30,13 +30,13 @@ func declineBody(w *writer, indent string, r *roost.Route) (status uint16) {
 
 // noteIgnoredListenerSettings adds a note for each non-default listener setting that is rendered
 // for neither nginx nor HAProxy.
-func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
+func noteIgnoredListenerSettings(w *writer, l *core.Listener, indent string) {
 	s := &l.Settings
 	for _, setting := range []struct {
 		name string
 		set  bool
 	}{
-		{"forwarded", s.Forwarded != roost.ForwardX},
+		{"forwarded", s.Forwarded != core.ForwardX},
 		{"via", s.Via != ""},
 		{"http2: only", s.HTTP2Only},
 		{"debug_header", s.DebugHeader},
@@ -45,19 +45,19 @@ func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
 		{"limits.tls_record", s.MaxRecord != 0},
 		{"tls.ciphers", l.TLS != nil && len(l.TLS.Ciphers) > 0},
 		{"tls.ticket_keys", l.TLS != nil && len(l.TLS.TicketKeys) > 0},
-		{"ocsp", l.TLS != nil && slices.ContainsFunc(l.TLS.Certificates, func(c roost.CertFile) bool { return c.OCSP != "" })},
+		{"ocsp", l.TLS != nil && slices.ContainsFunc(l.TLS.Certificates, func(c core.CertFile) bool { return c.OCSP != "" })},
 	} {
 		if setting.set {
 			w.note(indent, "listener %s: %s is not applied", l.Name, setting.name)
 		}
 	}
-	if len(s.Trust) > 0 && valuesUse(l, roost.FromRequestID) {
+	if len(s.Trust) > 0 && valuesUse(l, core.FromRequestID) {
 		w.note(indent, "listener %s: request_id is always a new ID, even if a trusted proxy sent one", l.Name)
 	}
 }
 
 // noteIgnoredPoolSettings is like noteIgnoredListenerSettings, but for a pool.
-func noteIgnoredPoolSettings(w *writer, p *roost.Pool, indent string) {
+func noteIgnoredPoolSettings(w *writer, p *core.Pool, indent string) {
 	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
 		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)
 	}

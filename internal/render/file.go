@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // MarkHost is the host for which nginx and HAProxy respond with the mark (a checksum) of their
@@ -21,13 +21,13 @@ const MarkHost = "roost.invalid"
 const markPlaceholder = "<mark>"
 
 // File renders the file that Roost keeps up to date for the program r.
-func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
+func File(r *core.Render, cfg *core.Config, m Machine) (*Output, error) {
 	own := *cfg
-	own.Listeners = slices.DeleteFunc(slices.Clone(cfg.Listeners), func(l roost.Listener) bool { return !slices.Contains(r.Listeners, l.Name) })
+	own.Listeners = slices.DeleteFunc(slices.Clone(cfg.Listeners), func(l core.Listener) bool { return !slices.Contains(r.Listeners, l.Name) })
 	switch {
 	case r.TemplateFile != "":
 		return fromTemplate(r, &own, m)
-	case r.Name == roost.Nginx:
+	case r.Name == core.Nginx:
 		out, err := writeNginx(&own, m, true)
 		if err != nil {
 			return nil, err
@@ -61,9 +61,9 @@ func (o *Output) setMark(text []byte, tlsVersion string) {
 }
 
 // addListener records a rendered listener, and reports whether it is the one that serves the mark.
-func (o *Output) addListener(l *roost.Listener) bool {
+func (o *Output) addListener(l *core.Listener) bool {
 	o.Addresses = append(o.Addresses, l.Address)
-	if o.MarkAt != nil || l.Settings.ProxyProtocol || l.TLS != nil && l.TLS.ClientAuth == roost.ClientAuthRequired {
+	if o.MarkAt != nil || l.Settings.ProxyProtocol || l.TLS != nil && l.TLS.ClientAuth == core.ClientAuthRequired {
 		return false
 	}
 	o.MarkAt = l
@@ -74,24 +74,24 @@ var serverLine = regexp.MustCompile(`(?m)^([^#\n]*[;{])?\s*(server\s+[^\s{]|prox
 
 // HasServers reports whether a configuration file, not necessarily written by Roost, proxies to any
 // server. For an unknown format, any non-empty text counts.
-func HasServers(r *roost.Render, text []byte) bool {
-	if r.Name == roost.Nginx || r.Name == roost.HAProxy {
+func HasServers(r *core.Render, text []byte) bool {
+	if r.Name == core.Nginx || r.Name == core.HAProxy {
 		return serverLine.Match(text)
 	}
 	return len(bytes.TrimSpace(text)) > 0
 }
 
 // WithNodes returns a copy of cfg with a running balancer's current nodes, from all sources.
-func WithNodes(cfg *roost.Config, pools []roost.PoolStatus) *roost.Config {
-	nodes := map[roost.PoolID][]roost.Node{}
+func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
+	nodes := map[core.PoolID][]core.Node{}
 	for i := range pools {
 		for _, n := range pools[i].Nodes {
-			node := roost.Node{ID: n.ID, Addr: n.Address, Ports: portNumbers(n.Ports), Weight: uint32(math.Round(n.Weight * roost.WeightOne))}
+			node := core.Node{ID: n.ID, Addr: n.Address, Ports: portNumbers(n.Ports), Weight: uint32(math.Round(n.Weight * core.WeightOne))}
 			switch n.Duty {
-			case roost.DutyDraining.String():
-				node.Holds = []roost.Hold{{Kind: roost.Draining}}
-			case roost.DutyDown.String():
-				node.Holds = []roost.Hold{{Kind: roost.Down}}
+			case core.DutyDraining.String():
+				node.Holds = []core.Hold{{Kind: core.Draining}}
+			case core.DutyDown.String():
+				node.Holds = []core.Hold{{Kind: core.Down}}
 			}
 			nodes[pools[i].ID] = append(nodes[pools[i].ID], node)
 		}
@@ -110,15 +110,15 @@ func WithNodes(cfg *roost.Config, pools []roost.PoolStatus) *roost.Config {
 // and HAProxy loses its results on each reload. If all nodes of a pool are unhealthy, they are kept
 // and tried anyway, as in Roost. The exception is nodes with host names: one unresolvable name
 // makes nginx reject the whole file.
-func TakeDownDead(pools []roost.PoolStatus) {
+func TakeDownDead(pools []core.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
 			n := &pools[i].Nodes[j]
-			if n.Verdict != roost.Dead.String() {
+			if n.Verdict != core.Dead.String() {
 				continue
 			}
 			if e, _ := parseEndpoint(n.Address); !pools[i].Panic || e.path == "" && !e.addrPort().IsValid() {
-				n.Duty, n.AdminState = roost.DutyDown.String(), roost.DutyDown.String()
+				n.Duty, n.AdminState = core.DutyDown.String(), core.DutyDown.String()
 			}
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
-func file(t testing.TB, r roost.Render, cfg *roost.Config) *render.Output {
+func file(t testing.TB, r core.Render, cfg *core.Config) *render.Output {
 	t.Helper()
 	for _, l := range cfg.Listeners {
 		r.Listeners = append(r.Listeners, l.Name)
@@ -23,7 +23,7 @@ func file(t testing.TB, r roost.Render, cfg *roost.Config) *render.Output {
 	return out
 }
 
-func withPool(t testing.TB, pool string) *roost.Config {
+func withPool(t testing.TB, pool string) *core.Config {
 	t.Helper()
 	cfg, diags := config.Parse("roost.yaml", []byte("routes: [ { match: { host: [ b.test, a.test ], path: /x/* } } ]\npools: { fn: { "+pool+" } }"))
 	if cfg == nil {
@@ -32,14 +32,14 @@ func withPool(t testing.TB, pool string) *roost.Config {
 	return cfg
 }
 
-var everyValue = roost.Render{TemplateFile: "all.tmpl", Template: `{{range .Listeners}}{{.Name}},{{.Address}},{{.Host}},{{.Port}},{{.RedirectPort}},
+var everyValue = core.Render{TemplateFile: "all.tmpl", Template: `{{range .Listeners}}{{.Name}},{{.Address}},{{.Host}},{{.Port}},{{.RedirectPort}},
 {{- range .Certificates}}{{.Cert}},{{.Key}},{{end}}{{range .Routes}}{{.Name}},{{end}}{{end}}
 {{- range .Routes}}{{join .Hosts "+"}},{{.PathRegexp}},{{.Pool.Name}},{{end}}
 {{- range .Pools}}{{.Name}},{{.TLS}}{{range .Nodes}},{{.Name}},{{.Address}},{{.Host}},{{.Port}},{{.Weight}}{{end}}{{end}}`}
 
 var outsideOfValues = regexp.MustCompile(`[^\w.,:/*~@=\[\]()^$|+-]|\$[^,)]`)
 
-func checkTemplateValues(t *testing.T, cfg *roost.Config) {
+func checkTemplateValues(t *testing.T, cfg *core.Config) {
 	t.Helper()
 	if text := file(t, everyValue, cfg).Text; outsideOfValues.Match(text) {
 		t.Errorf("%q in %q", outsideOfValues.Find(text), text)
@@ -55,22 +55,22 @@ func TestTemplateData(t *testing.T) {
 
 func TestTemplatesThatFail(t *testing.T) {
 	for text, want := range map[string]string{"\n{{.Pols}}": "x.tmpl:2", " \n": "is empty", "{{range 100}}" + strings.Repeat("x", 1<<20) + "{{end}}": "more than 64 MiB"} {
-		if _, err := render.File(&roost.Render{TemplateFile: "x.tmpl", Template: text}, &roost.Config{}, render.Machine{}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := render.File(&core.Render{TemplateFile: "x.tmpl", Template: text}, &core.Config{}, render.Machine{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
 }
 
-var bySocket = roost.Render{Name: roost.HAProxy, Socket: "/run/x"}
+var bySocket = core.Render{Name: core.HAProxy, Socket: "/run/x"}
 
 func TestChangesThatRequireHAProxyReload(t *testing.T) {
 	const one = `nodes: [ "a=10.0.0.1:80" ]`
 	for pool, reload := range map[string]bool{`nodes: []`: false, `nodes: [ "a=10.0.0.2:81*3", "[::1]:80" ]`: false,
 		`nodes: [ "a=localhost:80" ]`: true, `nodes: [ "a=unix:/run/a" ]`: true, one + ", health: { rise: 7 }": true} {
-		differs := func(r roost.Render) bool {
+		differs := func(r core.Render) bool {
 			return file(t, r, withPool(t, one)).Mark != file(t, r, withPool(t, pool)).Mark
 		}
-		if with, without := differs(bySocket), differs(roost.Render{Name: roost.HAProxy}); with != reload || !without {
+		if with, without := differs(bySocket), differs(core.Render{Name: core.HAProxy}); with != reload || !without {
 			t.Errorf("%s: with a socket %v, without %v", pool, with, without)
 		}
 	}
@@ -108,7 +108,7 @@ func FuzzServersState(f *testing.F) {
 
 func TestFilesThatHaveServers(t *testing.T) {
 	for program := range programs {
-		r := roost.Render{Name: program}
+		r := core.Render{Name: program}
 		for pool, want := range map[string]bool{`nodes: []`: false, `nodes: [ "10.0.0.1:80" ]`: true} {
 			if got := render.HasServers(&r, file(t, r, withPool(t, pool)).Text); got != want {
 				t.Errorf("%s, %s: %v", program, pool, got)
@@ -116,16 +116,16 @@ func TestFilesThatHaveServers(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]bool{"upstream a { server [::1]:80; }": true, "# server a:80;\nserver\r\n{ return 503; }": false} {
-		if got := render.HasServers(&roost.Render{Name: roost.Nginx}, []byte(text)); got != want {
+		if got := render.HasServers(&core.Render{Name: core.Nginx}, []byte(text)); got != want {
 			t.Errorf("%q: %v", text, got)
 		}
 	}
 }
 
 func TestDeadNodesStayOnlyWhenAllAreDead(t *testing.T) {
-	pools := []roost.PoolStatus{
-		{Nodes: []roost.NodeStatus{{Address: "10.0.0.1:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "unproven"}}},
-		{Nodes: []roost.NodeStatus{{Address: "gone.test:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "dead"}}, Panic: true},
+	pools := []core.PoolStatus{
+		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "unproven"}}},
+		{Nodes: []core.NodeStatus{{Address: "gone.test:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "dead"}}, Panic: true},
 	}
 	render.TakeDownDead(pools)
 	for _, p := range pools {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // HAProxy renders a configuration file for HAProxy 2.6 and later. It can be loaded alongside other
@@ -17,28 +17,28 @@ import (
 // Each listener becomes a frontend, and each pool a backend. A frontend's rules find the first
 // matching route, as Roost does, store its number and key in variables, and then select the
 // backend.
-func HAProxy(cfg *roost.Config, m Machine) (*Output, error) {
+func HAProxy(cfg *core.Config, m Machine) (*Output, error) {
 	out, _, err := writeHAProxy(cfg, m, false)
 	return out, err
 }
 
 // writeHAProxy renders the file. It also returns the frame: the part of the configuration that the
 // runtime API cannot change.
-func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame []byte, err error) {
+func writeHAProxy(cfg *core.Config, m Machine, marked bool) (out *Output, frame []byte, err error) {
 	out = &Output{Backends: map[string][]Server{}}
 	cfg = splitPaths(splitPorts(cfg))
 	h := &haproxy{out: out, marked: marked, machine: m, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg)}
 	h.line("# Made by roost render haproxy. The next render overwrites this file.")
 	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 24d\n\toption tcpka")
 	frontends := safeNames("roost_", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
-	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
+	for _, i := range byName(cfg.Listeners, func(l *core.Listener) string { return l.Name }) {
 		if slices.Contains(h.names, frontends[i]) { // HAProxy 3.3 rejects a frontend named like a backend
 			frontends[i] += ":in"
 		}
 		h.broken.refuseRates(&cfg.Listeners[i])
 		h.frontend(frontends[i], &cfg.Listeners[i])
 	}
-	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
+	for _, i := range byName(cfg.Pools, func(p *core.Pool) string { return string(p.ID) }) {
 		h.backend(i)
 	}
 	if len(h.broken) > 0 {
@@ -55,7 +55,7 @@ func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame
 
 type haproxy struct {
 	writer
-	cfg     *roost.Config
+	cfg     *core.Config
 	names   []string
 	out     *Output
 	marked  bool
@@ -66,7 +66,7 @@ type haproxy struct {
 	allowLists map[string]string // ACLs of the current frontend, by their networks
 }
 
-func (h *haproxy) frontend(name string, l *roost.Listener) {
+func (h *haproxy) frontend(name string, l *core.Listener) {
 	h.line("")
 	addresses, options, why := h.bind(l)
 	if why != "" {
@@ -112,7 +112,7 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 }
 
 // routes writes the rules that select a route, apply it, and select its backend.
-func (h *haproxy) routes(l *roost.Listener) {
+func (h *haproxy) routes(l *core.Listener) {
 	before := h.broken
 	h.allowLists = map[string]string{}
 	strict := hasMandatoryRoutes(l)
@@ -163,7 +163,7 @@ func (h *haproxy) routes(l *roost.Listener) {
 }
 
 // forwarding writes the rules for the forwarding headers. Headers from a trusted proxy are kept.
-func (h *haproxy) forwarding(l *roost.Listener) {
+func (h *haproxy) forwarding(l *core.Listener) {
 	trusts, unless := len(l.Settings.Trust) > 0, ""
 	if trusts {
 		unless = " unless trusted"
@@ -188,7 +188,7 @@ func (h *haproxy) forwarding(l *roost.Listener) {
 
 // redirect writes the rules that redirect a listener's clients to HTTPS. If routes come before the
 // redirect, it only prepares it.
-func (h *haproxy) redirect(l *roost.Listener) {
+func (h *haproxy) redirect(l *core.Listener) {
 	const saveHost = "\thttp-request set-var(txn.roost_host) req.hdr(host),regsub(:[0-9]*$,)"
 	if hasRoutesBeforeRedirect(l) {
 		h.line(saveHost)
@@ -205,7 +205,7 @@ func (h *haproxy) redirect(l *roost.Listener) {
 	h.line("\thttp-request set-header X-Forwarded-Proto https")
 }
 
-func haproxyRedirect(l *roost.Listener) string {
+func haproxyRedirect(l *core.Listener) string {
 	return "http-request redirect code 308 location https://%[var(txn.roost_host)]" + redirectPort(l) + "%[pathq]"
 }
 
@@ -217,12 +217,12 @@ func (h *haproxy) httpsACL(name string) {
 
 // bind returns a listener's bind addresses and their common options, or the reason why the listener
 // is omitted.
-func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string) {
+func (h *haproxy) bind(l *core.Listener) (addresses []string, text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
 	case l.Service != "":
 		return nil, "", "its service accepts connections itself"
-	case l.Settings.Protocol == roost.ServesTCP:
+	case l.Settings.Protocol == core.ServesTCP:
 		return nil, "", "it uses TCP, and only HTTP listeners are rendered"
 	case !ok:
 		return nil, "", "its address cannot be rendered"
@@ -266,7 +266,7 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 	} else {
 		text += " alpn http/1.1" // HAProxy 2.8 and later offer h2 by default
 	}
-	if t.ClientAuth != roost.ClientAuthOff {
+	if t.ClientAuth != core.ClientAuthOff {
 		if len(t.ClientCA) != 1 || !isPath(t.ClientCA[0]) {
 			return nil, "", "HAProxy supports only one client CA file"
 		}
@@ -276,17 +276,17 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 			}
 			text += " crl-file " + file
 		}
-		text += " ca-file " + t.ClientCA[0] + " verify " + map[bool]string{true: "required", false: "optional"}[t.ClientAuth == roost.ClientAuthRequired]
+		text += " ca-file " + t.ClientCA[0] + " verify " + map[bool]string{true: "required", false: "optional"}[t.ClientAuth == core.ClientAuthRequired]
 	}
 	return addresses, text, ""
 }
 
 // key writes the rules that extract a route's key.
-func (h *haproxy) key(number int, r *roost.Route) {
+func (h *haproxy) key(number int, r *core.Route) {
 	if r.Reply != nil {
 		return
 	}
-	keys, reject := keysOf(&h.writer, r, "\t", func(p *roost.KeyProgram, op *roost.KeyOp) (string, bool) {
+	keys, reject := keysOf(&h.writer, r, "\t", func(p *core.KeyProgram, op *core.KeyOp) (string, bool) {
 		text, ok := haproxyKeyPart(op, r)
 		return h.converted(text, r, p, op), ok
 	})
@@ -309,20 +309,20 @@ func (h *haproxy) key(number int, r *roost.Route) {
 }
 
 // converted applies a key's decode and lower to the text of one of its parts.
-func (h *haproxy) converted(text string, r *roost.Route, p *roost.KeyProgram, op *roost.KeyOp) string {
-	if op.From == roost.FromLiteral {
+func (h *haproxy) converted(text string, r *core.Route, p *core.KeyProgram, op *core.KeyOp) string {
+	if op.From == core.FromLiteral {
 		if p.Lower {
 			return strings.ToLower(text)
 		}
 		return text
 	}
 	// Roost always decodes a query. That matters here only if another key of the pool is decoded.
-	decodes := func(other *roost.Route) bool {
-		return usesPool(other, int(r.Pool)) && slices.ContainsFunc(other.Keys, func(k roost.KeyProgram) bool { return k.Decode })
+	decodes := func(other *core.Route) bool {
+		return usesPool(other, int(r.Pool)) && slices.ContainsFunc(other.Keys, func(k core.KeyProgram) bool { return k.Decode })
 	}
 	text = strings.TrimSuffix(text, "]")
 	switch {
-	case op.From == roost.FromQuery && slices.ContainsFunc(h.cfg.Routes, decodes):
+	case op.From == core.FromQuery && slices.ContainsFunc(h.cfg.Routes, decodes):
 		text += ",url_dec(1)"
 	case p.Decode:
 		text += ",url_dec"
@@ -334,13 +334,13 @@ func (h *haproxy) converted(text string, r *roost.Route, p *roost.KeyProgram, op
 }
 
 // haproxyKeyPart returns one part of a key in HAProxy's format string syntax.
-func haproxyKeyPart(op *roost.KeyOp, r *roost.Route) (text string, ok bool) {
+func haproxyKeyPart(op *core.KeyOp, r *core.Route) (text string, ok bool) {
 	switch op.From {
-	case roost.FromLiteral:
+	case core.FromLiteral:
 		return op.Name, isPlain(op.Name, "/._:-")
-	case roost.FromPath:
+	case core.FromPath:
 		return "%[path]", true
-	case roost.FromCapture:
+	case core.FromCapture:
 		for i, s := range r.Match.Path {
 			if s.Capture == op.Index && s.Rest {
 				return fmt.Sprintf("%%[path,field(%d,/,0)]", i+2), true
@@ -348,24 +348,24 @@ func haproxyKeyPart(op *roost.KeyOp, r *roost.Route) (text string, ok bool) {
 				return fmt.Sprintf("%%[path,field(%d,/)]", i+2), true
 			}
 		}
-	case roost.FromSegment:
+	case core.FromSegment:
 		if op.Index < 0 {
 			return fmt.Sprintf("%%[path,field(%d,/)]", op.Index), true
 		}
 		return fmt.Sprintf("%%[path,field(%d,/)]", op.Index+2), true
-	case roost.FromHost:
+	case core.FromHost:
 		return "%[req.hdr(host),field(1,:),lower]", true
-	case roost.FromMethod:
+	case core.FromMethod:
 		return "%[method]", true
-	case roost.FromQuery:
+	case core.FromQuery:
 		return "%[url_param(" + op.Name + ")]", isPlain(op.Name, "._-")
-	case roost.FromField:
+	case core.FromField:
 		return "%[req.fhdr(" + op.Field + ")]", isPlain(op.Field, "_-")
-	case roost.FromCookie:
+	case core.FromCookie:
 		return "%[req.cook(" + op.Name + ")]", isPlain(op.Name, "._-")
-	case roost.FromClientIP:
+	case core.FromClientIP:
 		return "%[src]", true
-	case roost.FromSNI:
+	case core.FromSNI:
 		return "%[ssl_fc_sni]", true
 	}
 	return "", false
@@ -416,7 +416,7 @@ func (h *haproxy) backend(i int) {
 	h.line("\tretries %d", max(p.Settings.MaxTries-1, 0))
 	h.line("\ttimeout connect %s", duration(p.Settings.ConnectTimeout))
 	h.line("\ttimeout server %s", duration(max(p.Settings.HeadTimeout, p.Settings.BodyTimeout)))
-	if p.Settings.Protocol == roost.ProtocolH2C {
+	if p.Settings.Protocol == core.ProtocolH2C {
 		if server += " proto h2"; p.Settings.TLS != nil {
 			server += " alpn h2 check-alpn h2"
 		}
@@ -444,7 +444,7 @@ func (h *haproxy) backend(i int) {
 			addr = "unix@" + n.path
 		}
 		options := server
-		if p.Health.Kind != roost.HealthNone && n.probed != 0 && n.probed != n.port {
+		if p.Health.Kind != core.HealthNone && n.probed != 0 && n.probed != n.port {
 			options += fmt.Sprintf(" port %d", n.probed)
 			h.fixed.line("%s port %d", servers[i], n.probed)
 		}
@@ -458,15 +458,15 @@ func (h *haproxy) backend(i int) {
 }
 
 // health writes a backend's health check directives, and returns the options to add to each server.
-func (h *haproxy) health(p *roost.Pool) string {
+func (h *haproxy) health(p *core.Pool) string {
 	s := &p.Health
-	if s.Kind == roost.HealthNone {
+	if s.Kind == core.HealthNone {
 		return ""
 	}
-	if s.Kind == roost.HealthMQTT {
+	if s.Kind == core.HealthMQTT {
 		h.note("\t", "pool %s: HAProxy has no MQTT health check. Nodes are healthy while they accept connections", p.ID)
 	}
-	if s.Kind == roost.HealthHTTP {
+	if s.Kind == core.HealthHTTP {
 		if !strings.HasPrefix(s.Path, "/") || !isPlain(s.Path, "/._~=&?-") {
 			h.note("\t", "pool %s: its health path %s cannot be rendered. Nodes are healthy while they accept connections", p.ID, s.Path)
 		} else {

@@ -5,36 +5,36 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // saveFacts stores the parts of a request that rules need after its headers have been changed, or
 // in the response.
-func (h *haproxy) saveFacts(l *roost.Listener) {
-	if valuesUse(l, roost.FromClientIP) || slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return r.Allow != nil }) {
+func (h *haproxy) saveFacts(l *core.Listener) {
+	if valuesUse(l, core.FromClientIP) || slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.Allow != nil }) {
 		h.findClient(l)
 	}
-	if valuesUse(l, roost.FromScheme) || hasRoutesBeforeRedirect(l) {
+	if valuesUse(l, core.FromScheme) || hasRoutesBeforeRedirect(l) {
 		h.line("\thttp-request set-var(txn.roost_scheme) ssl_fc,iif(https,http)")
 		if len(l.Settings.Trust) > 0 {
 			h.httpsACL("says_https")
 			h.line("\thttp-request set-var(txn.roost_scheme) str(https) if trusted says_https")
 		}
 	}
-	if valuesUse(l, roost.FromHost) {
+	if valuesUse(l, core.FromHost) {
 		h.line("\thttp-request set-var(txn.roost_name) req.hdr(host),regsub(:[0-9]*$,),lower")
 	}
-	if valuesUse(l, roost.FromMethod) {
+	if valuesUse(l, core.FromMethod) {
 		h.line("\thttp-request set-var(txn.roost_method) method")
 	}
-	if valuesUse(l, roost.FromRequestID) {
+	if valuesUse(l, core.FromRequestID) {
 		h.line("\thttp-request set-var(txn.roost_id) uuid")
 	}
 }
 
 // headers writes the header rules of route r or, if r is nil, of the listener. when is the condition
 // for the route's requests.
-func (h *haproxy) headers(l *roost.Listener, r *roost.Route, when string) {
+func (h *haproxy) headers(l *core.Listener, r *core.Route, when string) {
 	values := headerWriter{listener: l, broken: &h.broken, part: haproxyValuePart}
 	for _, side := range [][2]string{{requestHeaders, "http-request"}, {responseHeaders, "http-after-response"}} {
 		edits := values.edits(&h.writer, "\t", r, side[0])
@@ -57,12 +57,12 @@ func (h *haproxy) headers(l *roost.Listener, r *roost.Route, when string) {
 }
 
 // haproxyValuePart returns one part of a header value in HAProxy's format string syntax.
-func haproxyValuePart(op *roost.KeyOp) (text string, ok bool) {
-	if op.From == roost.FromLiteral {
+func haproxyValuePart(op *core.KeyOp) (text string, ok bool) {
+	if op.From == core.FromLiteral {
 		return haproxyEscape(strings.ReplaceAll(op.Name, "%", "%%")), !strings.ContainsAny(op.Name, "\x00\r\n")
 	}
-	variable, ok := map[roost.KeySource]string{roost.FromClientIP: "from", roost.FromScheme: "scheme", roost.FromHost: "name",
-		roost.FromMethod: "method", roost.FromRequestID: "id"}[op.From]
+	variable, ok := map[core.KeySource]string{core.FromClientIP: "from", core.FromScheme: "scheme", core.FromHost: "name",
+		core.FromMethod: "method", core.FromRequestID: "id"}[op.From]
 	return "%[var(txn.roost_" + variable + ")]", ok
 }
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // haproxyMatch holds the conditions of a route, each with a leading space.
@@ -16,7 +16,7 @@ type haproxyMatch struct {
 
 // match converts the conditions of a route. If strict is set, a host also matches with a
 // trailing dot, as in Roost.
-func (h *haproxy) match(l *roost.Listener, number int, strict bool) (m haproxyMatch) {
+func (h *haproxy) match(l *core.Listener, number int, strict bool) (m haproxyMatch) {
 	r := l.Routes[number-1]
 	b := &writer{notes: h.notes}
 	defer func() { m.acls = b.String() }()
@@ -76,7 +76,7 @@ func (h *haproxy) match(l *roost.Listener, number int, strict bool) (m haproxyMa
 }
 
 // hostACL defines the ACL for a route's hosts, and reports whether it has any.
-func (h *haproxy) hostACL(b *writer, number int, r *roost.Route, strict bool) (defined bool) {
+func (h *haproxy) hostACL(b *writer, number int, r *core.Route, strict bool) (defined bool) {
 	fetch := "req.hdr(host),field(1,:),lower"
 	if strict {
 		fetch += ",rtrim(.)"
@@ -101,7 +101,7 @@ func (h *haproxy) hostACL(b *writer, number int, r *roost.Route, strict bool) (d
 // paramRegexp returns an expression for a query whose first parameter named p.Name has the value
 // p.Exact, or any value if that is empty. HAProxy's url_param does not decode names, and misses a
 // parameter without an equals sign.
-func paramRegexp(p roost.FieldMatch) string {
+func paramRegexp(p core.FieldMatch) string {
 	name := encodings(p.Name, "%", false)
 	if p.Exact == "" {
 		return "(?:^|&)" + name + "(?:[=&]|$)"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -27,7 +27,7 @@ const maxHops = 8
 
 // findClient stores the client's address in txn.roost_from. Like Roost, it takes the last address in
 // X-Forwarded-For that is not a trusted proxy's. An invalid address is in no network.
-func (h *haproxy) findClient(l *roost.Listener) {
+func (h *haproxy) findClient(l *core.Listener) {
 	h.line("\thttp-request set-var(txn.roost_from) src")
 	if len(l.Settings.Trust) == 0 {
 		return
@@ -51,7 +51,7 @@ func (h *haproxy) rejectAmbiguous() {
 // guards writes the rules that select a restricting route for a refused client, in any spelling of
 // its path. They precede the routing, which sees only the decoded path. matches holds the conditions
 // of each route.
-func (h *haproxy) guards(l *roost.Listener, matches []haproxyMatch) {
+func (h *haproxy) guards(l *core.Listener, matches []haproxyMatch) {
 	exemptions := "" // written only if a guard follows
 	for i, r := range l.Routes {
 		m := &matches[i]
@@ -73,7 +73,7 @@ func (h *haproxy) guards(l *roost.Listener, matches []haproxyMatch) {
 	}
 }
 
-func (h *haproxy) guard(l *roost.Listener, number int, m *haproxyMatch) {
+func (h *haproxy) guard(l *core.Listener, number int, m *haproxyMatch) {
 	r := l.Routes[number-1]
 	exprs, ok := resemblingPaths(&r.Match)
 	switch {
@@ -95,15 +95,15 @@ func (h *haproxy) guard(l *roost.Listener, number int, m *haproxyMatch) {
 	}
 }
 
-func readsForwardingField(r *roost.Route) bool {
-	return slices.ContainsFunc(r.Match.Fields, func(f roost.FieldMatch) bool {
+func readsForwardingField(r *core.Route) bool {
+	return slices.ContainsFunc(r.Match.Fields, func(f core.FieldMatch) bool {
 		name := dashed(f.Name)
 		return name == "forwarded" || name == "x-real-ip" || strings.HasPrefix(name, "x-forwarded-")
 	})
 }
 
 // allowList returns the name of the ACL for the clients that r allows, and defines it on first use.
-func (h *haproxy) allowList(l *roost.Listener, r *roost.Route) string {
+func (h *haproxy) allowList(l *core.Listener, r *core.Route) string {
 	if why := unknownClient(l); why != "" {
 		h.broken.add(l, r, "allow", why)
 	}
@@ -120,7 +120,7 @@ func (h *haproxy) allowList(l *roost.Listener, r *roost.Route) string {
 
 // selectByRawPath selects a route for the requests that its decoded path misses, such as /p/a%2Fb for
 // /p/{pad}. A later route would forward them without the route's rewrite or header rules.
-func (h *haproxy) selectByRawPath(number int, r *roost.Route, m *haproxyMatch) {
+func (h *haproxy) selectByRawPath(number int, r *core.Route, m *haproxyMatch) {
 	if m.path == "" || r.Reply != nil || r.Rewrite == nil && mandatoryHeaders(&r.Headers) == "" {
 		return
 	}
@@ -129,7 +129,7 @@ func (h *haproxy) selectByRawPath(number int, r *roost.Route, m *haproxyMatch) {
 }
 
 // answer writes the rules by which a selected route responds itself.
-func (h *haproxy) answer(l *roost.Listener, number int, r *roost.Route) {
+func (h *haproxy) answer(l *core.Listener, number int, r *core.Route) {
 	when := routedTo(number)
 	if hasRoutesBeforeRedirect(l) && !r.NamesListener && route.Restricts(r) {
 		h.line("\t%s if%s%s", haproxyRedirect(l), when, isClear)
@@ -160,7 +160,7 @@ func (h *haproxy) answer(l *roost.Listener, number int, r *roost.Route) {
 	}
 }
 
-func (h *haproxy) rewrite(number int, r *roost.Route) {
+func (h *haproxy) rewrite(number int, r *core.Route) {
 	t, ok := simpleTarget(r.Rewrite, &r.Match)
 	if !ok {
 		h.broken.add(nil, r, "rewrite", complexTarget)
@@ -177,11 +177,11 @@ func (h *haproxy) target(t *target, when string) string {
 	}
 	return t.text(func(p targetPart) string {
 		switch p.from {
-		case roost.FromLiteral:
+		case core.FromLiteral:
 			return strings.ReplaceAll(p.text, "%", "%%")
-		case roost.FromCapture:
+		case core.FromCapture:
 			return fmt.Sprintf("%%[path,field(%d,/)]", p.segment+2)
-		case roost.FromRest:
+		case core.FromRest:
 			prefix := strings.Repeat("/[^/]*", p.segment)
 			if p.bare {
 				prefix += "/?"
@@ -192,7 +192,7 @@ func (h *haproxy) target(t *target, when string) string {
 			h.line("\thttp-request set-var(txn.roost_rest) path,regsub(^%s,) if%s", prefix, when)
 			return "%[var(txn.roost_rest)]"
 		}
-		text, _ := haproxyValuePart(&roost.KeyOp{From: p.from})
+		text, _ := haproxyValuePart(&core.KeyOp{From: p.from})
 		return text
 	})
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -21,15 +21,15 @@ type headerEdit struct {
 
 // headerWriter converts the header rules of a listener and its routes.
 type headerWriter struct {
-	listener *roost.Listener
+	listener *core.Listener
 	broken   *RuleErrors
 	// part returns the syntax for a part of a value, for use between double quotes.
-	part func(op *roost.KeyOp) (text string, ok bool)
+	part func(op *core.KeyOp) (text string, ok bool)
 }
 
 // edits converts one setting of route r or, if r is nil, of the listener. A rule that cannot be
 // converted is an error, unless it only appends a field.
-func (h *headerWriter) edits(w *writer, indent string, r *roost.Route, setting string) (edits []headerEdit) {
+func (h *headerWriter) edits(w *writer, indent string, r *core.Route, setting string) (edits []headerEdit) {
 	all, owner := &h.listener.Settings.Headers, "listener "+h.listener.Name
 	if r != nil {
 		all, owner = &r.Headers, "route "+r.Name
@@ -54,7 +54,7 @@ func (h *headerWriter) edits(w *writer, indent string, r *roost.Route, setting s
 
 // value returns the quoted value of a rule, or the reason why it cannot be rendered. The supported
 // parts are never missing, so the first value of a list is the one that applies.
-func (h *headerWriter) value(rule *roost.HeaderRule) (text, why string) {
+func (h *headerWriter) value(rule *core.HeaderRule) (text, why string) {
 	if !isPlain(rule.Name, "-_") || rule.Name[0] == '-' {
 		return "", "its name has unusual characters"
 	}
@@ -66,7 +66,7 @@ func (h *headerWriter) value(rule *roost.HeaderRule) (text, why string) {
 		if !ok {
 			return "", "a value may use only text, client_ip, host, method, scheme and request_id"
 		}
-		if why := unknownClient(h.listener); why != "" && op.From == roost.FromClientIP {
+		if why := unknownClient(h.listener); why != "" && op.From == core.FromClientIP {
 			return "", why
 		}
 		text += part
@@ -78,13 +78,13 @@ func (h *headerWriter) value(rule *roost.HeaderRule) (text, why string) {
 }
 
 // valuesUse reports whether a header rule or a redirect of l has a part from the given source.
-func valuesUse(l *roost.Listener, from roost.KeySource) (uses bool) {
-	visit := func(t *roost.Template) {
+func valuesUse(l *core.Listener, from core.KeySource) (uses bool) {
+	visit := func(t *core.Template) {
 		for _, op := range t.Ops {
 			uses = uses || op.From == from
 		}
 	}
-	all := []roost.HeaderRules{l.Settings.Headers}
+	all := []core.HeaderRules{l.Settings.Headers}
 	for _, r := range l.Routes {
 		all = append(all, r.Headers)
 		if r.Reply != nil && r.Reply.Location != nil {
@@ -92,7 +92,7 @@ func valuesUse(l *roost.Listener, from roost.KeySource) (uses bool) {
 		}
 	}
 	for _, h := range all {
-		for _, rules := range [][]roost.HeaderRule{h.Request, h.Response} {
+		for _, rules := range [][]core.HeaderRule{h.Request, h.Response} {
 			for _, rule := range rules {
 				for i := range rule.Values {
 					visit(&rule.Values[i])

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Nginx renders a file for nginx's http context, such as one in conf.d.
@@ -18,11 +18,11 @@ import (
 // locations, which nginx also tries in order.
 //
 // nginx also selects certificates by server block, not by the names in them.
-func Nginx(cfg *roost.Config, m Machine) (*Output, error) {
+func Nginx(cfg *core.Config, m Machine) (*Output, error) {
 	return writeNginx(cfg, m, false)
 }
 
-func writeNginx(cfg *roost.Config, m Machine, marked bool) (*Output, error) {
+func writeNginx(cfg *core.Config, m Machine, marked bool) (*Output, error) {
 	out := &Output{}
 	cfg = splitPaths(splitPorts(cfg))
 	n := &nginx{out: out, marked: marked, cfg: cfg, machine: m, names: poolNames(cfg), omitReasons: make([]string, len(cfg.Pools)),
@@ -31,10 +31,10 @@ func writeNginx(cfg *roost.Config, m Machine, marked bool) (*Output, error) {
 		w.notes = &out.Notes
 	}
 	n.head.line("# Made by roost render nginx, for the http context. The next render overwrites this file.")
-	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
+	for _, i := range byName(cfg.Pools, func(p *core.Pool) string { return string(p.ID) }) {
 		n.upstream(i)
 	}
-	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
+	for _, i := range byName(cfg.Listeners, func(l *core.Listener) string { return l.Name }) {
 		n.broken.refuseRates(&cfg.Listeners[i])
 		n.listener(&cfg.Listeners[i])
 	}
@@ -55,7 +55,7 @@ func writeNginx(cfg *roost.Config, m Machine, marked bool) (*Output, error) {
 }
 
 type nginx struct {
-	cfg                      *roost.Config
+	cfg                      *core.Config
 	head, upstreams, servers writer
 	machine                  Machine
 	names                    []string
@@ -87,7 +87,7 @@ func (n *nginx) upstream(i int) {
 		n.omitReasons[i] = "the certificates of its nodes must be verified, but the path of the CA file is not available for rendering"
 	case t != nil && len(t.Cert) > 0:
 		n.omitReasons[i] = "its nodes require a client certificate, whose path is not available for rendering"
-	case p.Settings.Protocol == roost.ProtocolH2C:
+	case p.Settings.Protocol == core.ProtocolH2C:
 		n.omitReasons[i] = "nginx does not support HTTP/2 to nodes"
 	case p.Settings.SendProxy != 0:
 		n.omitReasons[i] = "nginx cannot send a PROXY header to HTTP nodes"
@@ -106,7 +106,7 @@ func (n *nginx) upstream(i int) {
 	if len(p.Intent.Pins) > 0 {
 		w.note("", "pool %s: its pins are not applied", p.ID)
 	}
-	if p.Health.Kind == roost.HealthHTTP {
+	if p.Health.Kind == core.HealthHTTP {
 		w.note("", "pool %s: nginx does not run the health check %s, and relies on failed requests", p.ID, p.Health.Path)
 	}
 	for _, node := range nodes {
@@ -133,7 +133,7 @@ func (n *nginx) upstream(i int) {
 	w.line("}")
 }
 
-func (n *nginx) listener(l *roost.Listener) {
+func (n *nginx) listener(l *core.Listener) {
 	w := &n.servers
 	w.line("")
 	certs := n.machine.certificatesOf(w, l)
@@ -206,7 +206,7 @@ func (n *nginx) listener(l *roost.Listener) {
 
 // redirect returns the directive that redirects a listener's clients to HTTPS, or "" if it has no
 // redirect. It also writes the variables that the directive needs.
-func (n *nginx) redirect(l *roost.Listener) string {
+func (n *nginx) redirect(l *core.Listener) string {
 	if l.Settings.RedirectPort == 0 {
 		return ""
 	}
@@ -225,7 +225,7 @@ func (n *nginx) redirect(l *roost.Listener) string {
 	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.trustListeners, directive)
 }
 
-func httpsRedirect(l *roost.Listener) string {
+func httpsRedirect(l *core.Listener) string {
 	return "return 308 https://$host" + redirectPort(l) + "$request_uri;"
 }
 
@@ -240,12 +240,12 @@ func (n *nginx) httpsVariable() {
 
 // listen returns the directives that start each of a listener's server blocks, or the reason why
 // the listener is omitted.
-func (n *nginx) listen(l *roost.Listener, certs []certificate) (text, why string) {
+func (n *nginx) listen(l *core.Listener, certs []certificate) (text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
 	case l.Service != "":
 		return "", "its service accepts connections itself"
-	case l.Settings.Protocol == roost.ServesTCP:
+	case l.Settings.Protocol == core.ServesTCP:
 		return "", "it uses TCP, and only HTTP listeners are rendered"
 	case !ok:
 		return "", "its address cannot be rendered"
@@ -281,7 +281,7 @@ func (n *nginx) listen(l *roost.Listener, certs []certificate) (text, why string
 			return "", "the file names of its certificates cannot be rendered"
 		}
 		line("ssl_protocols%s TLSv1.3", map[bool]string{true: " TLSv1.2"}[t.MinVersion <= tls.VersionTLS12])
-		if t.ClientAuth != roost.ClientAuthOff {
+		if t.ClientAuth != core.ClientAuthOff {
 			if len(t.ClientCA) != 1 || !isPath(t.ClientCA[0]) {
 				return "", "nginx supports only one client CA file"
 			}
@@ -292,7 +292,7 @@ func (n *nginx) listen(l *roost.Listener, certs []certificate) (text, why string
 				}
 				line("ssl_crl %s", file)
 			}
-			line("ssl_verify_client %s", map[bool]string{true: "on", false: "optional"}[t.ClientAuth == roost.ClientAuthRequired])
+			line("ssl_verify_client %s", map[bool]string{true: "on", false: "optional"}[t.ClientAuth == core.ClientAuthRequired])
 		}
 	}
 	for _, from := range l.Settings.Trust {
@@ -310,7 +310,7 @@ func (n *nginx) listen(l *roost.Listener, certs []certificate) (text, why string
 
 // location returns the location block for a route. It returns "" if nginx cannot distinguish the
 // route's requests from those of later routes.
-func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
+func (n *nginx) location(l *core.Listener, index int, r *core.Route) string {
 	after := l.Routes[index+1:]
 	if hasConditions(&r.Match) {
 		if !samePool(r, after) {
@@ -371,7 +371,7 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 			b.note("\t\t", "route %s: lower is not applied", r.Name)
 		}
 	}
-	keys, reject := keysOf(b, r, "\t\t", func(_ *roost.KeyProgram, op *roost.KeyOp) (string, bool) { return n.keyPart(op) })
+	keys, reject := keysOf(b, r, "\t\t", func(_ *core.KeyProgram, op *core.KeyOp) (string, bool) { return n.keyPart(op) })
 	for i, key := range keys {
 		if i == 0 {
 			b.line("\t\tset $roost_key %s;", strings.Join(key, ""))
@@ -399,7 +399,7 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 
 // proxyPass writes the proxy directives and closes the location. If uri is empty, nodes get the
 // client's target. A timeout of 0 means no timeout.
-func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, uri string, timeout time.Duration) {
+func (n *nginx) proxyPass(b *writer, pool core.PoolRef, uri string, timeout time.Duration) {
 	p, scheme := &n.cfg.Pools[pool], "http"
 	if t := p.Settings.TLS; t != nil {
 		scheme = "https"
@@ -418,7 +418,7 @@ func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, uri string, timeout tim
 // samePool reports whether all requests that fail r's method, header or query conditions go to the
 // same pool anyway, unchanged. If so, r may take them: they get a different key, but the same set of
 // nodes.
-func samePool(r *roost.Route, after []*roost.Route) bool {
+func samePool(r *core.Route, after []*core.Route) bool {
 	for _, next := range after {
 		if next.Pool != r.Pool || !onlyForwards(r) || !onlyForwards(next) {
 			return false
@@ -431,34 +431,34 @@ func samePool(r *roost.Route, after []*roost.Route) bool {
 }
 
 // keyPart returns one part of a key in terms of nginx variables.
-func (n *nginx) keyPart(op *roost.KeyOp) (text string, ok bool) {
+func (n *nginx) keyPart(op *core.KeyOp) (text string, ok bool) {
 	lower := strings.ToLower(op.Name)
 	switch op.From {
-	case roost.FromLiteral:
+	case core.FromLiteral:
 		return op.Name, isPlain(op.Name, "/._:-")
-	case roost.FromPath:
+	case core.FromPath:
 		return "${uri}", true
-	case roost.FromCapture:
+	case core.FromCapture:
 		return fmt.Sprintf("${roost_%d}", op.Index), true
-	case roost.FromSegment:
+	case core.FromSegment:
 		if op.Index < -20 || op.Index > 20 {
 			return "", false
 		}
 		n.segments[op.Index] = true
 		return "${" + segmentVar(op.Index)[1:] + "}", true
-	case roost.FromHost:
+	case core.FromHost:
 		return "${host}", true
-	case roost.FromMethod:
+	case core.FromMethod:
 		return "${request_method}", true
-	case roost.FromQuery:
+	case core.FromQuery:
 		return "${arg_" + lower + "}", isPlain(op.Name, "_")
-	case roost.FromField:
+	case core.FromField:
 		return "${http_" + strings.ReplaceAll(op.Field, "-", "_") + "}", isPlain(op.Field, "-")
-	case roost.FromCookie:
+	case core.FromCookie:
 		return "${cookie_" + lower + "}", isPlain(op.Name, "_")
-	case roost.FromClientIP:
+	case core.FromClientIP:
 		return "${remote_addr}", true
-	case roost.FromSNI:
+	case core.FromSNI:
 		return "${ssl_server_name}", true
 	}
 	return "", false

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -22,7 +22,7 @@ func withoutField(edits []headerEdit, name string) []headerEdit {
 }
 
 // withRules returns h with the rules of route r or, if r is nil, of the current listener.
-func (n *nginx) withRules(h nginxHeaders, w *writer, indent string, r *roost.Route) nginxHeaders {
+func (n *nginx) withRules(h nginxHeaders, w *writer, indent string, r *core.Route) nginxHeaders {
 	h = nginxHeaders{slices.Clone(h.set), slices.Clone(h.hide), slices.Clone(h.add)}
 	for _, e := range replacingFirst(n.values.edits(w, indent, r, requestHeaders)) {
 		switch {
@@ -91,15 +91,15 @@ func (h *nginxHeaders) responseDirectives(indent string) string {
 }
 
 // valuePart returns one part of a header value in terms of nginx variables.
-func (n *nginx) valuePart(op *roost.KeyOp) (text string, ok bool) {
+func (n *nginx) valuePart(op *core.KeyOp) (text string, ok bool) {
 	switch op.From {
-	case roost.FromLiteral:
+	case core.FromLiteral:
 		return n.escape(op.Name)
-	case roost.FromScheme:
+	case core.FromScheme:
 		return n.scheme, true
-	case roost.FromRequestID:
+	case core.FromRequestID:
 		return "${request_id}", true
-	case roost.FromClientIP, roost.FromHost, roost.FromMethod:
+	case core.FromClientIP, core.FromHost, core.FromMethod:
 		return n.keyPart(op)
 	}
 	return "", false

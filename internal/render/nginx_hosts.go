@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // server is an nginx server block: a set of hosts that match the same routes.
@@ -18,7 +18,7 @@ type server struct {
 
 // serversOf groups routes by host. The first server is the default for all other hosts. Hosts in
 // certified always get a server, even without routes of their own.
-func serversOf(w *writer, broken *RuleErrors, routes []*roost.Route, certified []string, certOf func(host string) int) []server {
+func serversOf(w *writer, broken *RuleErrors, routes []*core.Route, certified []string, certOf func(host string) int) []server {
 	at := map[string][]int{}
 	for _, host := range certified {
 		if host = strings.ToLower(host); isHost(host) {

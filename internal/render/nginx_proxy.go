@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // proxySettings returns the proxy directives common to all of a listener's servers, and writes the
 // variables that they need.
-func (n *nginx) proxySettings(l *roost.Listener) string {
+func (n *nginx) proxySettings(l *core.Listener) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "\t"+format+";\n", args...) }
 	line("proxy_http_version 1.1")
@@ -68,7 +68,7 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 		send("Connection", `""`)
 	}
 	n.scheme = "${scheme}"
-	if trusts && valuesUse(l, roost.FromScheme) {
+	if trusts && valuesUse(l, core.FromScheme) {
 		n.httpsVariable()
 		w.line("map $roost_trusted_%d$roost_https $roost_scheme_%[1]d { default $scheme; 11 https; }", n.trustListeners)
 		n.scheme = fmt.Sprintf("${roost_scheme_%d}", n.trustListeners)

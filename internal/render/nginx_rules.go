@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -52,7 +52,7 @@ func (n *nginx) sameHost() string {
 }
 
 // route converts the route at the given index of l.
-func (n *nginx) route(l *roost.Listener, index int) (out nginxRoute) {
+func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 	r := l.Routes[index]
 	redirected := isClearOnly(l) && !r.NamesListener
 	if !redirected {
@@ -113,8 +113,8 @@ func (n *nginx) route(l *roost.Listener, index int) (out nginxRoute) {
 
 // keepInLocation returns directives that reject the requests of r that its location misses, such as
 // /p/a%2Fb for /p/{pad}. A later route would forward them without r's rewrite or header rules.
-func (n *nginx) keepInLocation(r *roost.Route) string {
-	if !slices.ContainsFunc(r.Match.Path, func(s roost.Segment) bool { return s.Capture >= 0 }) {
+func (n *nginx) keepInLocation(r *core.Route) string {
+	if !slices.ContainsFunc(r.Match.Path, func(s core.Segment) bool { return s.Capture >= 0 }) {
 		return ""
 	}
 	decoded, _ := pathRegexp(&r.Match, func(_ int, what string) string { return what })
@@ -131,12 +131,12 @@ func (n *nginx) keepInLocation(r *roost.Route) string {
 }
 
 // isClearOnly reports whether l serves only the routes that precede its redirect to HTTPS.
-func isClearOnly(l *roost.Listener) bool {
+func isClearOnly(l *core.Listener) bool {
 	return hasRoutesBeforeRedirect(l) && len(l.Settings.Trust) == 0
 }
 
 // outside returns a variable that is 1 for the clients that r does not allow, and otherwise 0.
-func (n *nginx) outside(l *roost.Listener, r *roost.Route) string {
+func (n *nginx) outside(l *core.Listener, r *core.Route) string {
 	if why := unknownClient(l); why != "" {
 		n.broken.add(l, r, "allow", why)
 	}
@@ -165,7 +165,7 @@ func (n *nginx) outside(l *roost.Listener, r *roost.Route) string {
 }
 
 // reply writes the response of a route without a pool.
-func (n *nginx) reply(b *writer, r *roost.Route, headers nginxHeaders) {
+func (n *nginx) reply(b *writer, r *core.Route, headers nginxHeaders) {
 	reply := r.Reply
 	contentType, _ := n.escape(reply.Type)
 	contentType = `"` + contentType + `"`
@@ -202,10 +202,10 @@ func (n *nginx) target(b *writer, t *target) string {
 		b.line("\t\tif ($request_uri !~ \"%s\") { return 400; }", expr)
 	}
 	return t.text(func(p targetPart) string {
-		if p.from == roost.FromCapture || p.from == roost.FromRest {
+		if p.from == core.FromCapture || p.from == core.FromRest {
 			return fmt.Sprintf("${roost_raw_%d}", p.segment)
 		}
-		variable := map[roost.KeySource]string{roost.FromScheme: n.scheme, roost.FromHost: "${host}"}
+		variable := map[core.KeySource]string{core.FromScheme: n.scheme, core.FromHost: "${host}"}
 		return cmp.Or(variable[p.from], p.text)
 	}) + "$is_args$args"
 }

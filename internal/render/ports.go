@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ownPort is the name under which atPort keeps the port from a node's original address. It is also
@@ -13,15 +13,15 @@ const ownPort = ""
 
 // splitPorts returns a copy of cfg with an extra pool POOL.PORT for each named port that routes
 // use, because a server in nginx or HAProxy has only one port.
-func splitPorts(cfg *roost.Config) *roost.Config {
+func splitPorts(cfg *core.Config) *core.Config {
 	split := *cfg
 	split.Pools, split.Listeners = slices.Clone(cfg.Pools), slices.Clone(cfg.Listeners)
 	type target struct {
-		pool roost.PoolRef
+		pool core.PoolRef
 		port string
 	}
-	made := map[target]roost.PoolRef{}
-	repoint := func(routes []*roost.Route) []*roost.Route {
+	made := map[target]core.PoolRef{}
+	repoint := func(routes []*core.Route) []*core.Route {
 		routes = slices.Clone(routes)
 		for i, r := range routes {
 			if r == nil || r.Reply != nil || r.Port == "" {
@@ -29,7 +29,7 @@ func splitPorts(cfg *roost.Config) *roost.Config {
 			}
 			t := target{r.Pool, r.Port}
 			if _, ok := made[t]; !ok {
-				made[t] = roost.PoolRef(len(split.Pools))
+				made[t] = core.PoolRef(len(split.Pools))
 				split.Pools = append(split.Pools, atPort(cfg.Pools[r.Pool], r.Port))
 			}
 			routes[i] = new(*r)
@@ -46,15 +46,15 @@ func splitPorts(cfg *roost.Config) *roost.Config {
 
 // atPort returns a copy of p whose node addresses use the named port. Nodes without that port get
 // an empty address.
-func atPort(p roost.Pool, port string) roost.Pool {
-	p.ID += roost.PoolID("." + port)
+func atPort(p core.Pool, port string) core.Pool {
+	p.ID += core.PoolID("." + port)
 	p.Intent.Nodes = slices.Clone(p.Intent.Nodes)
 	for i := range p.Intent.Nodes {
 		n := &p.Intent.Nodes[i]
 		own, _ := parseEndpoint(n.Addr)
 		ports := map[string]uint16{ownPort: uint16(own.port)}
 		maps.Copy(ports, n.Ports)
-		view := roost.NodeView{Ports: roost.PortsOf(n, p.Ports)}
+		view := core.NodeView{Ports: core.PortsOf(n, p.Ports)}
 		n.Addr, n.Ports = view.AddrOf(port), ports
 	}
 	return p

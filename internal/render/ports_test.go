@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
@@ -21,7 +21,7 @@ pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
 	if cfg == nil {
 		t.Fatal(diags)
 	}
-	cfg = render.WithNodes(cfg, []roost.PoolStatus{{ID: "p", Nodes: []roost.NodeStatus{
+	cfg = render.WithNodes(cfg, []core.PoolStatus{{ID: "p", Nodes: []core.NodeStatus{
 		{ID: "x", Address: "10.0.0.1:9", Weight: 1, Ports: map[string]string{"api": "10.0.0.1:81"}}, {ID: "y", Address: "10.0.0.2:9", Weight: 1}}}})
 	for program, write := range programs {
 		text := string(write(cfg).Text)
@@ -34,7 +34,7 @@ pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
 	if s := mustHAProxy(cfg, render.Machine{}).Backends["roost_p.api"][0]; !strings.HasSuffix(s.Options, " port 9") {
 		t.Errorf("another port is probed than in Roost: %+v", s)
 	}
-	out, err := render.File(&roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}{{range .Pool.Nodes}} {{.Port}}{{end}};{{end}}"}, cfg, render.Machine{})
+	out, err := render.File(&core.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}{{range .Pool.Nodes}} {{.Port}}{{end}};{{end}}"}, cfg, render.Machine{})
 	if want := "a 81;b 80 80;c 9 9;"; err != nil || string(out.Text) != want {
 		t.Errorf("got %+v, %v, want %s", out, err, want)
 	}

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Output is a configuration for another program.
@@ -33,7 +33,7 @@ type Output struct {
 	// The remaining fields are set only by File.
 
 	Mark      string              // checksum that changes whenever the program needs a reload
-	MarkAt    *roost.Listener     // listener that serves Mark for MarkHost; nil if there is none
+	MarkAt    *core.Listener      // listener that serves Mark for MarkHost; nil if there is none
 	Addresses []string            // addresses that the program listens on, where known
 	Backends  map[string][]Server // HAProxy's servers, by backend
 }
@@ -127,7 +127,7 @@ func (e endpoint) addrPort() netip.AddrPort {
 }
 
 // redirectPort returns the port suffix for a listener's redirect URL, or "" for port 443.
-func redirectPort(l *roost.Listener) string {
+func redirectPort(l *core.Listener) string {
 	if l.Settings.RedirectPort == 443 {
 		return ""
 	}
@@ -168,13 +168,13 @@ func parseEndpoint(text string) (e endpoint, ok bool) {
 
 type node struct {
 	endpoint
-	id     roost.NodeID
+	id     core.NodeID
 	weight int
 	probed int // health check port; 0 means the endpoint's port
 }
 
 // nodesOf returns the nodes that get traffic, sorted by name.
-func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node {
+func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale) []node {
 	for _, s := range p.Sources {
 		w.note(indent, "the nodes of %s are discovered at run time, and are left out", s)
 	}
@@ -184,13 +184,13 @@ func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node 
 	if p.Settings.Source != nil {
 		w.note(indent, "pool %s: its source addresses are not applied", p.ID)
 	}
-	if owner := p.Intent.Policy.Owner; owner == roost.Strict || p.Settings.Moves.LimitsNew || p.Settings.Moves.WhenIdle || owner == roost.Available && len(p.UsedPorts) > 0 {
+	if owner := p.Intent.Policy.Owner; owner == core.Strict || p.Settings.Moves.LimitsNew || p.Settings.Moves.WhenIdle || owner == core.Available && len(p.UsedPorts) > 0 {
 		w.note(indent, "pool %s: owner is not applied, so connections neither move nor wait for an owner. A group may be on several nodes", p.ID)
 	}
 	var nodes []node
 	var weights []uint64
 	listed := slices.Clone(p.Intent.Nodes)
-	slices.SortFunc(listed, func(a, b roost.Node) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(listed, func(a, b core.Node) int { return cmp.Compare(a.ID, b.ID) })
 	for i := range listed {
 		n := &listed[i]
 		e, ok := parseEndpoint(n.Addr)
@@ -200,10 +200,10 @@ func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node 
 			w.note(indent, "node %s is left out of pool %s: it does not have that port", n.ID, p.ID)
 		case !ok || e.path == "" && e.host == "":
 			w.note(indent, "node %s is left out: its address %s cannot be rendered", n.ID, n.Addr)
-		case roost.Forbidden(ip) && !p.Settings.AllowLinkLocal:
+		case core.Forbidden(ip) && !p.Settings.AllowLinkLocal:
 			w.note(indent, "node %s is left out: %s is link-local or a metadata service", n.ID, n.Addr)
-		case roost.DutyOf(n.Holds) != roost.Up:
-			w.note(indent, "node %s is left out: it is %s", n.ID, roost.DutyOf(n.Holds))
+		case core.DutyOf(n.Holds) != core.Up:
+			w.note(indent, "node %s is left out: it is %s", n.ID, core.DutyOf(n.Holds))
 		default:
 			probed := cmp.Or(n.Ports[p.Health.Port], p.Ports[p.Health.Port])
 			nodes, weights = append(nodes, node{endpoint: e, id: n.ID, probed: int(probed)}), append(weights, uint64(max(n.Weight, 1)))
@@ -231,7 +231,7 @@ func (s weightScale) apply(weights []uint64) []int {
 	if len(weights) == 0 {
 		return nil
 	}
-	factor, heaviest := s.one/roost.WeightOne, float64(slices.Max(weights))
+	factor, heaviest := s.one/core.WeightOne, float64(slices.Max(weights))
 	for heaviest*factor > s.most {
 		factor /= 2
 	}
@@ -245,7 +245,7 @@ func (s weightScale) apply(weights []uint64) []int {
 	return whole
 }
 
-func poolNames(cfg *roost.Config) []string {
+func poolNames(cfg *core.Config) []string {
 	return safeNames("roost_", len(cfg.Pools), func(i int) string { return string(cfg.Pools[i].ID) })
 }
 
@@ -257,9 +257,9 @@ func nodeNames(nodes []node) []string {
 // hasKeys reports whether any route sends keyed requests to a pool. The default key of announced
 // services does not count: unlike Roost, nginx and HAProxy do not spread a hot key, and many
 // services have a single path.
-func hasKeys(cfg *roost.Config, pool int) bool {
-	return slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool {
-		return usesPool(r, pool) && !(r.DefaultKey && cfg.Pools[pool].Announced) && (len(r.Keys) > 0 || r.OnMissing == roost.MissingClientIP)
+func hasKeys(cfg *core.Config, pool int) bool {
+	return slices.ContainsFunc(cfg.Routes, func(r *core.Route) bool {
+		return usesPool(r, pool) && !(r.DefaultKey && cfg.Pools[pool].Announced) && (len(r.Keys) > 0 || r.OnMissing == core.MissingClientIP)
 	})
 }
 
@@ -281,10 +281,10 @@ func safeNames(prefix string, n int, name func(int) string) []string {
 }
 
 // isServed reports whether any HTTP listener routes to a pool.
-func isServed(cfg *roost.Config, pool int) bool {
+func isServed(cfg *core.Config, pool int) bool {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		if l.Service == "" && l.Settings.Protocol == roost.ServesHTTP && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return usesPool(r, pool) }) {
+		if l.Service == "" && l.Settings.Protocol == core.ServesHTTP && slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return usesPool(r, pool) }) {
 			return true
 		}
 	}
@@ -316,7 +316,7 @@ func duration(d time.Duration) string {
 
 // pathRegexp returns a regular expression for a route's path, or "" if any path matches. It calls
 // capture to wrap each capture of the pattern.
-func pathRegexp(m *roost.Match, capture func(slot int, what string) string) (expr string, ok bool) {
+func pathRegexp(m *core.Match, capture func(slot int, what string) string) (expr string, ok bool) {
 	if m.Text == "" {
 		return "", true
 	}
@@ -343,23 +343,23 @@ func pathRegexp(m *roost.Match, capture func(slot int, what string) string) (exp
 }
 
 // canBeMissing reports whether a request may lack this part of a key.
-func canBeMissing(op *roost.KeyOp) bool {
-	return !slices.Contains([]roost.KeySource{roost.FromLiteral, roost.FromPath, roost.FromCapture, roost.FromHost, roost.FromMethod, roost.FromClientIP}, op.From)
+func canBeMissing(op *core.KeyOp) bool {
+	return !slices.Contains([]core.KeySource{core.FromLiteral, core.FromPath, core.FromCapture, core.FromHost, core.FromMethod, core.FromClientIP}, op.From)
 }
 
 // keysOf returns those keys of a route that the program can compute, each as a list of rendered
 // parts. reject reports whether requests without any key must be rejected.
-func keysOf(w *writer, r *roost.Route, indent string, part func(*roost.KeyProgram, *roost.KeyOp) (string, bool)) (keys [][]string, reject bool) {
-	reject = r.OnMissing == roost.MissingReject
+func keysOf(w *writer, r *core.Route, indent string, part func(*core.KeyProgram, *core.KeyOp) (string, bool)) (keys [][]string, reject bool) {
+	reject = r.OnMissing == core.MissingReject
 	if r.Redirect != nil {
 		w.note(indent, "route %s: its redirect_to_node is not applied", r.Name)
 	}
-	if r.OnMissing == roost.MissingSetCookie {
+	if r.OnMissing == core.MissingSetCookie {
 		w.note(indent, "route %s: set_cookie is not applied, so clients without the cookie are not kept on one node", r.Name)
 	}
 	programs := r.Keys
-	if r.OnMissing == roost.MissingClientIP {
-		programs = append(slices.Clone(programs), roost.KeyProgram{Ops: []roost.KeyOp{{From: roost.FromClientIP}}})
+	if r.OnMissing == core.MissingClientIP {
+		programs = append(slices.Clone(programs), core.KeyProgram{Ops: []core.KeyOp{{From: core.FromClientIP}}})
 	}
 next:
 	for i := range programs {

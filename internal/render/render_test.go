@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/render"
 	"roost/internal/traffic/route"
@@ -24,9 +24,9 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-var programs = map[string]func(*roost.Config) *render.Output{
-	"haproxy": func(cfg *roost.Config) *render.Output { return mustHAProxy(cfg, render.Machine{}) },
-	"nginx": func(cfg *roost.Config) *render.Output {
+var programs = map[string]func(*core.Config) *render.Output{
+	"haproxy": func(cfg *core.Config) *render.Output { return mustHAProxy(cfg, render.Machine{}) },
+	"nginx": func(cfg *core.Config) *render.Output {
 		certified := map[string][]string{}
 		for _, l := range cfg.Listeners {
 			if l.TLS != nil {
@@ -39,8 +39,8 @@ var programs = map[string]func(*roost.Config) *render.Output{
 	},
 }
 
-func mustNginx(cfg *roost.Config, m render.Machine) *render.Output { return must(render.Nginx(cfg, m)) }
-func mustHAProxy(cfg *roost.Config, m render.Machine) *render.Output {
+func mustNginx(cfg *core.Config, m render.Machine) *render.Output { return must(render.Nginx(cfg, m)) }
+func mustHAProxy(cfg *core.Config, m render.Machine) *render.Output {
 	return must(render.HAProxy(cfg, m))
 }
 
@@ -52,7 +52,7 @@ func must(out *render.Output, err error) *render.Output {
 }
 
 // load reads an example, with certificates beside it.
-func load(t *testing.T, dir, name string) *roost.Config {
+func load(t *testing.T, dir, name string) *core.Config {
 	t.Helper()
 	text, err := os.ReadFile("../../examples/" + name + ".yaml")
 	if err != nil {
@@ -195,44 +195,44 @@ func checkAlphabet(t *testing.T, text []byte) {
 }
 
 // hostile is a configuration that no file could have, made of texts that anybody may have sent.
-func hostile(pick func() string) *roost.Config {
-	keys := []roost.KeyProgram{
-		{Ops: []roost.KeyOp{{From: roost.FromField, Field: pick()}}},
-		{Ops: []roost.KeyOp{{From: roost.FromCookie, Name: pick()}, {From: roost.FromLiteral, Name: pick()}, {From: roost.FromSegment, Index: -2}}},
-		{Ops: []roost.KeyOp{{From: roost.FromQuery, Name: pick()}}, Text: pick()},
+func hostile(pick func() string) *core.Config {
+	keys := []core.KeyProgram{
+		{Ops: []core.KeyOp{{From: core.FromField, Field: pick()}}},
+		{Ops: []core.KeyOp{{From: core.FromCookie, Name: pick()}, {From: core.FromLiteral, Name: pick()}, {From: core.FromSegment, Index: -2}}},
+		{Ops: []core.KeyOp{{From: core.FromQuery, Name: pick()}}, Text: pick()},
 	}
-	cfg := &roost.Config{}
+	cfg := &core.Config{}
 	for i := range 3 {
-		p := roost.Pool{ID: roost.PoolID(pick()), Health: roost.HealthSettings{Kind: roost.HealthHTTP, Path: "/" + pick(), Host: pick()}}
+		p := core.Pool{ID: core.PoolID(pick()), Health: core.HealthSettings{Kind: core.HealthHTTP, Path: "/" + pick(), Host: pick()}}
 		for j := range 3 {
 			addr := pick()
 			if j == 0 {
 				addr += ":80"
 			}
-			p.Intent.Nodes = append(p.Intent.Nodes, roost.Node{ID: roost.NodeID(pick()), Addr: addr, Weight: uint32(len(pick()) * 1000)})
+			p.Intent.Nodes = append(p.Intent.Nodes, core.Node{ID: core.NodeID(pick()), Addr: addr, Weight: uint32(len(pick()) * 1000)})
 		}
 		if i == 2 {
-			p.Settings.TLS = &roost.NodeTLS{Insecure: true, ServerName: pick()}
+			p.Settings.TLS = &core.NodeTLS{Insecure: true, ServerName: pick()}
 		}
 		cfg.Pools = append(cfg.Pools, p)
-		r := &roost.Route{Name: pick(), Pool: roost.PoolRef(i), Keys: keys, OnMissing: roost.OnMissing(i)}
+		r := &core.Route{Name: pick(), Pool: core.PoolRef(i), Keys: keys, OnMissing: core.OnMissing(i)}
 		r.Match.Host, r.Match.Hosts = pick(), []string{pick(), "*." + pick()}
 		if i == 1 {
-			r.Match = roost.Match{Methods: []string{pick()}, Fields: []roost.FieldMatch{{Name: pick(), Exact: pick()}}}
+			r.Match = core.Match{Methods: []string{pick()}, Fields: []core.FieldMatch{{Name: pick(), Exact: pick()}}}
 		}
 		if path, err := route.ParsePattern("/" + pick() + "/{a}/{b...}"); err == nil {
 			r.Match.Path, r.Match.Text = path, pick()
 		} else {
-			r.Match.Path, r.Match.Text = []roost.Segment{{Capture: -1, Literal: pick()}, {Capture: -1, Rest: true}}, "x"
+			r.Match.Path, r.Match.Text = []core.Segment{{Capture: -1, Literal: pick()}, {Capture: -1, Rest: true}}, "x"
 		}
 		cfg.Routes = append(cfg.Routes, r)
 	}
 	for i := range 2 {
-		cfg.Listeners = append(cfg.Listeners, roost.Listener{Name: pick(), Address: fmt.Sprintf("127.0.0.1:%d", 8000+i), Routes: cfg.Routes})
+		cfg.Listeners = append(cfg.Listeners, core.Listener{Name: pick(), Address: fmt.Sprintf("127.0.0.1:%d", 8000+i), Routes: cfg.Routes})
 	}
-	cfg.Listeners[1].Settings = roost.ListenerSettings{RedirectPort: 443, Trust: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
-	cfg.Listeners = append(cfg.Listeners, roost.Listener{Name: pick(), Address: pick(), Routes: cfg.Routes},
-		roost.Listener{Name: pick(), Address: "[::1]:8003", TLS: &roost.TLS{Certificates: []roost.CertFile{{Cert: "x" + pick(), Key: pick()}}}})
+	cfg.Listeners[1].Settings = core.ListenerSettings{RedirectPort: 443, Trust: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
+	cfg.Listeners = append(cfg.Listeners, core.Listener{Name: pick(), Address: pick(), Routes: cfg.Routes},
+		core.Listener{Name: pick(), Address: "[::1]:8003", TLS: &core.TLS{Certificates: []core.CertFile{{Cert: "x" + pick(), Key: pick()}}}})
 	return cfg
 }
 
@@ -249,7 +249,7 @@ func TestProgramsAcceptFilesWithArbitraryNames(t *testing.T) {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		cfg := hostile(func() string { return texts[random.IntN(len(texts))] })
 		for program := range programs {
-			text := file(t, roost.Render{Name: program}, cfg).Text
+			text := file(t, core.Render{Name: program}, cfg).Text
 			checkAlphabet(t, text)
 			accepts(t, program, text)
 		}
@@ -282,12 +282,12 @@ func FuzzNames(f *testing.F) {
 }
 
 func TestNodes(t *testing.T) {
-	cfg := &roost.Config{Pools: []roost.Pool{{ID: "fn", Health: roost.HealthSettings{Eject: time.Second}, Intent: roost.Intent{Nodes: []roost.Node{
+	cfg := &core.Config{Pools: []core.Pool{{ID: "fn", Health: core.HealthSettings{Eject: time.Second}, Intent: core.Intent{Nodes: []core.Node{
 		{ID: "v6", Addr: "[2001:db8::1]:80", Weight: 500},
 		{ID: "b", Addr: "10.0.0.2:80", Weight: 1500},
-		{ID: "held", Addr: "10.0.0.3:80", Weight: 1000, Holds: []roost.Hold{{Kind: roost.Draining}}},
+		{ID: "held", Addr: "10.0.0.3:80", Weight: 1000, Holds: []core.Hold{{Kind: core.Draining}}},
 		{ID: "metadata", Addr: "169.254.169.254:80", Weight: 1000},
-	}}}}, Listeners: []roost.Listener{{Name: "web", Address: "127.0.0.1:8080", Routes: []*roost.Route{{Pool: 0}}}}}
+	}}}}, Listeners: []core.Listener{{Name: "web", Address: "127.0.0.1:8080", Routes: []*core.Route{{Pool: 0}}}}}
 	cfg.Listeners[0].Settings.Upgrades = []string{"websocket"} // the default
 	for program, want := range map[string]string{
 		"nginx":   `server 10.0.0.2:80 weight=15 .*\n\tserver \[2001:db8::1\]:80 weight=5 .*\n}`,

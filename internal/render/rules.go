@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -39,7 +39,7 @@ func (all RuleErrors) Error() string {
 }
 
 // add records a rule of route r or, if r is nil, of listener l.
-func (all *RuleErrors) add(l *roost.Listener, r *roost.Route, setting, reason string) {
+func (all *RuleErrors) add(l *core.Listener, r *core.Route, setting, reason string) {
 	e := RuleError{Setting: setting, Reason: reason}
 	if r != nil {
 		e.Route = r.Name
@@ -52,7 +52,7 @@ func (all *RuleErrors) add(l *roost.Listener, r *roost.Route, setting, reason st
 }
 
 // omit records that a route is left out, which is an error if it has a mandatory rule.
-func (all *RuleErrors) omit(r *roost.Route, reason string) {
+func (all *RuleErrors) omit(r *core.Route, reason string) {
 	if setting := mandatoryRule(r); setting != "" {
 		all.add(nil, r, setting, reason)
 	}
@@ -60,7 +60,7 @@ func (all *RuleErrors) omit(r *roost.Route, reason string) {
 
 // refuseRates records the rate limits of l. Both programs count for each machine, not for the cluster,
 // and treat bursts, IPv6 networks and missing keys differently.
-func (all *RuleErrors) refuseRates(l *roost.Listener) {
+func (all *RuleErrors) refuseRates(l *core.Listener) {
 	for _, r := range l.Routes {
 		if r.Rates != nil && !redirectsAll(l) {
 			all.add(l, r, "rate", "only Roost can count requests across a cluster; let Roost serve this listener")
@@ -69,7 +69,7 @@ func (all *RuleErrors) refuseRates(l *roost.Listener) {
 }
 
 // mandatoryRule returns the name of a setting of r that must not be dropped, or "".
-func mandatoryRule(r *roost.Route) string {
+func mandatoryRule(r *core.Route) string {
 	switch {
 	case r.Allow != nil:
 		return "allow"
@@ -85,8 +85,8 @@ func mandatoryRule(r *roost.Route) string {
 	return mandatoryHeaders(&r.Headers)
 }
 
-func mandatoryHeaders(h *roost.HeaderRules) string {
-	replaces := func(rule roost.HeaderRule) bool { return !rule.Append }
+func mandatoryHeaders(h *core.HeaderRules) string {
+	replaces := func(rule core.HeaderRule) bool { return !rule.Append }
 	switch {
 	case slices.ContainsFunc(h.Request, replaces):
 		return requestHeaders
@@ -97,43 +97,43 @@ func mandatoryHeaders(h *roost.HeaderRules) string {
 }
 
 // HasMandatoryRules reports whether rendering cfg can fail with [RuleErrors].
-func HasMandatoryRules(cfg *roost.Config) bool {
-	return slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool { return mandatoryRule(r) != "" || mandatoryHeaders(&r.Headers) != "" }) ||
-		slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool { return mandatoryHeaders(&l.Settings.Headers) != "" })
+func HasMandatoryRules(cfg *core.Config) bool {
+	return slices.ContainsFunc(cfg.Routes, func(r *core.Route) bool { return mandatoryRule(r) != "" || mandatoryHeaders(&r.Headers) != "" }) ||
+		slices.ContainsFunc(cfg.Listeners, func(l core.Listener) bool { return mandatoryHeaders(&l.Settings.Headers) != "" })
 }
 
 // hasMandatoryRoutes reports whether a client could evade a rule of l by getting another route.
-func hasMandatoryRoutes(l *roost.Listener) bool {
-	return slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return mandatoryRule(r) != "" })
+func hasMandatoryRoutes(l *core.Listener) bool {
+	return slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return mandatoryRule(r) != "" })
 }
 
 // usesPool reports whether r sends requests to a pool. The Pool of a route with a Reply is 0, and
 // means nothing.
-func usesPool(r *roost.Route, pool int) bool { return r.Reply == nil && int(r.Pool) == pool }
+func usesPool(r *core.Route, pool int) bool { return r.Reply == nil && int(r.Pool) == pool }
 
 // onlyForwards reports whether r passes all its requests to its pool unchanged.
-func onlyForwards(r *roost.Route) bool {
+func onlyForwards(r *core.Route) bool {
 	return r.Allow == nil && r.Rates == nil && r.Reply == nil && r.Rewrite == nil && len(r.Headers.Request)+len(r.Headers.Response) == 0
 }
 
 // hasConditions reports whether m depends on more than host and path.
-func hasConditions(m *roost.Match) bool { return len(m.Methods)+len(m.Fields)+len(m.Query) > 0 }
+func hasConditions(m *core.Match) bool { return len(m.Methods)+len(m.Fields)+len(m.Query) > 0 }
 
 // hasRoutesBeforeRedirect reports whether l redirects to HTTPS, except for routes that name it.
-func hasRoutesBeforeRedirect(l *roost.Listener) bool {
-	return l.Settings.RedirectPort != 0 && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return r.NamesListener })
+func hasRoutesBeforeRedirect(l *core.Listener) bool {
+	return l.Settings.RedirectPort != 0 && slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.NamesListener })
 }
 
 // redirectsAll reports whether no request reaches the routes of l.
-func redirectsAll(l *roost.Listener) bool {
+func redirectsAll(l *core.Listener) bool {
 	return l.Settings.RedirectPort != 0 && len(l.Settings.Trust) == 0 && !hasRoutesBeforeRedirect(l)
 }
 
 // unknownClient returns the reason why the programs cannot find the address of l's clients as Roost
 // does, or "".
-func unknownClient(l *roost.Listener) string {
+func unknownClient(l *core.Listener) string {
 	switch s := &l.Settings; {
-	case len(s.Trust) > 0 && (s.Forwarded == roost.ForwardRFC || s.Forwarded == roost.ForwardBoth):
+	case len(s.Trust) > 0 && (s.Forwarded == core.ForwardRFC || s.Forwarded == core.ForwardBoth):
 		return fmt.Sprintf("listener %s takes the client's address from Forwarded, but only X-Forwarded-For is supported", l.Name)
 	case len(s.Trust) == 0 && s.ProxyProtocol:
 		return fmt.Sprintf("listener %s has no trusted proxies to accept PROXY headers from", l.Name)
@@ -143,7 +143,7 @@ func unknownClient(l *roost.Listener) string {
 
 // splitPaths returns a copy of cfg in which a route with several paths is replaced by one route for
 // each. The copies keep the route's name.
-func splitPaths(cfg *roost.Config) *roost.Config {
+func splitPaths(cfg *core.Config) *core.Config {
 	split := *cfg
 	split.Routes, split.Listeners = routePerPath(cfg.Routes), slices.Clone(cfg.Listeners)
 	for i := range split.Listeners {
@@ -152,7 +152,7 @@ func splitPaths(cfg *roost.Config) *roost.Config {
 	return &split
 }
 
-func routePerPath(routes []*roost.Route) (split []*roost.Route) {
+func routePerPath(routes []*core.Route) (split []*core.Route) {
 	for _, r := range routes {
 		if r == nil || len(r.Match.Paths) == 0 {
 			split = append(split, r)
@@ -161,8 +161,8 @@ func routePerPath(routes []*roost.Route) (split []*roost.Route) {
 		for i := range r.Match.PathCount() {
 			one, p := *r, r.Match.PathAt(i)
 			one.Match.Path, one.Match.Text, one.Match.Paths = p.Path, p.Text, nil
-			lacksCapture := func(op roost.KeyOp) bool { return op.From == roost.FromCapture && captureAt(p.Path, op.Index) < 0 }
-			one.Keys = slices.DeleteFunc(slices.Clone(r.Keys), func(k roost.KeyProgram) bool { return slices.ContainsFunc(k.Ops, lacksCapture) })
+			lacksCapture := func(op core.KeyOp) bool { return op.From == core.FromCapture && captureAt(p.Path, op.Index) < 0 }
+			one.Keys = slices.DeleteFunc(slices.Clone(r.Keys), func(k core.KeyProgram) bool { return slices.ContainsFunc(k.Ops, lacksCapture) })
 			split = append(split, &one)
 		}
 	}
@@ -170,6 +170,6 @@ func routePerPath(routes []*roost.Route) (split []*roost.Route) {
 }
 
 // captureAt returns the index of the segment that has the given capture, or -1.
-func captureAt(pattern []roost.Segment, slot int) int {
-	return slices.IndexFunc(pattern, func(s roost.Segment) bool { return s.Capture == slot })
+func captureAt(pattern []core.Segment, slot int) int {
+	return slices.IndexFunc(pattern, func(s core.Segment) bool { return s.Capture == slot })
 }

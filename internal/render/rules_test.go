@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
 // withRule returns a configuration with the given listener settings, and a route before one that
 // takes all other requests.
-func withRule(t *testing.T, listener, route string) *roost.Config {
+func withRule(t *testing.T, listener, route string) *core.Config {
 	t.Helper()
 	cfg, diags := config.Parse("roost.yaml", []byte(`
 listeners: { web: { address: "127.0.0.1:8080", `+listener+` } }
@@ -24,9 +24,9 @@ pools: { first: { nodes: [ "10.0.0.9:80" ] }, app: { nodes: [ "10.0.0.1:80" ] } 
 	return cfg
 }
 
-var renders = map[string]roost.Render{
-	"nginx":    {Name: roost.Nginx},
-	"haproxy":  {Name: roost.HAProxy},
+var renders = map[string]core.Render{
+	"nginx":    {Name: core.Nginx},
+	"haproxy":  {Name: core.HAProxy},
 	"template": {TemplateFile: "t", Template: "{{range .Pools}}{{.Name}}{{end}}"},
 }
 
@@ -80,14 +80,14 @@ func TestRouteWithoutAPoolIsNotTakenForOneOfTheFirstPool(t *testing.T) {
 	for _, write := range programs {
 		expectText(t, write(cfg), "204", "!roost_first")
 	}
-	out := file(t, roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}:{{.Pool.Name}} {{end}}"}, cfg)
+	out := file(t, core.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}:{{.Pool.Name}} {{end}}"}, cfg)
 	if string(out.Text) != "rest:app " || len(out.Notes) != 1 {
 		t.Errorf("%q, notes %q", out.Text, out.Notes)
 	}
 }
 
 func TestTemplateGetsOneRouteForEachPath(t *testing.T) {
-	r := roost.Render{TemplateFile: "t", Template: "{{range .Listeners}}{{range .Routes}}{{.Name}}={{.PathRegexp}} {{end}}{{end}}"}
+	r := core.Render{TemplateFile: "t", Template: "{{range .Listeners}}{{range .Routes}}{{.Name}}={{.PathRegexp}} {{end}}{{end}}"}
 	got := file(t, r, withRule(t, "", `match: { path: [ /a, "/(b|c.d)/*" ] }, pool: first`)).Text
 	if want := "r=^/a$ r_2=^/(b|c[.]d)(/|$) rest= "; string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -97,7 +97,7 @@ func TestTemplateGetsOneRouteForEachPath(t *testing.T) {
 func TestTemplateCannotListRoutesOfOtherListenersWithoutTheirRestrictions(t *testing.T) {
 	cfg := withRule(t, "", "match: { path: /admin/* }, respond: 403")
 	for text, fails := range map[string]bool{"{{range .Pools}}{{.Name}}{{end}}": false, "{{range .Routes}}{{.Name}}{{end}}": true} {
-		_, err := render.File(&roost.Render{TemplateFile: "t", Template: text}, cfg, render.Machine{})
+		_, err := render.File(&core.Render{TemplateFile: "t", Template: text}, cfg, render.Machine{})
 		if _, isRule := errors.AsType[render.RuleErrors](err); isRule != fails {
 			t.Errorf("%s: %v", text, err)
 		}
@@ -125,7 +125,7 @@ func TestDeclinedSettingsOfRoutesAreNoted(t *testing.T) {
 func TestBodyIsNotTakenForTheMark(t *testing.T) {
 	cfg := withRule(t, "", `match: { path: /a }, respond: { text: "<mark>" }`)
 	for program := range programs {
-		out := file(t, roost.Render{Name: program}, cfg)
+		out := file(t, core.Render{Name: program}, cfg)
 		if n := strings.Count(string(out.Text), out.Mark); n != 1 {
 			t.Errorf("%s has the mark %d times:\n%s", program, n, out.Text)
 		}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Parts of expressions. They must be matched without regard to case.
@@ -34,7 +34,7 @@ const maxToken = 4000
 // resemblingPaths returns expressions for the paths that some node could take for one of m. Each
 // must be matched at the start of the path. The result is nil if m matches all paths. The literals
 // of m must have passed pathRegexp.
-func resemblingPaths(m *roost.Match) (exprs []string, ok bool) {
+func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
 	if m.Text == "" || len(m.Path) > 0 && m.Path[0].Rest {
 		return nil, true
 	}
@@ -63,7 +63,7 @@ func resemblingPaths(m *roost.Match) (exprs []string, ok bool) {
 	return exprs, !slices.ContainsFunc(exprs, func(expr string) bool { return len(expr) > maxToken })
 }
 
-func alternatives(s roost.Segment) []string {
+func alternatives(s core.Segment) []string {
 	if s.Choice {
 		return strings.Split(s.Literal, "|")
 	}
@@ -87,7 +87,7 @@ func encodings(text, percent string, eitherCase bool) string {
 }
 
 // literalRegexp returns an expression for a segment without a capture.
-func literalRegexp(s roost.Segment) (expr string, ok bool) {
+func literalRegexp(s core.Segment) (expr string, ok bool) {
 	if slices.ContainsFunc(alternatives(s), func(name string) bool { return (name != "" || s.Choice) && !isPlain(name, "._~:@=-") }) {
 		return "", false
 	}
@@ -100,11 +100,11 @@ func literalRegexp(s roost.Segment) (expr string, ok bool) {
 
 // exactPath returns an expression for the paths that all nodes read as one of m, or "" if m has no
 // path. Such a request is exempt from the restrictions of later routes.
-func exactPath(m *roost.Match) string {
+func exactPath(m *core.Match) string {
 	if m.Text == "" {
 		return ""
 	}
-	return rawPath(m, func(_ int, s roost.Segment) string {
+	return rawPath(m, func(_ int, s core.Segment) string {
 		switch {
 		case !s.Rest:
 			return `/(?:(?!(?i:` + boundary + `))[^?])++`
@@ -117,7 +117,7 @@ func exactPath(m *roost.Match) string {
 
 // undecodedPath returns an expression for the paths that match m in Roost, where an encoded slash
 // does not end a segment. m must have a path.
-func undecodedPath(m *roost.Match) (expr string, ok bool) {
+func undecodedPath(m *core.Match) (expr string, ok bool) {
 	expr = "^"
 	for _, s := range m.Path {
 		switch {
@@ -141,7 +141,7 @@ func undecodedPath(m *roost.Match) (expr string, ok bool) {
 // rawPath returns an expression for the paths that match m as they are written, and have no dot
 // segment. m must have a path. variable returns the expression for a capture or star, including the
 // slash before it.
-func rawPath(m *roost.Match, variable func(i int, s roost.Segment) string) string {
+func rawPath(m *core.Match, variable func(i int, s core.Segment) string) string {
 	expr := "^" + noDots
 	for i, s := range m.Path {
 		if s.Rest || s.Capture >= 0 {

@@ -3,20 +3,20 @@ package render
 import (
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // target is a rewrite, or the destination of a redirect, in a form that both programs can build. The
 // client's query follows it.
 type target struct {
-	match *roost.Match
+	match *core.Match
 	parts []targetPart
 }
 
 type targetPart struct {
-	from    roost.KeySource // FromLiteral, FromScheme, FromHost, FromCapture or FromRest
-	text    string          // for FromLiteral
-	segment int             // index in the pattern, for FromCapture and FromRest
+	from    core.KeySource // FromLiteral, FromScheme, FromHost, FromCapture or FromRest
+	text    string         // for FromLiteral
+	segment int            // index in the pattern, for FromCapture and FromRest
 	// bare is set for a rest that follows the target's first slash. Otherwise a rest includes the
 	// slash before it, so that /a/* to /b/* turns /a into /b.
 	bare bool
@@ -26,25 +26,25 @@ const complexTarget = "only a path of plain text, whole segments and a final * i
 
 // simpleTarget converts t for the requests that match m. ok is false if t has a query, a fragment or
 // unusual characters, or a placeholder that is only a part of a segment.
-func simpleTarget(t *roost.Template, m *roost.Match) (_ *target, ok bool) {
+func simpleTarget(t *core.Template, m *core.Match) (_ *target, ok bool) {
 	out := &target{match: m}
-	if n := len(t.Ops); n < 2 || t.Ops[n-1].From != roost.FromRawQuery || t.Ops[n-1].Name != "?" {
+	if n := len(t.Ops); n < 2 || t.Ops[n-1].From != core.FromRawQuery || t.Ops[n-1].Name != "?" {
 		return nil, false
 	}
 	ops, written := t.Ops[:len(t.Ops)-1], ""
 	for i, op := range ops {
 		part := targetPart{from: op.From, text: op.Name}
 		switch op.From {
-		case roost.FromLiteral:
+		case core.FromLiteral:
 			if !isPlain(op.Name, "/._~:@=%+,-") {
 				return nil, false
 			}
 			written += op.Name
-		case roost.FromScheme, roost.FromHost:
+		case core.FromScheme, core.FromHost:
 			written += "x"
-		case roost.FromCapture, roost.FromRest:
+		case core.FromCapture, core.FromRest:
 			part.segment = len(m.Path) - 1
-			if op.From == roost.FromCapture {
+			if op.From == core.FromCapture {
 				part.segment = captureAt(m.Path, op.Index)
 			}
 			isLast := i == len(ops)-1
@@ -53,7 +53,7 @@ func simpleTarget(t *roost.Template, m *roost.Match) (_ *target, ok bool) {
 			}
 			if m.Path[part.segment].Rest {
 				_, path, _ := strings.Cut(written[strings.Index(written, "//")+1:], "/")
-				part.from, part.bare = roost.FromRest, written == "/" || written[0] != '/' && strings.Count(path, "/") == 1
+				part.from, part.bare = core.FromRest, written == "/" || written[0] != '/' && strings.Count(path, "/") == 1
 				if !part.bare {
 					out.parts[i-1].text = strings.TrimSuffix(out.parts[i-1].text, "/")
 				}
@@ -71,7 +71,7 @@ func simpleTarget(t *roost.Template, m *roost.Match) (_ *target, ok bool) {
 // could leave the new prefix or name another site, and must be rejected. group wraps the expression
 // for a segment of the pattern.
 func (t *target) source(group func(segment int, expr string) string) string {
-	return rawPath(t.match, func(i int, s roost.Segment) string {
+	return rawPath(t.match, func(i int, s core.Segment) string {
 		switch {
 		case !s.Rest:
 			return `/(?!\x5c)` + group(i, `[^/?]+`)

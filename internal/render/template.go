@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/template"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxTemplateOutput limits a template's output, because nested loops grow quickly.
@@ -75,7 +75,7 @@ const notInTemplates = "templates cannot express this rule"
 
 // checkTemplateListeners returns an error if a listener that the program serves has a rule that must
 // not be dropped.
-func checkTemplateListeners(cfg *roost.Config) error {
+func checkTemplateListeners(cfg *core.Config) error {
 	var broken RuleErrors
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
@@ -93,14 +93,14 @@ func checkTemplateListeners(cfg *roost.Config) error {
 }
 
 // ParseTemplate parses a user's template. Errors include the file name and line.
-func ParseTemplate(r *roost.Render) (*template.Template, error) {
+func ParseTemplate(r *core.Render) (*template.Template, error) {
 	if strings.TrimSpace(r.Template) == "" { // can happen while an editor saves the file
 		return nil, fmt.Errorf("template: %s is empty", r.TemplateFile)
 	}
 	return template.New(r.TemplateFile).Funcs(template.FuncMap{"join": strings.Join}).Parse(r.Template)
 }
 
-func fromTemplate(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
+func fromTemplate(r *core.Render, cfg *core.Config, m Machine) (*Output, error) {
 	t, err := ParseTemplate(r)
 	if err != nil {
 		return nil, err
@@ -138,11 +138,11 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 	return b.buffer.Write(p)
 }
 
-func newTemplateData(w *writer, cfg *roost.Config, m *Machine) *templateData {
+func newTemplateData(w *writer, cfg *core.Config, m *Machine) *templateData {
 	data := &templateData{Mark: markPlaceholder}
 	pools := make([]*templatePool, len(cfg.Pools))
 	names := safeNames("", len(pools), func(i int) string { return string(cfg.Pools[i].ID) })
-	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
+	for _, i := range byName(cfg.Pools, func(p *core.Pool) string { return string(p.ID) }) {
 		pools[i] = &templatePool{Name: names[i], TLS: cfg.Pools[i].Settings.TLS != nil}
 		nodes := nodesOf(w, &cfg.Pools[i], "", nginxScale())
 		for j, name := range nodeNames(nodes) {
@@ -160,7 +160,7 @@ func newTemplateData(w *writer, cfg *roost.Config, m *Machine) *templateData {
 		}
 	}
 	names = safeNames("", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
-	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
+	for _, i := range byName(cfg.Listeners, func(l *core.Listener) string { return l.Name }) {
 		noteIgnoredInTemplates(w, &cfg.Listeners[i])
 		if l, ok := newTemplateListener(names[i], &cfg.Listeners[i], m.certificatesOf(w, &cfg.Listeners[i]), routes); ok {
 			data.Listeners = append(data.Listeners, l)
@@ -171,7 +171,7 @@ func newTemplateData(w *writer, cfg *roost.Config, m *Machine) *templateData {
 	return data
 }
 
-func noteIgnoredInTemplates(w *writer, l *roost.Listener) {
+func noteIgnoredInTemplates(w *writer, l *core.Listener) {
 	if h := &l.Settings.Headers; len(h.Request)+len(h.Response) > 0 {
 		w.note("", "listener %s: the headers that it adds are not available to templates", l.Name)
 	}
@@ -180,7 +180,7 @@ func noteIgnoredInTemplates(w *writer, l *roost.Listener) {
 	}
 }
 
-func newTemplateListener(name string, l *roost.Listener, certs []certificate, routes map[string][]*templateRoute) (templateListener, bool) {
+func newTemplateListener(name string, l *core.Listener, certs []certificate, routes map[string][]*templateRoute) (templateListener, bool) {
 	e, ok := parseEndpoint(l.Address)
 	listener := templateListener{Name: name, templateAddress: e.forTemplate(), RedirectPort: l.Settings.RedirectPort}
 	for _, c := range certs {
@@ -197,7 +197,7 @@ func newTemplateListener(name string, l *roost.Listener, certs []certificate, ro
 
 // newTemplateRoute converts a route for templates. It returns nil if the result would match more
 // requests than the route does in Roost.
-func newTemplateRoute(w *writer, r *roost.Route) *templateRoute {
+func newTemplateRoute(w *writer, r *core.Route) *templateRoute {
 	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
 	if mandatoryRule(r) != "" {
 		return nil // an error, if the template would need it

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
@@ -20,7 +20,7 @@ func expectText(t *testing.T, out *render.Output, parts ...string) {
 	}
 }
 
-func withTLS(t *testing.T, listener, pool string) *roost.Config {
+func withTLS(t *testing.T, listener, pool string) *core.Config {
 	t.Helper()
 	cfg, diags := config.Parse(filepath.Join(certificates(t), "roost.yaml"), []byte(`
 listeners: { web: { address: ":8443", tls: { certificates: [ { cert: certs/example.org.pem, key: certs/example.org.pem.key } ] }, `+listener+` } }
@@ -45,7 +45,7 @@ func TestNginxFileSuitsItsVersion(t *testing.T) {
 
 func TestFilesSuitAKernelWithoutIPv6(t *testing.T) {
 	cfg := withTLS(t, "", "")
-	for _, write := range []func(*roost.Config, render.Machine) *render.Output{mustNginx, mustHAProxy} {
+	for _, write := range []func(*core.Config, render.Machine) *render.Output{mustNginx, mustHAProxy} {
 		expectText(t, write(cfg, render.Machine{}), "[::]:8443")
 		expectText(t, write(cfg, render.Machine{NoIPv6: true}), "8443", "![::]")
 	}

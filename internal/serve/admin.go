@@ -6,8 +6,8 @@ import (
 	"net"
 	"slices"
 
-	"roost"
 	"roost/internal/admin"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
 
@@ -25,10 +25,10 @@ type adminListener struct {
 type adminSetting struct {
 	path, address string // the setting's path and value
 	token, public bool
-	tls           *roost.TLS
+	tls           *core.TLS
 }
 
-func adminSettings(a *roost.Admin) (all []adminSetting) {
+func adminSettings(a *core.Admin) (all []adminSetting) {
 	if a.Socket != "" {
 		all = append(all, adminSetting{path: "admin.socket", address: "unix:" + a.Socket})
 	}

@@ -23,8 +23,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/traffic/enginetest"
 )
@@ -198,7 +198,7 @@ func TestReloadThatMovesAdminListenerIsAnsweredOnOldAddress(t *testing.T) {
 	lb := start(t, conf(was, "a.sock"), testOptions{})
 	over := overTCP(t, was, dir+"/admin.token")
 	token := over.token
-	var st roost.Status
+	var st core.Status
 	if status := over.do("GET", "/api/v1/status", "", &st); status != 200 || !st.Ready || st.Store.Kind != "memory" {
 		t.Fatalf("status: %d %+v", status, st)
 	}
@@ -309,7 +309,7 @@ func TestNothingKeepsRunningAfterShutdown(t *testing.T) {
 	tunnel.upgrade("/ws")
 	lb.write(conf(porttest.Free(t)))
 	lb.reloaded()
-	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
+	lb.change(core.SetHomes{Pool: "fn", Homes: 2})
 	overSocket(t, dir+"/roost.sock").do("GET", "/api/v1/status", "", nil)
 	tunnel.Close()
 	if err := lb.end(); err != nil {

@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/admin"
 	"roost/internal/admin/api"
 	"roost/internal/admin/logging"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
 	"roost/internal/serve/persist"
@@ -30,7 +30,7 @@ var errAwaitingStore = errors.New("waiting for the shared database")
 //
 // AwaitStore returns false if ctx is done or an operator stops the balancer first. Otherwise call
 // Open next, which reports any other problems.
-func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
+func AwaitStore(ctx context.Context, cfg *core.Config, o Options) bool {
 	if o.Parent != nil {
 		return true // in an upgrade, the old process keeps serving if this one fails
 	}
@@ -59,7 +59,7 @@ func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
 
 // openWaitingAdmin opens the admin listeners so that operators and monitors can find out why the
 // balancer is not serving. The wait does not depend on them, so errors are only logged.
-func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger, stop func()) {
+func openWaitingAdmin(g *group, cfg *core.Config, o Options, log *slog.Logger, stop func()) {
 	var token admin.Token
 	if cfg.State != "" {
 		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
@@ -74,15 +74,15 @@ func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger, 
 		}
 	}
 	started := time.Now()
-	server := admin.New(admin.Options{Settings: func() roost.Admin { return cfg.Admin }, Token: func() admin.Token { return token }, Log: log,
+	server := admin.New(admin.Options{Settings: func() core.Admin { return cfg.Admin }, Token: func() admin.Token { return token }, Log: log,
 		Stop: func(context.Context) (api.Stop, error) {
 			stop()
 			return api.Stop{PID: os.Getpid(), Started: started, Systemd: systemd.Manages()}, nil
 		},
-		Ready: func() error { return errAwaitingStore }, Status: func() roost.Status {
+		Ready: func() error { return errAwaitingStore }, Status: func() core.Status {
 			kind, _, _ := strings.Cut(cfg.Store, ":")
-			s := roost.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: roost.StoreStatus{Kind: kind, Fault: errAwaitingStore.Error()},
-				Reload: roost.ReloadStatus{At: started, By: "start", OK: true}, Members: roost.MembersStatus{Summary: errAwaitingStore.Error()}, Listeners: []roost.ListenerStatus{}, Pools: []roost.PoolStatus{}}
+			s := core.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: core.StoreStatus{Kind: kind, Fault: errAwaitingStore.Error()},
+				Reload: core.ReloadStatus{At: started, By: "start", OK: true}, Members: core.MembersStatus{Summary: errAwaitingStore.Error()}, Listeners: []core.ListenerStatus{}, Pools: []core.PoolStatus{}}
 			s.Problems = problems.Find(&s, &problems.Traffic{}, time.Now())
 			new(problems.Onsets).Date(s.Problems, started)
 			return s

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/store/dbtest"
 )
@@ -46,7 +46,7 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 			t.Errorf("%s answers %d, want %d", path, status, want)
 		}
 	}
-	var s roost.Status
+	var s core.Status
 	if status := socket.do("GET", "/api/v1/status", "", &s); status != 200 || s.Ready || !strings.Contains(s.Store.Fault, "waiting") {
 		t.Errorf("status: %d, %+v", status, s)
 	}
@@ -58,7 +58,7 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	}
 	t.Setenv("NOTIFY_SOCKET", "")
 	first := start(t, conf, testOptions{}) // the same sockets can be opened
-	first.change(roost.SetHomes{Pool: "fn", Homes: 2})
+	first.change(core.SetHomes{Pool: "fn", Homes: 2})
 	if err := first.end(); err != nil {
 		t.Fatal(err)
 	}

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
 	"roost/internal/store/sqlstore"
@@ -99,14 +99,14 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 	cfg := lb.load()
 	o.LogTo, o.Version = lb.log, "test"
 	if o.Load == nil {
-		o.Load = func() (*roost.Config, config.Diagnostics, error) { return config.Load(lb.file) }
+		o.Load = func() (*core.Config, config.Diagnostics, error) { return config.Load(lb.file) }
 	}
 	if o.Drain == 0 {
 		o.Drain = patience
 	}
 	open := persist.Open
 	if o.store != nil {
-		open = func(*roost.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return o.store, nil, nil }
+		open = func(*core.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return o.store, nil, nil }
 	}
 	var err error
 	lb.Balancer, err = openWith(cfg, o.Options, open)
@@ -119,7 +119,7 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	up, ended := make(chan struct{}), make(chan error, 1)
-	lb.o.Listening = func([]roost.ListenerStatus) { close(up) }
+	lb.o.Listening = func([]core.ListenerStatus) { close(up) }
 	go func() { ended <- lb.Run(ctx) }()
 	lb.end = sync.OnceValue(func() error { cancel(); return <-ended })
 	t.Cleanup(func() { lb.end() })
@@ -149,7 +149,7 @@ func (lb *testBalancer) write(text string) {
 	}
 }
 
-func (lb *testBalancer) load() *roost.Config {
+func (lb *testBalancer) load() *core.Config {
 	lb.t.Helper()
 	cfg, diags, err := config.Load(lb.file)
 	if err != nil || diags.Failed() {
@@ -173,7 +173,7 @@ func (lb *testBalancer) addr(name string) string {
 }
 
 // await waits until the balancer's status satisfies ok; what says what for.
-func (lb *testBalancer) await(what string, ok func(roost.Status) bool) roost.Status {
+func (lb *testBalancer) await(what string, ok func(core.Status) bool) core.Status {
 	lb.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond) // nothing tells of counters
 	defer tick.Stop()

@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 func TestStatusShowsConfiguredValuesOverriddenByEdits(t *testing.T) {
@@ -35,17 +35,17 @@ pools: { fn: { homes: ` + homes + `, nodes: [ "a=127.0.0.1:1*` + weight + `", "b
 			t.Errorf("%s: got  %+v\nwant %+v", when, got, want)
 		}
 	}
-	want("at the start", told{2, 0, 3, 0, 0, api.Pin{Key: "k", Nodes: []roost.NodeID{"a"}, By: "file"}})
-	lb.change(roost.SetWeight{Pool: "fn", Node: "a", Weight: 500})
-	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
-	lb.change(roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"b"}}})
-	want("after commands", told{0.5, 2, 2, 3, 1, api.Pin{Key: "k", Nodes: []roost.NodeID{"b"}, By: "api", ListedNodes: []roost.NodeID{"a"}}})
+	want("at the start", told{2, 0, 3, 0, 0, api.Pin{Key: "k", Nodes: []core.NodeID{"a"}, By: "file"}})
+	lb.change(core.SetWeight{Pool: "fn", Node: "a", Weight: 500})
+	lb.change(core.SetHomes{Pool: "fn", Homes: 2})
+	lb.change(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k", Nodes: []core.NodeID{"b"}}})
+	want("after commands", told{0.5, 2, 2, 3, 1, api.Pin{Key: "k", Nodes: []core.NodeID{"b"}, By: "api", ListedNodes: []core.NodeID{"a"}}})
 	lb.write(file("1", "3", "c"))
 	lb.reloaded()
-	want("after a reload", told{0.5, 3, 2, 1, 1, api.Pin{Key: "k", Nodes: []roost.NodeID{"b"}, By: "api", ListedNodes: []roost.NodeID{"c"}}})
+	want("after a reload", told{0.5, 3, 2, 1, 1, api.Pin{Key: "k", Nodes: []core.NodeID{"b"}, By: "api", ListedNodes: []core.NodeID{"c"}}})
 	lb.write(file("2", "0.5", "b"))
 	lb.reloaded()
-	want("when the file says the same", told{0.5, 0, 2, 0, 0, api.Pin{Key: "k", Nodes: []roost.NodeID{"b"}, By: "api"}})
+	want("when the file says the same", told{0.5, 0, 2, 0, 0, api.Pin{Key: "k", Nodes: []core.NodeID{"b"}, By: "api"}})
 }
 
 func TestChangesAwaitingRestartAreReported(t *testing.T) {

@@ -5,19 +5,19 @@ import (
 	"crypto"
 	"path/filepath"
 
-	"roost"
 	"roost/internal/cluster/certs"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
 
 // newCertificates returns the manager of automatic certificates. Listeners refer to it before the
 // other components exist, but it uses those only once it is configured.
-func (b *Balancer) newCertificates(cfg *roost.Config) *certs.Manager {
+func (b *Balancer) newCertificates(cfg *core.Config) *certs.Manager {
 	return certs.New(certs.Options{Dir: filepath.Join(cfg.State, "certificates"), Cluster: cfg.Cluster, Version: b.o.Version, Log: b.log,
 		StoreSecret: func() []byte { return b.storeSecret },
 		Leads:       b.leads,
-		Peers:       func() []roost.MemberID { return b.peers.Balancers() },
-		Ask: func(ctx context.Context, to roost.MemberID, sealed []byte) ([]byte, error) {
+		Peers:       func() []core.MemberID { return b.peers.Balancers() },
+		Ask: func(ctx context.Context, to core.MemberID, sealed []byte) ([]byte, error) {
 			return b.peers.AskCertificates(ctx, to, sealed)
 		},
 		Changed: func() { b.rendered.CertificatesChanged() },
@@ -37,7 +37,7 @@ func (b *Balancer) leads() bool {
 }
 
 // certificateStatus returns nil if no listener has automatic certificates.
-func (b *Balancer) certificateStatus() *roost.ACMEStatus {
+func (b *Balancer) certificateStatus() *core.ACMEStatus {
 	shared := b.certs.Status()
 	if shared == nil {
 		return nil

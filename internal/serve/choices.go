@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"roost/internal/format/choices"
+	"roost/internal/core/choices"
 	"roost/internal/machine/atomicfile"
 )
 

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/upgrade"
 	"roost/internal/store/sqlstore"
 )
@@ -19,7 +19,7 @@ func TestDrainingBalancerReleasesItsDatabase(t *testing.T) {
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nadmin: off\n", node, dir), testOptions{Options: Options{Program: program}})
 	busy := dial(t, lb.addr("web"))
 	busy.ask("/slow")
-	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].InFlight == 1 })
+	lb.await("the request is at its node", func(s core.Status) bool { return s.Pools[0].InFlight == 1 })
 	upgraded := make(chan error, 1)
 	go func() { _, err := lb.Upgrade(t.Context()); upgraded <- err }()
 	claimed := func() bool {

@@ -17,8 +17,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/certs"
+	"roost/internal/core"
 	"roost/internal/discover/announced"
 	"roost/internal/plan/control"
 )
@@ -29,7 +29,7 @@ const announcementInterval = 100 * time.Millisecond
 
 // configure replaces the configuration was with cfg. It starts the node sources of cfg, and
 // publishes cfg together with the nodes of those sources and of local services.
-func (b *Balancer) configure(was, cfg *roost.Config) error {
+func (b *Balancer) configure(was, cfg *core.Config) error {
 	b.startTracing(cfg) // before any snapshot samples requests
 	b.enableRates(cfg)
 	listed, settle := b.sources.Follow(b.support.ctx, cfg.Pools)
@@ -40,7 +40,7 @@ func (b *Balancer) configure(was, cfg *roost.Config) error {
 
 // publishConfig adds the announced services to cfg, and passes the result and listed to control. On
 // an error nothing has changed. The caller holds changeLock.
-func (b *Balancer) publishConfig(cfg *roost.Config, listed []roost.Listing) error {
+func (b *Balancer) publishConfig(cfg *core.Config, listed []core.Listing) error {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
 	return b.publish(b.support.ctx, b.announced.Extend(cfg), listed)
@@ -73,7 +73,7 @@ func (b *Balancer) withdrawListeners() error {
 
 // publish passes an update and listed to control in one step, and commits the update if control
 // accepts it. The caller holds publishMu.
-func (b *Balancer) publish(ctx context.Context, update announced.Update, listed []roost.Listing) error {
+func (b *Balancer) publish(ctx context.Context, update announced.Update, listed []core.Listing) error {
 	if update.Changed || len(listed) > 0 {
 		cfg := update.Config
 		if b.withdrawn {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestAnnouncedServicesAreServedDuringTheDrainDelay(t *testing.T) {
@@ -21,12 +21,12 @@ func TestAnnouncedServicesAreServedDuringTheDrainDelay(t *testing.T) {
 gossip: { listen: "127.0.0.1:0", advertise: 127.0.0.1, member: a, key: `+key+` }
 announced: [ { domains: "*.test" } ]
 `, testOptions{})
-	var services []roost.Announcement
+	var services []core.Announcement
 	announce := func(name string) {
-		services = append(services, roost.Announcement{Service: roost.ServiceID(name), Domains: []string{name + ".test"}, Protocol: "http",
-			Addr: node, Weight: roost.WeightOne})
-		lb.announced.Take([]roost.Announcer{{Member: roost.Member{ID: "agent", Addr: "127.0.0.1:7946"}, Heard: true, Services: services}})
-		lb.await("the service is announced", func(s roost.Status) bool { return len(s.Announced) == len(services) })
+		services = append(services, core.Announcement{Service: core.ServiceID(name), Domains: []string{name + ".test"}, Protocol: "http",
+			Addr: node, Weight: core.WeightOne})
+		lb.announced.Take([]core.Announcer{{Member: core.Member{ID: "agent", Addr: "127.0.0.1:7946"}, Heard: true, Services: services}})
+		lb.await("the service is announced", func(s core.Status) bool { return len(s.Announced) == len(services) })
 	}
 	check := func(host string, wantClose bool) {
 		t.Helper()

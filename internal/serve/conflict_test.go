@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // contendedStore lets another balancer save a revision just before each of the next saves.
@@ -14,9 +14,9 @@ type contendedStore struct {
 	losses atomic.Int64
 }
 
-func (s *contendedStore) Save(ctx context.Context, before, after *roost.Edits) error {
+func (s *contendedStore) Save(ctx context.Context, before, after *core.Edits) error {
 	if s.losses.Add(-1) >= 0 {
-		if err := s.sharedStore.Save(ctx, before, &roost.Edits{Rev: before.Rev + 1, Pools: before.Pools}); err != nil {
+		if err := s.sharedStore.Save(ctx, before, &core.Edits{Rev: before.Rev + 1, Pools: before.Pools}); err != nil {
 			return err
 		}
 	}
@@ -29,7 +29,7 @@ func TestChangeIsRetriedWhileOtherBalancersKeepWinning(t *testing.T) {
 	s := &contendedStore{sharedStore: sharedStore{newFaultyStore()}}
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1, 127.0.0.1:2 ] } }\n", testOptions{store: s})
 	s.losses.Store(losses)
-	if rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 1}); rev != losses+1 {
+	if rev := lb.change(core.SetHomes{Pool: "fn", Homes: 1}); rev != losses+1 {
 		t.Errorf("revision %d, want %d", rev, losses+1)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/cluster/peers"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/replica"
@@ -68,8 +68,8 @@ func (b *Balancer) waitForLock(ctx context.Context) error {
 }
 
 var (
-	errEnding   = &roost.ChangeError{Code: roost.CodeEnding, Text: "this balancer is draining and no longer accepts changes"}
-	errReplaced = &roost.ChangeError{Code: roost.CodeEnding, Text: "this process was replaced by an upgrade; try again"}
+	errEnding   = &core.ChangeError{Code: core.CodeEnding, Text: "this balancer is draining and no longer accepts changes"}
+	errReplaced = &core.ChangeError{Code: core.CodeEnding, Text: "this process was replaced by an upgrade; try again"}
 )
 
 // acceptsChanges returns nil if changes are allowed now, and otherwise the reason why not.
@@ -78,7 +78,7 @@ func (b *Balancer) acceptsChanges() error {
 	case b.draining.Load():
 		return errEnding
 	case b.upgrading.Load():
-		return &roost.ChangeError{Code: roost.CodeEnding, Text: "an upgrade is in progress; try again in a moment"}
+		return &core.ChangeError{Code: core.CodeEnding, Text: "an upgrade is in progress; try again in a moment"}
 	}
 	return nil
 }
@@ -104,9 +104,9 @@ const (
 )
 
 // Change applies one change and returns once it is in effect for requests. If ifRev is not nil, the
-// change is applied only if that is still the current revision. The error is a *roost.ChangeError,
+// change is applied only if that is still the current revision. The error is a *core.ChangeError,
 // or ctx's error if ctx was done while waiting for another change.
-func (b *Balancer) Change(ctx context.Context, c roost.Change, ifRev *uint64) (api.Changed, error) {
+func (b *Balancer) Change(ctx context.Context, c core.Change, ifRev *uint64) (api.Changed, error) {
 	return b.changeIf(ctx, c, func() error {
 		if ifRev != nil && *ifRev != b.edits.stored.Rev {
 			return revMoved(b.edits.stored.Rev)
@@ -116,7 +116,7 @@ func (b *Balancer) Change(ctx context.Context, c roost.Change, ifRev *uint64) (a
 }
 
 // changeIf applies c if check succeeds. It calls check with changeLock held, before each attempt.
-func (b *Balancer) changeIf(ctx context.Context, c roost.Change, check func() error) (api.Changed, error) {
+func (b *Balancer) changeIf(ctx context.Context, c core.Change, check func() error) (api.Changed, error) {
 	if err := b.control.CheckPeers(ctx, c); err != nil {
 		return api.Changed{}, err
 	}
@@ -130,7 +130,7 @@ func (b *Balancer) changeIf(ctx context.Context, c roost.Change, check func() er
 }
 
 // change applies and stores c, and returns the revision that includes it.
-func (b *Balancer) change(ctx context.Context, c roost.Change, check func() error) (rev uint64, err error) {
+func (b *Balancer) change(ctx context.Context, c core.Change, check func() error) (rev uint64, err error) {
 	if err := b.lockChanges(ctx); err != nil {
 		return 0, err
 	}
@@ -151,7 +151,7 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 			return 0, err
 		}
 		err = b.saveEdits(next)
-		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && b.sharesStore && time.Now().Before(deadline) {
+		if made, ok := errors.AsType[*core.ChangeError](err); ok && made.Code == core.CodeRevMoved && b.sharesStore && time.Now().Before(deadline) {
 			continue // retry on top of the conflicting change
 		}
 		if err != nil {
@@ -164,7 +164,7 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 
 // waitInForce waits until the current table reflects c, which is immediately if this balancer is
 // the leader.
-func (b *Balancer) waitInForce(c roost.Change) {
+func (b *Balancer) waitInForce(c core.Change) {
 	ctx, cancel := context.WithTimeout(b.support.ctx, inForceLimit)
 	defer cancel()
 	for {
@@ -183,10 +183,10 @@ func (b *Balancer) waitInForce(c roost.Change) {
 
 // saveEdits stores and applies next. It also waits for the new tables to be stored, so that a
 // restart after an acknowledged change moves no keys.
-func (b *Balancer) saveEdits(next *roost.Edits) error {
+func (b *Balancer) saveEdits(next *core.Edits) error {
 	next, err := b.markEdits(b.edits.stored, next)
 	if err != nil {
-		return &roost.ChangeError{Code: roost.CodeBadChange, Text: err.Error()}
+		return &core.ChangeError{Code: core.CodeBadChange, Text: err.Error()}
 	}
 	err = b.storeEdits(next)
 	if errors.Is(err, store.Conflict) { // next is based on a stale revision
@@ -202,7 +202,7 @@ func (b *Balancer) saveEdits(next *roost.Edits) error {
 }
 
 // storeEdits stores next and then applies it.
-func (b *Balancer) storeEdits(next *roost.Edits) error {
+func (b *Balancer) storeEdits(next *core.Edits) error {
 	if err := b.storage.Save(b.edits.stored, next); err != nil {
 		return err
 	}
@@ -215,10 +215,10 @@ func (b *Balancer) storeEdits(next *roost.Edits) error {
 
 // storeAway converts a store error to a ChangeError for operators.
 func storeAway(err error) error {
-	if _, told := errors.AsType[*roost.ChangeError](err); err == nil || told {
+	if _, told := errors.AsType[*core.ChangeError](err); err == nil || told {
 		return err
 	}
-	return &roost.ChangeError{Code: roost.CodeStoreAway, Text: err.Error()}
+	return &core.ChangeError{Code: core.CodeStoreAway, Text: err.Error()}
 }
 
 // merges reports whether balancers exchange and merge their edits.
@@ -226,7 +226,7 @@ func (b *Balancer) merges() bool { return !b.sharesStore && !b.peers.Alone() }
 
 // markEdits marks the differences between prev and next with the time and this balancer's name, if
 // balancers merge their edits.
-func (b *Balancer) markEdits(prev, next *roost.Edits) (*roost.Edits, error) {
+func (b *Balancer) markEdits(prev, next *core.Edits) (*core.Edits, error) {
 	if !b.merges() {
 		return next, nil
 	}
@@ -234,7 +234,7 @@ func (b *Balancer) markEdits(prev, next *roost.Edits) (*roost.Edits, error) {
 }
 
 // applyEdits puts e into effect.
-func (b *Balancer) applyEdits(e *roost.Edits) error {
+func (b *Balancer) applyEdits(e *core.Edits) error {
 	before := b.edits.given.Swap(e)
 	if err := b.control.Edit(b.support.ctx, e); err != nil {
 		b.edits.given.Store(before)
@@ -259,7 +259,7 @@ func (b *Balancer) applyStored() error {
 		return b.restoreEdits(theirs, served)
 	}
 	if err := b.applyEdits(theirs); err != nil {
-		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: "cannot apply edits that another process wrote to the store: " + err.Error()}
+		return &core.ChangeError{Code: core.CodeStoreAway, Text: "cannot apply edits that another process wrote to the store: " + err.Error()}
 	}
 	b.edits.stored = theirs
 	if b.sharesStore {
@@ -273,10 +273,10 @@ func (b *Balancer) applyStored() error {
 // restoreEdits writes the edits in effect back to a shared store that has lost them. This happens
 // when a backup is restored, which must not undo edits that all balancers already use. Every
 // balancer attempts the write; one succeeds, and the others load its revision.
-func (b *Balancer) restoreEdits(theirs, served *roost.Edits) error {
+func (b *Balancer) restoreEdits(theirs, served *core.Edits) error {
 	b.log.Error("the store lost edits because a backup was restored; keeping them in effect and storing them again", "served", served.Rev, "revision", theirs.Rev)
 	// Keep the revision, because another balancer may already have seen the next number.
-	again := &roost.Edits{Rev: served.Rev, Pools: served.Pools}
+	again := &core.Edits{Rev: served.Rev, Pools: served.Pools}
 	if err := b.storage.Save(theirs, again); err != nil {
 		return storeAway(err)
 	}
@@ -308,7 +308,7 @@ func (b *Balancer) reconcile(found uint64) {
 
 // revertEdits replaces next, which control rejected, with the previous edits under a new revision.
 // The store must not hold edits that are not in effect.
-func (b *Balancer) revertEdits(next *roost.Edits, why error) error {
+func (b *Balancer) revertEdits(next *core.Edits, why error) error {
 	again := *b.edits.stored
 	again.Rev = next.Rev + 1
 	before, err := b.markEdits(next, &again)
@@ -317,14 +317,14 @@ func (b *Balancer) revertEdits(next *roost.Edits, why error) error {
 	}
 	if err != nil {
 		b.edits.stored = next // the store has next, but control still has the previous edits
-		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: fmt.Sprintf("%v; reverting the change in the store also failed: %v", why, err)}
+		return &core.ChangeError{Code: core.CodeStoreAway, Text: fmt.Sprintf("%v; reverting the change in the store also failed: %v", why, err)}
 	}
 	b.edits.stored = before
-	return &roost.ChangeError{Code: roost.CodeBadChange, Text: errors.Join(why, b.applyEdits(before)).Error()}
+	return &core.ChangeError{Code: core.CodeBadChange, Text: errors.Join(why, b.applyEdits(before)).Error()}
 }
 
 // merge merges a peer's edits into the local ones, then stores and applies the result.
-func (b *Balancer) merge(ctx context.Context, theirs *roost.Edits) error {
+func (b *Balancer) merge(ctx context.Context, theirs *core.Edits) error {
 	if err := b.lockChanges(ctx); err != nil {
 		return err
 	}
@@ -367,7 +367,7 @@ func (b *Balancer) Mend(ctx context.Context) (api.Mended, error) {
 }
 
 // describeRemarkedEdits describes the edits whose marks differ between before and after.
-func describeRemarkedEdits(before, after *roost.Edits) (lines []string) {
+func describeRemarkedEdits(before, after *core.Edits) (lines []string) {
 	if after.Met != before.Met {
 		lines = append(lines, "date of the last contact with another balancer")
 	}
@@ -393,11 +393,11 @@ func describeRemarkedEdits(before, after *roost.Edits) (lines []string) {
 }
 
 func revMoved(rev uint64) error {
-	return &roost.ChangeError{Code: roost.CodeRevMoved, Text: fmt.Sprintf("another change was made in the meantime; the ETag is now \"%d\": review the current state and try again", rev)}
+	return &core.ChangeError{Code: core.CodeRevMoved, Text: fmt.Sprintf("another change was made in the meantime; the ETag is now \"%d\": review the current state and try again", rev)}
 }
 
 // List replaces the nodes that one node source lists for a pool.
-func (b *Balancer) List(ctx context.Context, l roost.Listing) error {
+func (b *Balancer) List(ctx context.Context, l core.Listing) error {
 	if err := b.lockChanges(ctx); err != nil {
 		return err
 	}
@@ -413,8 +413,8 @@ func (b *Balancer) List(ctx context.Context, l roost.Listing) error {
 
 // withTime sets the start of a hold to now if it has none, so that a deadline counts from the
 // request rather than from when the change is applied.
-func withTime(c roost.Change, now time.Time) roost.Change {
-	if h, ok := c.(roost.SetHold); ok && h.Hold.Since == (roost.Stamp{}) {
+func withTime(c core.Change, now time.Time) core.Change {
+	if h, ok := c.(core.SetHold); ok && h.Hold.Since == (core.Stamp{}) {
 		h.Hold.Since.Wall = uint64(now.UnixNano())
 		return h
 	}
@@ -422,33 +422,33 @@ func withTime(c roost.Change, now time.Time) roost.Change {
 }
 
 // describe returns a description of c for the log.
-func describe(c roost.Change) string {
+func describe(c core.Change) string {
 	switch c := c.(type) {
-	case roost.AddNode:
+	case core.AddNode:
 		return fmt.Sprintf("add node %s at %s", c.Node.ID, c.Node.Addr)
-	case roost.RemoveNode:
+	case core.RemoveNode:
 		return fmt.Sprintf("remove node %s", c.Node)
-	case roost.SetWeight:
-		return fmt.Sprintf("set weight of node %s to %v", c.Node, float64(c.Weight)/roost.WeightOne)
-	case roost.SetHold:
+	case core.SetWeight:
+		return fmt.Sprintf("set weight of node %s to %v", c.Node, float64(c.Weight)/core.WeightOne)
+	case core.SetHold:
 		verb := "drain"
-		if c.Hold.Kind == roost.Down {
+		if c.Hold.Kind == core.Down {
 			verb = "take down"
 		}
 		return fmt.Sprintf("%s node %s", verb, c.Node)
-	case roost.LiftHold:
+	case core.LiftHold:
 		return fmt.Sprintf("undrain node %s", c.Node)
-	case roost.SetPin:
+	case core.SetPin:
 		return fmt.Sprintf("pin key %q", c.Pin.Key)
-	case roost.RemovePin:
+	case core.RemovePin:
 		return fmt.Sprintf("unpin key %q", c.Key)
-	case roost.SetHomes:
+	case core.SetHomes:
 		return fmt.Sprintf("set homes to %d", c.Homes)
 	}
 	panic(fmt.Sprintf("serve: a change of unknown type %T", c))
 }
 
-func epochOf(s *roost.Snapshot, pool roost.PoolID) string {
+func epochOf(s *core.Snapshot, pool core.PoolID) string {
 	for i := range s.Pools {
 		if s.Pools[i].ID == pool {
 			return s.Pools[i].Table.Epoch.String()

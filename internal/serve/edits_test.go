@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/plan/place"
 	"roost/internal/plan/tablecache"
@@ -44,21 +44,21 @@ func (k *faultyStore) fault() error {
 	return k.err
 }
 
-func (k *faultyStore) Load(ctx context.Context) (*roost.Edits, error) {
+func (k *faultyStore) Load(ctx context.Context) (*core.Edits, error) {
 	if err := k.fault(); errors.Is(err, store.Locked) { // a full one can be read
 		return nil, err
 	}
 	return k.Store.Load(ctx)
 }
 
-func (k *faultyStore) Save(ctx context.Context, before, after *roost.Edits) error {
+func (k *faultyStore) Save(ctx context.Context, before, after *core.Edits) error {
 	if err := k.fault(); err != nil {
 		return err
 	}
 	return k.Store.Save(ctx, before, after)
 }
 
-func (k *faultyStore) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (k *faultyStore) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	if err := k.fault(); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (k *faultyStore) Peek(ctx context.Context) (store.Peek, error) {
 	return k.Store.Peek(ctx)
 }
 
-func (k *faultyStore) Greet(ctx context.Context, m roost.Member) ([]roost.Member, error) {
+func (k *faultyStore) Greet(ctx context.Context, m core.Member) ([]core.Member, error) {
 	if err := k.fault(); err != nil {
 		return nil, err
 	}
@@ -95,11 +95,11 @@ func (k *faultyStore) copied(t *testing.T) *faultyStore {
 		t.Fatal(err)
 	}
 	if e.Rev > 0 {
-		if err := c.Save(t.Context(), &roost.Edits{}, e); err != nil {
+		if err := c.Save(t.Context(), &core.Edits{}, e); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m, tables, err := k.Published(t.Context(), func(roost.Digest) bool { return false })
+	m, tables, err := k.Published(t.Context(), func(core.Digest) bool { return false })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,9 +112,9 @@ func (k *faultyStore) copied(t *testing.T) *faultyStore {
 }
 
 // stored is a pool's table as a store has it.
-func stored(t *testing.T, s store.Store, pool roost.PoolID) *roost.Table {
+func stored(t *testing.T, s store.Store, pool core.PoolID) *core.Table {
 	t.Helper()
-	m, tables, err := s.Published(t.Context(), func(roost.Digest) bool { return false })
+	m, tables, err := s.Published(t.Context(), func(core.Digest) bool { return false })
 	if err != nil || m == nil {
 		t.Fatalf("nothing is published: %v", err)
 	}
@@ -125,7 +125,7 @@ func stored(t *testing.T, s store.Store, pool roost.PoolID) *roost.Table {
 	return table
 }
 
-func (lb *testBalancer) change(c roost.Change) uint64 {
+func (lb *testBalancer) change(c core.Change) uint64 {
 	lb.t.Helper()
 	a, err := lb.Change(lb.t.Context(), c, nil)
 	if err != nil {
@@ -135,14 +135,14 @@ func (lb *testBalancer) change(c roost.Change) uint64 {
 }
 
 func code(err error) string {
-	if c, ok := errors.AsType[*roost.ChangeError](err); ok {
+	if c, ok := errors.AsType[*core.ChangeError](err); ok {
 		return c.Code
 	}
 	return fmt.Sprint(err)
 }
 
-func nodeAt(id, addr string) roost.Node {
-	return roost.Node{ID: roost.NodeID(id), Addr: addr, Weight: roost.WeightOne}
+func nodeAt(id, addr string) core.Node {
+	return core.Node{ID: core.NodeID(id), Addr: addr, Weight: core.WeightOne}
 }
 
 const onePool = "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n"
@@ -153,7 +153,7 @@ func TestAChangeIsServedAndStoredWhenItIsAnswered(t *testing.T) {
 	b, _ := echo(t, "b")
 	s := newFaultyStore()
 	lb := start(t, fmt.Sprintf(onePool, "a="+a), testOptions{store: s})
-	got, err := lb.Change(t.Context(), roost.AddNode{Pool: "fn", Node: nodeAt("b", b)}, nil)
+	got, err := lb.Change(t.Context(), core.AddNode{Pool: "fn", Node: nodeAt("b", b)}, nil)
 	if err != nil || got.Revision != 1 || got.Pool != "fn" || got.Epoch != lb.Status().Pools[0].Epoch {
 		t.Fatalf("add: %+v, %v", got, err)
 	}
@@ -163,7 +163,7 @@ func TestAChangeIsServedAndStoredWhenItIsAnswered(t *testing.T) {
 	if table := stored(t, s, "fn"); table.Epoch.String() != got.Epoch {
 		t.Errorf("the stored table: %v", table.Epoch)
 	}
-	lb.change(roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Cause: "operator"}})
+	lb.change(core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining, Cause: "operator"}})
 	if body, _ := dial(t, lb.addr("web")).get("/x"); body != "b /x" {
 		t.Errorf("traffic: %q", body)
 	}
@@ -173,7 +173,7 @@ func TestAChangeIsServedAndStoredWhenItIsAnswered(t *testing.T) {
 	lb.log.await(0, `what="add node b at `+b)
 
 	// The same again changes nothing, and says so by the same revision.
-	if rev := lb.change(roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Cause: "operator"}}); rev != 2 {
+	if rev := lb.change(core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining, Cause: "operator"}}); rev != 2 {
 		t.Errorf("the same again: revision %d", rev)
 	}
 }
@@ -182,15 +182,15 @@ func TestAChangeMadeOnAnOldRevisionIsRefused(t *testing.T) {
 	t.Parallel()
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{})
-	rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
+	rev := lb.change(core.SetHomes{Pool: "fn", Homes: 2})
 	old := rev - 1
-	if _, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 1}, &old); code(err) != roost.CodeRevMoved {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, &old); code(err) != core.CodeRevMoved {
 		t.Errorf("on the revision before: %v", err)
 	}
-	if _, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 1}, &rev); err != nil {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, &rev); err != nil {
 		t.Errorf("on the revision of now: %v", err)
 	}
-	if _, err := lb.Change(t.Context(), roost.SetHomes{Pool: "nope", Homes: 1}, nil); code(err) != roost.CodeNoPool {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "nope", Homes: 1}, nil); code(err) != core.CodeNoPool {
 		t.Errorf("on no pool: %v", err)
 	}
 }
@@ -200,17 +200,17 @@ func TestConflictingStoredEditsAreAppliedAndChangeIsRefused(t *testing.T) {
 	a, _ := echo(t, "a")
 	s := newFaultyStore()
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{store: s})
-	theirs := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}}
-	if err := s.Save(t.Context(), &roost.Edits{}, theirs); err != nil {
+	theirs := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 2}}}
+	if err := s.Save(t.Context(), &core.Edits{}, theirs); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != roost.CodeRevMoved {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != core.CodeRevMoved {
 		t.Fatalf("change: %v", err)
 	}
 	if s := lb.Status(); s.Revision != 1 || s.Pools[0].Homes != 2 || s.Store.Fault != "" {
 		t.Errorf("status: %+v", s)
 	}
-	if rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 1}); rev != 2 {
+	if rev := lb.change(core.SetHomes{Pool: "fn", Homes: 1}); rev != 2 {
 		t.Errorf("after another look: revision %d", rev)
 	}
 }
@@ -221,7 +221,7 @@ type mute struct {
 	said atomic.Bool
 }
 
-func (m *mute) Save(ctx context.Context, before, after *roost.Edits) error {
+func (m *mute) Save(ctx context.Context, before, after *core.Edits) error {
 	if err := m.faultyStore.Save(ctx, before, after); err != nil || m.said.Swap(true) {
 		return err
 	}
@@ -233,12 +233,12 @@ func TestAChangeThatOnlySeemedToFailIsServedWithoutARestart(t *testing.T) {
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{store: &mute{faultyStore: newFaultyStore()},
 		before: checksOften})
-	if _, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 2}, nil); code(err) != roost.CodeStoreAway {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil); code(err) != core.CodeStoreAway {
 		t.Fatalf("change: %v", err)
 	}
-	lb.await("what the store holds is served", func(s roost.Status) bool { return s.Revision == 1 && s.Pools[0].Homes == 2 })
+	lb.await("what the store holds is served", func(s core.Status) bool { return s.Revision == 1 && s.Pools[0].Homes == 2 })
 	lb.log.await(0, "stored edits differed from those in effect")
-	if rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 2}); rev != 1 {
+	if rev := lb.change(core.SetHomes{Pool: "fn", Homes: 2}); rev != 1 {
 		t.Errorf("asked for again, it is revision %d", rev)
 	}
 	if n := strings.Count(lb.log.String(), "stored edits differ"); n != 1 {
@@ -259,8 +259,8 @@ func TestStoreFailureBlocksOnlyChangesAndRecovers(t *testing.T) {
 			lb.log.await(0, "new table")
 			conn := dial(t, lb.addr("web"))
 			s.fail(&store.Error{Kind: kind, Store: "/x/roost.db", Err: errors.New("disk says so")})
-			_, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 2}, nil)
-			if code(err) != roost.CodeStoreAway || !strings.Contains(err.Error(), "disk says so") {
+			_, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil)
+			if code(err) != core.CodeStoreAway || !strings.Contains(err.Error(), "disk says so") {
 				t.Fatalf("change: %v", err)
 			}
 			if s := lb.Status(); !strings.Contains(s.Store.Fault, "disk says so") || s.Pools[0].Homes != 3 || !s.Ready {
@@ -273,8 +273,8 @@ func TestStoreFailureBlocksOnlyChangesAndRecovers(t *testing.T) {
 			}
 			s.fail(nil)
 			lb.log.await(0, "the store works again")
-			lb.await("the store is well", func(s roost.Status) bool { return s.Store.Fault == "" })
-			lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
+			lb.await("the store is well", func(s core.Status) bool { return s.Store.Fault == "" })
+			lb.change(core.SetHomes{Pool: "fn", Homes: 2})
 			if table := stored(t, s, "fn"); table.Epoch.String() != lb.Status().Pools[0].Epoch {
 				t.Errorf("the stored table: %v", table.Epoch)
 			}
@@ -291,14 +291,14 @@ func TestUnreadableStoreFailsStartup(t *testing.T) {
 	lb.write(fmt.Sprintf(onePool, "127.0.0.1:1"))
 	s := newFaultyStore()
 	s.fail(&store.Error{Kind: store.Locked, Store: "/x/roost.db", Err: errors.New("by process 7")})
-	_, err := openWith(lb.load(), Options{}, func(*roost.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return s, nil, nil })
+	_, err := openWith(lb.load(), Options{}, func(*core.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return s, nil, nil })
 	if err == nil || !strings.Contains(err.Error(), "by process 7") || !strings.Contains(err.Error(), store.Locked.Error()) {
 		t.Errorf("start: %v", err)
 	}
 }
 
 // homes are those of many keys in a pool.
-func (lb *testBalancer) homes(pool roost.PoolID) map[string]string {
+func (lb *testBalancer) homes(pool core.PoolID) map[string]string {
 	lb.t.Helper()
 	m := map[string]string{}
 	for i := range 2000 {
@@ -323,18 +323,18 @@ func TestARestartAfterAnyHistoryMovesNoKeyAndForgetsNoChange(t *testing.T) {
 	for i := range 40 {
 		switch {
 		case i%3 == 2:
-			n := roost.NodeID(fmt.Sprint("n", rnd.IntN(3)))
-			lb.change(roost.SetWeight{Pool: "fn", Node: n, Weight: uint32(500 + rnd.IntN(3000))})
+			n := core.NodeID(fmt.Sprint("n", rnd.IntN(3)))
+			lb.change(core.SetWeight{Pool: "fn", Node: n, Weight: uint32(500 + rnd.IntN(3000))})
 		case len(listed) > 3 && rnd.IntN(2) == 0:
-			lb.change(roost.RemoveNode{Pool: "fn", Node: roost.NodeID(listed[0])})
+			lb.change(core.RemoveNode{Pool: "fn", Node: core.NodeID(listed[0])})
 			listed = listed[1:]
 		default:
 			id := fmt.Sprint("api", i)
-			lb.change(roost.AddNode{Pool: "fn", Node: nodeAt(id, fmt.Sprint("127.0.1.1:", 1000+i))})
+			lb.change(core.AddNode{Pool: "fn", Node: nodeAt(id, fmt.Sprint("127.0.1.1:", 1000+i))})
 			listed = append(listed, id)
 		}
 	}
-	lb.change(roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "key7", Nodes: []roost.NodeID{"n2"}}})
+	lb.change(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "key7", Nodes: []core.NodeID{"n2"}}})
 	crashed := s.copied(t) // as kill -9 right after the answer would leave it
 	before, want := lb.Status(), lb.homes("fn")
 
@@ -359,7 +359,7 @@ func TestARestartAfterAnyHistoryMovesNoKeyAndForgetsNoChange(t *testing.T) {
 	// The history matters: without the tables some keys would stand elsewhere, so the test can fail.
 	fresh := newFaultyStore()
 	e, _ := crashed.Load(t.Context())
-	if err := fresh.Save(t.Context(), &roost.Edits{}, e); err != nil {
+	if err := fresh.Save(t.Context(), &core.Edits{}, e); err != nil {
 		t.Fatal(err)
 	}
 	if start(t, conf, testOptions{store: fresh}).Status().Pools[0].Digest == before.Pools[0].Digest {
@@ -370,8 +370,8 @@ func TestARestartAfterAnyHistoryMovesNoKeyAndForgetsNoChange(t *testing.T) {
 func TestUnreadableTableOnlyWarnsAtStartup(t *testing.T) {
 	t.Parallel()
 	s := newFaultyStore()
-	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}}}
-	if err := s.Publish(t.Context(), store.Lease{}, m, map[roost.Digest][]byte{{1}: []byte("nonsense")}); err != nil {
+	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[core.PoolID]core.Digest{"fn": {1}}}
+	if err := s.Publish(t.Context(), store.Lease{}, m, map[core.Digest][]byte{{1}: []byte("nonsense")}); err != nil {
 		t.Fatal(err)
 	}
 	lb := start(t, fmt.Sprintf(onePool, "127.0.0.1:1"), testOptions{store: s})
@@ -386,13 +386,13 @@ func TestADrainCutsWhatIsStillOpenAtItsDeadline(t *testing.T) {
 	a, _ := echo(t, "a")
 	b, _ := echo(t, "b")
 	lb := start(t, fmt.Sprintf(onePool, "a="+a+", b="+b), testOptions{})
-	lb.change(roost.SetHold{Pool: "fn", Node: "b", Hold: roost.Hold{Kind: roost.Draining, Cause: "operator"}})
+	lb.change(core.SetHold{Pool: "fn", Node: "b", Hold: core.Hold{Kind: core.Draining, Cause: "operator"}})
 	tunnel := dial(t, lb.addr("web"))
 	tunnel.upgrade("/ws")
-	lb.change(roost.LiftHold{Pool: "fn", Node: "b"})
+	lb.change(core.LiftHold{Pool: "fn", Node: "b"})
 	const deadline = 300 * time.Millisecond
 	began := time.Now()
-	lb.change(roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Cause: "operator", Deadline: deadline}})
+	lb.change(core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining, Cause: "operator", Deadline: deadline}})
 	if err := tunnel.ended(); err != nil {
 		t.Errorf("after the deadline: %v", err)
 	}
@@ -410,10 +410,10 @@ func TestANodeThatIsTakenDownLosesItsTunnelsAndFinishesItsRequests(t *testing.T)
 	lb := start(t, fmt.Sprintf(onePool, "a="+a), testOptions{})
 	tunnel, busy := dial(t, lb.addr("web")), dial(t, lb.addr("web"))
 	busy.ask("/slow")
-	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].Nodes[0].InFlight == 1 })
+	lb.await("the request is at its node", func(s core.Status) bool { return s.Pools[0].Nodes[0].InFlight == 1 })
 	tunnel.upgrade("/ws")
-	down := roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down, Cause: "operator"}}
-	if _, err := lb.Change(t.Context(), down, nil); code(err) != roost.CodeLastNode {
+	down := core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Down, Cause: "operator"}}
+	if _, err := lb.Change(t.Context(), down, nil); code(err) != core.CodeLastNode {
 		t.Fatalf("without force: %v", err)
 	}
 	down.Force = true
@@ -444,7 +444,7 @@ func TestConcurrentChangesReloadsAndRequests(t *testing.T) {
 		})
 		wg.Go(func() {
 			for n := range 10 {
-				if _, err := lb.Change(t.Context(), roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: fmt.Sprint(i, n), Nodes: []roost.NodeID{"a"}}}, nil); err != nil {
+				if _, err := lb.Change(t.Context(), core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: fmt.Sprint(i, n), Nodes: []core.NodeID{"a"}}}, nil); err != nil {
 					t.Error(err)
 				}
 			}
@@ -466,21 +466,21 @@ func TestConcurrentChangesReloadsAndRequests(t *testing.T) {
 func TestListingIsAppliedAndVisibleToLaterChanges(t *testing.T) {
 	t.Parallel()
 	a, _ := echo(t, "a")
-	first := roost.Listing{Source: roost.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []roost.Node{nodeAt(a, a)}}
-	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [] } }\n", testOptions{Options: Options{Listed: []roost.Listing{first}}})
+	first := core.Listing{Source: core.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []core.Node{nodeAt(a, a)}}
+	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [] } }\n", testOptions{Options: Options{Listed: []core.Listing{first}}})
 	if n := lb.Status().Pools[0].Nodes; len(n) != 1 || n[0].Sources[0] != "lb_nodes" {
 		t.Fatalf("at the start: %+v", n)
 	}
 	b, _ := echo(t, "b")
-	first.Nodes = []roost.Node{nodeAt(a, a), nodeAt(b, b)}
+	first.Nodes = []core.Node{nodeAt(a, a), nodeAt(b, b)}
 	if err := lb.List(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
-	lb.change(roost.SetHold{Pool: "fn", Node: roost.NodeID(a), Hold: roost.Hold{Kind: roost.Draining, Cause: "operator"}})
+	lb.change(core.SetHold{Pool: "fn", Node: core.NodeID(a), Hold: core.Hold{Kind: core.Draining, Cause: "operator"}})
 	if body, _ := dial(t, lb.addr("web")).get("/x"); body != "b /x" {
 		t.Errorf("traffic: %q", body)
 	}
-	if _, err := lb.Change(t.Context(), roost.RemoveNode{Pool: "fn", Node: roost.NodeID(b)}, nil); code(err) != roost.CodeListedByFile {
+	if _, err := lb.Change(t.Context(), core.RemoveNode{Pool: "fn", Node: core.NodeID(b)}, nil); code(err) != core.CodeListedByFile {
 		t.Errorf("remove what a source lists: %v", err)
 	}
 }
@@ -489,18 +489,18 @@ func TestEditRejectedByControlIsRevertedInStore(t *testing.T) {
 	t.Parallel()
 	s := newFaultyStore()
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1 ] } }\n", testOptions{store: s})
-	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
-	refused := &roost.Edits{Rev: 2, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 1}}}
+	lb.change(core.SetHomes{Pool: "fn", Homes: 2})
+	refused := &core.Edits{Rev: 2, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 1}}}
 	if err := s.Save(t.Context(), lb.edits.stored, refused); err != nil {
 		t.Fatal(err)
 	}
-	if err := lb.revertEdits(refused, errors.New("too many nodes")); code(err) != roost.CodeBadChange || err.Error() != "too many nodes" {
+	if err := lb.revertEdits(refused, errors.New("too many nodes")); code(err) != core.CodeBadChange || err.Error() != "too many nodes" {
 		t.Errorf("the answer: %v", err)
 	}
 	if e, err := s.Load(t.Context()); err != nil || e.Rev != 3 || e.Pools["fn"].Homes != 2 {
 		t.Errorf("the store: %+v %v", e, err)
 	}
-	if rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 1}); rev != 4 {
+	if rev := lb.change(core.SetHomes{Pool: "fn", Homes: 1}); rev != 4 {
 		t.Errorf("the next change: revision %d", rev)
 	}
 }
@@ -511,16 +511,16 @@ func TestARestoredStoreIsGivenItsLastRevisionAgain(t *testing.T) {
 	t.Parallel()
 	s := sharedStore{newFaultyStore()}
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1, 127.0.0.1:2 ] } }\n", testOptions{store: s})
-	lb.change(roost.SetHomes{Pool: "fn", Homes: 1})
+	lb.change(core.SetHomes{Pool: "fn", Homes: 1})
 	if err := lb.lockChanges(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	lb.edits.stored = &roost.Edits{Rev: 2, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}}
+	lb.edits.stored = &core.Edits{Rev: 2, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 2}}}
 	lb.edits.served.Store(lb.edits.stored)
 	lb.unlockChanges()
 	lb.storage.Look()
 	lb.log.await(0, "storing them again")
-	lb.await("the store has the change again", func(roost.Status) bool {
+	lb.await("the store has the change again", func(core.Status) bool {
 		e, err := s.Load(t.Context())
 		return err == nil && e.Rev == 2 && e.Pools["fn"].Homes == 2
 	})
@@ -532,7 +532,7 @@ func TestPeerEditDuringChangeIsAppliedAfterwards(t *testing.T) {
 		var looks atomic.Int64
 		b := &Balancer{changeLock: make(changeLock, 1), storage: persist.New(sharedStore{newFaultyStore()}, nil, persist.Options{Tables: &tablecache.Cache{}, Log: slog.New(slog.DiscardHandler),
 			Found: func(uint64) { looks.Add(1) }, MayLead: func() bool { return false }})}
-		b.edits.served.Store(&roost.Edits{})
+		b.edits.served.Store(&core.Edits{})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- b.storage.Follow(ctx) }()
@@ -551,13 +551,13 @@ func TestPeerEditDuringChangeIsAppliedAfterwards(t *testing.T) {
 
 func TestMendedEditsAreDescribed(t *testing.T) {
 	t.Parallel()
-	old, now := roost.Stamp{Wall: 1}, roost.Stamp{Wall: 2}
-	before, after := &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: 2}, &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: 1}
-	for _, k := range []roost.EditKey{{Kind: "node", Pool: "fn", Name: "a"}, {Kind: "weight", Pool: "fn", Name: "a"}, {Kind: "hold", Pool: "fn", Name: "a"},
+	old, now := core.Stamp{Wall: 1}, core.Stamp{Wall: 2}
+	before, after := &core.Edits{Marks: map[core.EditKey]core.Stamp{}, Met: 2}, &core.Edits{Marks: map[core.EditKey]core.Stamp{}, Met: 1}
+	for _, k := range []core.EditKey{{Kind: "node", Pool: "fn", Name: "a"}, {Kind: "weight", Pool: "fn", Name: "a"}, {Kind: "hold", Pool: "fn", Name: "a"},
 		{Kind: "homes", Pool: "fn"}, {Kind: "pin", Pool: "fn", Name: "0a"}, {Kind: "pin", Pool: "fn", Name: "0b"}} {
 		before.Marks[k], after.Marks[k] = old, now
 	}
-	same := roost.EditKey{Kind: "node", Pool: "fn", Name: "same"}
+	same := core.EditKey{Kind: "node", Pool: "fn", Name: "same"}
 	before.Marks[same], after.Marks[same] = old, old
 	want := []string{"date of the last contact with another balancer",
 		"pool fn: hold of node a", "pool fn: homes", "pool fn: node a", "pool fn: pins", "pool fn: weight of node a"}

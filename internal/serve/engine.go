@@ -11,8 +11,8 @@ import (
 	"reflect"
 	"runtime"
 
-	"roost"
 	"roost/internal/cluster/relay"
+	"roost/internal/core"
 	"roost/internal/machine/cgroup"
 	"roost/internal/machine/headroom"
 	"roost/internal/traffic/rate"
@@ -39,7 +39,7 @@ func (b *Balancer) watchHeadroom(ctx context.Context) error {
 // the number of CPUs that the affinity mask and the cgroup quota allow. GOMAXPROCS starts at that
 // value, except with a quota below two, and reserveProcs later raises it. One loop per CPU is best
 // even if other programs share the CPUs: two loops then use slightly less CPU per request than one.
-func countLoops(cfg *roost.Config) int {
+func countLoops(cfg *core.Config) int {
 	loops := min(runtime.NumCPU(), runtime.GOMAXPROCS(0))
 	if quota := cgroup.CPUs(os.DirFS("/")); quota > 0 && os.Getenv("GOMAXPROCS") == "" {
 		loops = min(loops, int(math.Ceil(quota)))
@@ -70,7 +70,7 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 
 // deferredChangeWarnings returns warnings for the changed settings in now that take effect only
 // after a restart or upgrade.
-func (b *Balancer) deferredChangeWarnings(now *roost.Config) (ms []roost.Mistake) {
+func (b *Balancer) deferredChangeWarnings(now *core.Config) (ms []core.Mistake) {
 	if was := b.startConfig.Loops; was != now.Loops {
 		ms = append(ms, restartMistake(now, "loops", "run roost upgrade",
 			fmt.Sprintf("loops: %v takes effect at the next upgrade or restart; this process keeps using %v", now.Loops, was)))
@@ -85,7 +85,7 @@ func (b *Balancer) deferredChangeWarnings(now *roost.Config) (ms []roost.Mistake
 var errNoCluster = errors.New("this balancer is not in a cluster")
 
 // dialThroughPeer connects to an unreachable node by relaying through a peer that can reach it.
-func (b *Balancer) dialThroughPeer(ctx context.Context, way *roost.Way) (net.Conn, error) {
+func (b *Balancer) dialThroughPeer(ctx context.Context, way *core.Way) (net.Conn, error) {
 	cluster := b.peers.Cluster()
 	if cluster == nil {
 		return nil, errNoCluster

@@ -5,18 +5,18 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
 
 // listener is a listener for client traffic.
 type listener struct {
-	id     roost.ListenerID
+	id     core.ListenerID
 	socket *listen.TrackedListener // nil if a local service or another program accepts here
 	tls    *listen.TLSState
 
 	// Guarded by inUse.mu.
-	conf    *roost.Listener // current configuration, or the last one if retired
+	conf    *core.Listener // current configuration, or the last one if retired
 	retired bool
 }
 

@@ -1,22 +1,22 @@
 package serve
 
 import (
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 )
 
 // checkLoop rejects a change that adds a node which would send requests in a circle through this
 // balancer's listeners. next holds the edits after the change.
-func (b *Balancer) checkLoop(c roost.Change, next *roost.Edits) error {
-	add, ok := c.(roost.AddNode)
+func (b *Balancer) checkLoop(c core.Change, next *core.Edits) error {
+	add, ok := c.(core.AddNode)
 	if !ok {
 		return nil
 	}
 	cfg := b.copyConfig()
 	cfg.Pools, _ = intent.Merge(cfg, next, nil, 0)
 	if err := config.CheckLoop(cfg, add.Pool, add.Node.ID); err != nil {
-		return &roost.ChangeError{Code: roost.CodeBadChange, Text: err.Error()}
+		return &core.ChangeError{Code: core.CodeBadChange, Text: err.Error()}
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/traffic/enginetest"
 )
@@ -36,7 +36,7 @@ type countingStore struct {
 	tables atomic.Int64
 }
 
-func (s *countingStore) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (s *countingStore) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	s.tables.Add(int64(len(tables)))
 	return s.faultyStore.Publish(ctx, l, m, tables)
 }

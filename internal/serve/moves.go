@@ -3,7 +3,7 @@ package serve
 import (
 	"context"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
@@ -11,14 +11,14 @@ import (
 
 // Rebalance starts evening out the connections across a pool's nodes. With stop, it suspends
 // rebalancing until it is started again.
-func (b *Balancer) Rebalance(ctx context.Context, pool roost.PoolID, stop bool) error {
+func (b *Balancer) Rebalance(ctx context.Context, pool core.PoolID, stop bool) error {
 	if err := b.acceptsChanges(); err != nil {
 		return err
 	}
 	return b.control.Handle(ctx, control.RebalanceAsked{Pool: pool, Stop: stop})
 }
 
-func (b *Balancer) census() []roost.Census { return b.older.AddCensus(b.engine.Census()) }
+func (b *Balancer) census() []core.Census { return b.older.AddCensus(b.engine.Census()) }
 
 func tableCodec() upgrade.Tables {
 	return upgrade.Tables{Encode: place.Encode, Decode: place.Decode, Delta: place.Delta, Patch: place.Patch}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -37,7 +37,7 @@ admin: { listen: off }
 		tick := time.NewTicker(20 * time.Millisecond)
 		defer tick.Stop()
 		for began := time.Now(); ; <-tick.C {
-			var m roost.MovesStatus
+			var m core.MovesStatus
 			if socket.do("GET", "/api/v1/pools/fleet/rebalance", "", &m); m.Connections == connections && m.Moved == moved {
 				return
 			}

@@ -14,13 +14,13 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
 	"roost/internal/admin"
 	"roost/internal/admin/logging"
 	"roost/internal/admin/view"
 	"roost/internal/cluster/peers"
 	"roost/internal/config"
 	"roost/internal/config/changes"
+	"roost/internal/core"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
 	"roost/internal/machine/idle"
@@ -45,14 +45,14 @@ const stateMode = 0o700
 // Open opens everything that can fail before serving begins: the state directory, sockets,
 // certificates, logs and the store. It reports all problems at once, and on error closes everything
 // that it opened. After a successful Open, the caller must call Run.
-func Open(cfg *roost.Config, o Options) (*Balancer, error) {
+func Open(cfg *core.Config, o Options) (*Balancer, error) {
 	return openWith(cfg, o, persist.Open)
 }
 
 // openStore is [persist.Open], except in tests.
-type openStore func(*roost.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error)
+type openStore func(*core.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error)
 
-func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
+func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 	broken := make(chan error, 1)
 	b := &Balancer{o: o, startConfig: withoutRouting(*cfg), logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
 		lifecycle: lifecycle{started: time.Now(), failed: broken, watchesFiles: o.Load != nil, support: newGroup(broken), traffic: newGroup(broken), replaced: make(chan struct{})}}
@@ -67,7 +67,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	b.engine.loops = countLoops(cfg)
 	b.engine.permits = reserveProcs(b.engine.loops)
 	b.edits.listed = o.Listed
-	b.inUse.cfg, b.inUse.reloaded = &roost.Config{}, roost.ReloadStatus{At: b.started, By: "start", OK: true}
+	b.inUse.cfg, b.inUse.reloaded = &core.Config{}, core.ReloadStatus{At: b.started, By: "start", OK: true}
 
 	if cfg.State != "" {
 		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
@@ -78,7 +78,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState,
 		Tolerant: true})
 	b.sources = discover.New(discover.Options{State: cfg.State, Log: b.log, Go: b.support.start, List: b.List,
-		Reach: func() (string, bool) { return b.peers.Reach() }, Pools: func() []roost.PoolStatus { return b.control.Status().Pools }})
+		Reach: func() (string, bool) { return b.peers.Reach() }, Pools: func() []core.PoolStatus { return b.control.Status().Pools }})
 	pending, problems := b.prepare(cfg, func(address string, n int, _ []net.Listener) (net.Listener, error) {
 		return o.Inherited.Open(address, n)
 	})
@@ -115,19 +115,19 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 
 // withoutRouting returns cfg without the parts that grow with routes and pools, so that retaining
 // it does not keep them in memory after a reload.
-func withoutRouting(cfg roost.Config) *roost.Config {
+func withoutRouting(cfg core.Config) *core.Config {
 	cfg.Listeners, cfg.Routes, cfg.Pools, cfg.Effective = nil, nil, nil, nil
 	return &cfg
 }
 
 // openStorage opens the store, loads the state saved by a previous process, and builds the
 // balancer's components from it. It does not run them yet.
-func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendingConfig) error {
+func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendingConfig) error {
 	s, claim, err := open(cfg, b.log)
 	if err != nil {
 		return err
 	}
-	self := roost.Member{Roles: roost.Balancer, Version: b.o.Version}
+	self := core.Member{Roles: core.Balancer, Version: b.o.Version}
 	rand.Read(self.Incarnation[:]) // never fails: crypto/rand ends the process instead
 	if cfg.Gossip.Listen != "" {
 		self.ID = cfg.Gossip.Member
@@ -175,15 +175,15 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	}
 	others.Stream, others.Certificates, others.BalancersChanged = b.relay.Take, b.certs.Answer, b.certs.MembersChanged
 	others.Rates, others.RatesStart = b.engine.rates, b.engine.Started()
-	others.Announced = func() []roost.AnnouncedStatus { return b.Status().Announced }
+	others.Announced = func() []core.AnnouncedStatus { return b.Status().Announced }
 	others.Snapshot, others.Activity = &b.snapshot, b.activity
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
-	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r roost.ProbeResult) { b.control.Probed(r) }})
-	settings := func() roost.Admin { return b.config().Admin }
+	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r core.ProbeResult) { b.control.Probed(r) }})
+	settings := func() core.Admin { return b.config().Admin }
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
 		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts, Spans: b.spanCounts,
-		CameHome: func(pool roost.PoolID) warm.Counts { return b.view.Counts(pool) }}
+		CameHome: func(pool core.PoolID) warm.Counts { return b.view.Counts(pool) }}
 	if !b.peers.Alone() {
 		sources.Gossip = b.peers.Stats
 	}
@@ -215,7 +215,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 }
 
 // record handles a finished exchange. It runs on the request path.
-func (b *Balancer) record(r *roost.Record) {
+func (b *Balancer) record(r *core.Record) {
 	b.visits.note(r.Start + r.Nanos)
 	b.metrics.Observe(r)
 	if l := b.access.current.Load(); l.Enabled() {
@@ -230,7 +230,7 @@ func (b *Balancer) record(r *roost.Record) {
 // pendingConfig holds the resources that were opened for a new configuration but are not yet in
 // use. close releases them.
 type pendingConfig struct {
-	cfg       *roost.Config
+	cfg       *core.Config
 	listeners []*listener         // parallel to cfg.Listeners; both kept and new listeners
 	tls       []*listen.TLSConfig // parallel to cfg.Listeners; nil means plaintext
 	retire    []*listener
@@ -265,7 +265,7 @@ func (p *problem) explain() error {
 // prepare opens the resources that cfg needs beyond those in use, and leaves the latter unchanged.
 // It calls open to open n sockets on an address, passing the listeners that are about to be closed.
 // If there are problems, the caller must still close the returned pendingConfig.
-func (b *Balancer) prepare(cfg *roost.Config, open func(address string, n int, leaving []net.Listener) (net.Listener, error)) (*pendingConfig, []problem) {
+func (b *Balancer) prepare(cfg *core.Config, open func(address string, n int, leaving []net.Listener) (net.Listener, error)) (*pendingConfig, []problem) {
 	cfg.Service = changes.Service(cfg)
 	next := &pendingConfig{cfg: cfg}
 	var problems []problem

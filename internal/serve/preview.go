@@ -5,13 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // Preview returns the effect that Change would have, or the error that it would return. It does not
 // block other changes.
-func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, error) {
+func (b *Balancer) Preview(ctx context.Context, c core.Change) (api.Changed, error) {
 	if err := b.acceptsChanges(); err != nil {
 		return api.Changed{}, err
 	}
@@ -29,11 +29,11 @@ func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, er
 }
 
 // ChangeAsShown is like Change, but applies c only if its preview still has the given etag.
-func (b *Balancer) ChangeAsShown(ctx context.Context, c roost.Change, etag string) (api.Changed, error) {
+func (b *Balancer) ChangeAsShown(ctx context.Context, c core.Change, etag string) (api.Changed, error) {
 	return b.changeIf(ctx, c, func() error {
 		t, err := b.control.Try(ctx, withTime(c, time.Now()))
 		if err == nil && t.ETag() != etag {
-			return &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed since the dry run; repeat the dry run"}
+			return &core.ChangeError{Code: core.CodeRevMoved, Text: "something has changed since the dry run; repeat the dry run"}
 		}
 		return err
 	})

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	apiclient "roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // previewRig is a balancer with the nodes a, b and c, and clients of its API.
@@ -58,18 +58,18 @@ func TestADryRunCountsTheKeysThatThenMove(t *testing.T) {
 	t.Parallel()
 	r := newPreviewRig(t)
 	conn := dial(t, r.addr("web"))
-	nodes := func() (all [100]roost.NodeID) {
+	nodes := func() (all [100]core.NodeID) {
 		for i := range all {
 			body, _ := conn.get(fmt.Sprint("/key", i))
-			all[i] = roost.NodeID(body[:1])
+			all[i] = core.NodeID(body[:1])
 		}
 		return all
 	}
 	before := nodes()
-	r.await("all keys are known", func(roost.Status) bool { return r.previewDrain().InUse == len(before) })
+	r.await("all keys are known", func(core.Status) bool { return r.previewDrain().InUse == len(before) })
 	p := r.previewDrain()
 	r.drainGets(200, r.api.IfMatch(p.ETag))
-	to := map[roost.NodeID]int{}
+	to := map[core.NodeID]int{}
 	for i, id := range nodes() {
 		if id != before[i] {
 			to[id]++
@@ -127,7 +127,7 @@ func TestADryRunChangesNothingAndIsRefusedLikeTheChange(t *testing.T) {
 		}
 	}
 	r.store.fail(errors.New("disk full"))
-	r.await("dry runs are refused too", func(roost.Status) bool {
+	r.await("dry runs are refused too", func(core.Status) bool {
 		r.drainGets(503, r.api)
 		return r.raw.do("POST", "/api/v1/pools/fn/nodes/a/drain?dry_run=true", "", nil) == 503
 	})
@@ -139,10 +139,10 @@ func TestTheETagOfADryRunFailsOnceTheOutcomeDiffers(t *testing.T) {
 	r := newPreviewRig(t)
 	spare, _ := echo(t, "d")
 	for _, meanwhile := range []func(){
-		func() { r.change(roost.SetHomes{Pool: "fn", Homes: 1}) },
+		func() { r.change(core.SetHomes{Pool: "fn", Homes: 1}) },
 		func() { r.write(strings.Replace(r.conf, "c=", "e=", 1)); r.reloaded() },
 		func() {
-			r.List(t.Context(), roost.Listing{Source: roost.Source{Kind: "dns"}, Pool: "fn", Nodes: []roost.Node{nodeAt("d", spare)}})
+			r.List(t.Context(), core.Listing{Source: core.Source{Kind: "dns"}, Pool: "fn", Nodes: []core.Node{nodeAt("d", spare)}})
 		},
 	} {
 		guarded := r.api.IfMatch(r.previewDrain().ETag)

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
@@ -13,8 +13,8 @@ import (
 func newLimiter() *rate.Limiter { return rate.New([2]uint64{rand.Uint64(), rand.Uint64()}) }
 
 // enableRates allocates the limiter's table if cfg needs it.
-func (b *Balancer) enableRates(cfg *roost.Config) {
-	if slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool { return r.Rates != nil }) {
+func (b *Balancer) enableRates(cfg *core.Config) {
+	if slices.ContainsFunc(cfg.Routes, func(r *core.Route) bool { return r.Rates != nil }) {
 		b.engine.rates.Enable()
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/config"
 	"roost/internal/config/changes"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
 	"roost/internal/machine/watch"
@@ -51,7 +51,7 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 		if by != ByFile { // warn only if an operator requested the reload
 			b.log.Warn("reload refused", "by", by, "error", err)
 		}
-		return b.complete(api.Reload{Errors: []roost.Mistake{{Code: codeNotNow, Message: err.Error()}}})
+		return b.complete(api.Reload{Errors: []core.Mistake{{Code: codeNotNow, Message: err.Error()}}})
 	}
 	defer b.unlockChanges()
 	cfg, r, missed := b.readConfig()
@@ -94,13 +94,13 @@ func (b *Balancer) complete(r api.Reload) api.Reload {
 
 // readConfig loads the configuration and compares it with the one in use. If it has errors, the
 // returned configuration is nil, and missed lists the files that may have caused them.
-func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string) {
+func (b *Balancer) readConfig() (_ *core.Config, r api.Reload, missed []string) {
 	if b.o.Load == nil {
 		return b.copyConfig(), r, nil
 	}
 	cfg, diags, err := b.o.Load()
 	if err != nil {
-		return nil, api.Reload{Errors: []roost.Mistake{{Code: codeUnreadable, Message: err.Error()}}}, nil
+		return nil, api.Reload{Errors: []core.Mistake{{Code: codeUnreadable, Message: err.Error()}}}, nil
 	}
 	r.Errors, r.Warnings = diags.Mistakes()
 	if cfg == nil || len(r.Errors) > 0 {
@@ -123,14 +123,14 @@ func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string)
 }
 
 // copyConfig returns a copy of the configuration in use that can be passed to apply.
-func (b *Balancer) copyConfig() *roost.Config {
+func (b *Balancer) copyConfig() *core.Config {
 	cfg := *b.config()
 	cfg.Listeners = slices.Clone(cfg.Listeners) // requests still read the original slice
 	return &cfg
 }
 
 // restartMistakes returns errors for changes that a running process cannot apply.
-func restartMistakes(was, now *roost.Config) (ms []roost.Mistake) {
+func restartMistakes(was, now *core.Config) (ms []core.Mistake) {
 	for _, s := range []struct{ path, was, now string }{{"state", was.State, now.State}, {"store", was.Store, now.Store}} {
 		if s.was == s.now {
 			continue
@@ -145,8 +145,8 @@ func restartMistakes(was, now *roost.Config) (ms []roost.Mistake) {
 	return ms
 }
 
-func restartMistake(cfg *roost.Config, path, fix, text string) roost.Mistake {
-	m := roost.Mistake{Path: path, Code: codeRestart, Fix: fix, Message: text}
+func restartMistake(cfg *core.Config, path, fix, text string) core.Mistake {
+	m := core.Mistake{Path: path, Code: codeRestart, Fix: fix, Message: text}
 	if len(cfg.Files) > 0 {
 		m.File = cfg.Files[0]
 	}
@@ -155,7 +155,7 @@ func restartMistake(cfg *roost.Config, path, fix, text string) roost.Mistake {
 
 // unchanged reports whether cfg is already in use or, if cfg is nil, whether the last reload failed
 // with the same errors.
-func (b *Balancer) unchanged(cfg *roost.Config, errors []roost.Mistake) bool {
+func (b *Balancer) unchanged(cfg *core.Config, errors []core.Mistake) bool {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
 	if cfg == nil {
@@ -166,7 +166,7 @@ func (b *Balancer) unchanged(cfg *roost.Config, errors []roost.Mistake) bool {
 
 // apply opens the resources that cfg needs, publishes cfg, and retires resources that are no longer
 // needed. On failure it changes nothing and returns the errors.
-func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
+func (b *Balancer) apply(cfg *core.Config) []core.Mistake {
 	var held []net.Listener
 	for _, s := range b.openSockets() {
 		held = append(held, s.Listener)
@@ -189,9 +189,9 @@ func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 		problems = []problem{{path, err}}
 	}
 	next.close()
-	var ms []roost.Mistake
+	var ms []core.Mistake
 	for _, p := range problems {
-		ms = append(ms, roost.Mistake{Path: p.path, Code: codeUnusable, Message: p.err.Error()})
+		ms = append(ms, core.Mistake{Path: p.path, Code: codeUnusable, Message: p.err.Error()})
 	}
 	return ms
 }
@@ -210,7 +210,7 @@ func (p *pendingConfig) rereadCertificates() {
 // logReload records the result of a reload in the status, metrics and log.
 func (b *Balancer) logReload(by string, r api.Reload) {
 	b.inUse.mu.Lock()
-	b.inUse.reloaded = roost.ReloadStatus{At: time.Now(), By: by, OK: r.OK, Errors: r.Errors, Warnings: r.Warnings}
+	b.inUse.reloaded = core.ReloadStatus{At: time.Now(), By: by, OK: r.OK, Errors: r.Errors, Warnings: r.Warnings}
 	b.inUse.mu.Unlock()
 	b.metrics.Reloaded(by, r.OK)
 	for _, w := range r.Warnings {
@@ -232,7 +232,7 @@ func (b *Balancer) logReload(by string, r api.Reload) {
 	b.log.Info("reloaded", "by", by, "changes", len(r.Changes), "digest", r.Digest)
 }
 
-func mistakeAttrs(m roost.Mistake) []any {
+func mistakeAttrs(m core.Mistake) []any {
 	attrs := []any{"code", m.Code}
 	if m.File != "" {
 		at := m.File
@@ -267,14 +267,14 @@ func (w *retryFiles) set(files []string) {
 
 // concernsFiles reports whether m is about a certificate or token file, which may have changed
 // since the configuration was validated.
-func concernsFiles(m roost.Mistake) bool {
+func concernsFiles(m core.Mistake) bool {
 	return strings.HasSuffix(m.Path, ".tls") || m.Path == "admin.token"
 }
 
 // filesOf returns the files that the listeners of cfg open.
-func filesOf(cfg *roost.Config) []string {
+func filesOf(cfg *core.Config) []string {
 	files := []string{cfg.Admin.Token}
-	add := func(t *roost.TLS) {
+	add := func(t *core.TLS) {
 		if t == nil {
 			return
 		}

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
 )
@@ -37,7 +37,7 @@ pools: { fn: { nodes: [ %s ] } }
 `, a, b, node), testOptions{})
 	idle, busy, tunnel := dial(t, a), dial(t, a), dial(t, b)
 	busy.ask("/slow")
-	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].InFlight == 1 })
+	lb.await("the request is at its node", func(s core.Status) bool { return s.Pools[0].InFlight == 1 })
 	idle.get("/x") // only now, because it may still count as in flight when its response arrives
 	tunnel.upgrade("/ws")
 
@@ -97,7 +97,7 @@ pools: { fn: { nodes: [ %s ] } }
 	if err := idle.ended(); err != nil {
 		t.Errorf("the idle connection: %v", err)
 	}
-	s := lb.await("only the tunnel is left", func(s roost.Status) bool { return s.Listeners[1].Connections == 1 })
+	s := lb.await("only the tunnel is left", func(s core.Status) bool { return s.Listeners[1].Connections == 1 })
 	if l := s.Listeners[1]; l.Name != "two" || !l.Retired {
 		t.Errorf("the retired listener: %+v", l)
 	}
@@ -112,7 +112,7 @@ pools: { fn: { nodes: [ %s ] } }
 		t.Errorf("the tunnel: %v", err)
 	}
 	tunnel.Close()
-	lb.await("the retired listener is forgotten", func(s roost.Status) bool { return len(s.Listeners) == 2 && !s.Listeners[1].Retired })
+	lb.await("the retired listener is forgotten", func(s core.Status) bool { return len(s.Listeners) == 2 && !s.Listeners[1].Retired })
 	if body, closes := stays.get("/y"); body != "n /y" || closes {
 		t.Errorf("the other listener's connection: %q, closes %v", body, closes)
 	}
@@ -313,16 +313,16 @@ func TestAFileThatChangesIsReloadedAndOneThatIsOnlyTouchedIsNot(t *testing.T) {
 	lb := start(t, conf(one), testOptions{watches: true})
 	lb.write(conf(one))
 	lb.write(conf(two))
-	lb.await("the change is taken", func(s roost.Status) bool { return s.Reload.By == ByFile && s.Reload.OK })
+	lb.await("the change is taken", func(s core.Status) bool { return s.Reload.By == ByFile && s.Reload.OK })
 	if body, _ := dial(t, lb.addr("web")).get("/x"); body != "two /x" {
 		t.Errorf("traffic: %q", body)
 	}
 	lb.write("pools: {")
-	lb.await("the mistake is told", func(s roost.Status) bool { return !s.Reload.OK })
+	lb.await("the mistake is told", func(s core.Status) bool { return !s.Reload.OK })
 	at := lb.log.await(0, "reload failed")
 	lb.Reload(t.Context(), ByFile, false) // the same mistake again
 	lb.write(conf(two))
-	lb.await("it is good again", func(s roost.Status) bool { return s.Reload.OK })
+	lb.await("it is good again", func(s core.Status) bool { return s.Reload.OK })
 	if n := strings.Count(lb.log.String()[at:], "reload failed"); n != 0 {
 		t.Errorf("the same mistake was told %d times more", n)
 	}
@@ -334,18 +334,18 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
 	idle := dial(t, lb.addr("web"))
 	idle.get("/x")
-	lb.await("the first request has ended", func(s roost.Status) bool { return s.Pools[0].InFlight == 0 })
+	lb.await("the first request has ended", func(s core.Status) bool { return s.Pools[0].InFlight == 0 })
 	conn := dial(t, lb.addr("web"))
 	conn.ask("/slow")
-	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].InFlight == 1 })
+	lb.await("the request is at its node", func(s core.Status) bool { return s.Pools[0].InFlight == 1 })
 	ended := make(chan error, 1)
 	go func() { ended <- lb.end() }()
-	lb.await("it drains", func(s roost.Status) bool { return s.Draining && !s.Ready })
+	lb.await("it drains", func(s core.Status) bool { return s.Draining && !s.Ready })
 	if r := lb.Reload(t.Context(), BySignal, false); r.OK || r.Errors[0].Code != codeNotNow {
 		t.Errorf("reload: %+v", r)
 	}
-	_, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 2}, nil)
-	if c, ok := err.(*roost.ChangeError); !ok || c.Code != roost.CodeEnding {
+	_, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil)
+	if c, ok := err.(*core.ChangeError); !ok || c.Code != core.CodeEnding {
 		t.Errorf("change: %v", err)
 	}
 	// The status changes before the listener drains. A closed idle connection shows that it does.
@@ -364,9 +364,9 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 
 func TestARefusedStoreIsNamedWithoutItsPassword(t *testing.T) {
 	t.Parallel()
-	a, b := &roost.Config{Store: "postgres://roost:hush@db/roost"}, &roost.Config{Store: "postgres://roost:hush-hush@db/roost"}
-	c := &roost.Config{Store: "mysql://roost:hush@db/roost"}
-	for now, want := range map[*roost.Config]string{b: "the password", c: "to mysql://roost@db/roost"} {
+	a, b := &core.Config{Store: "postgres://roost:hush@db/roost"}, &core.Config{Store: "postgres://roost:hush-hush@db/roost"}
+	c := &core.Config{Store: "mysql://roost:hush@db/roost"}
+	for now, want := range map[*core.Config]string{b: "the password", c: "to mysql://roost@db/roost"} {
 		if ms := restartMistakes(a, now); len(ms) != 1 || !strings.Contains(ms[0].Message, want) || strings.Contains(ms[0].Message, "hush") {
 			t.Errorf("%+v", ms)
 		}
@@ -402,9 +402,9 @@ func TestConfigurationIsAppliedOnceItsMissingFilesAppear(t *testing.T) {
 			lb := start(t, conf(""), testOptions{watches: true})
 			dir := filepath.Join(t.TempDir(), "not", "yet")
 			lb.write(conf(fmt.Sprintf(", tls: { certificates: [ { cert: %[1]s/crt, key: %[1]s/key } ] }", dir)))
-			lb.await("the files are missed", func(s roost.Status) bool { return !s.Reload.OK })
+			lb.await("the files are missed", func(s core.Status) bool { return !s.Reload.OK })
 			arrive(dir, map[string][]byte{"crt": leaf.PEM, "key": leaf.KeyPEM})
-			s := lb.await("the configuration is taken", func(s roost.Status) bool { return s.Reload.OK && s.Reload.By == ByFile })
+			s := lb.await("the configuration is taken", func(s core.Status) bool { return s.Reload.OK && s.Reload.By == ByFile })
 			if !s.Listeners[0].TLS {
 				t.Errorf("%+v", s.Listeners[0])
 			}

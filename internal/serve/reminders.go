@@ -10,7 +10,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 )
 
@@ -19,8 +19,8 @@ const maxReminders = 5
 
 // reminder is a node whose traffic is determined by a stored edit.
 type reminder struct {
-	pool roost.PoolID
-	node roost.NodeID
+	pool core.PoolID
+	node core.NodeID
 	held bool // the node is drained or down; otherwise only the API lists it
 }
 
@@ -36,7 +36,7 @@ func (b *Balancer) reminders() (all []reminder, several bool) {
 	if err != nil { // shutting down
 		return nil, false
 	}
-	edited := &roost.Config{}
+	edited := &core.Config{}
 	for _, p := range cfg.Pools {
 		if e := edits.Pools[p.ID]; len(e.Nodes)+len(e.Holds) > 0 {
 			edited.Pools = append(edited.Pools, p)

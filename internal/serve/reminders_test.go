@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestStoredEditsAreLoggedWhenTheyTakeEffectAgain(t *testing.T) {
@@ -21,10 +21,10 @@ pools: { fn: { nodes: [ %s ], health: { probe: none } } }
 	const a, both = `"a=unix:/none/a"`, `"a=unix:/none/a", "b=unix:/none/b"`
 	const undrain, remove = `undo="roost nodes undrain b"`, `undo="roost nodes rm api`
 	lb := start(t, conf(both), testOptions{})
-	changes := []roost.Change{roost.SetHold{Pool: "fn", Node: "b", Hold: roost.Hold{Kind: roost.Draining}}}
+	changes := []core.Change{core.SetHold{Pool: "fn", Node: "b", Hold: core.Hold{Kind: core.Draining}}}
 	for i := range maxReminders + 2 {
 		name := fmt.Sprint("api", i)
-		changes = append(changes, roost.AddNode{Pool: "fn", Node: roost.Node{ID: roost.NodeID(name), Addr: "unix:/none/" + name, Weight: roost.WeightOne}})
+		changes = append(changes, core.AddNode{Pool: "fn", Node: core.Node{ID: core.NodeID(name), Addr: "unix:/none/" + name, Weight: core.WeightOne}})
 	}
 	for _, c := range changes {
 		if _, err := lb.Change(t.Context(), c, nil); err != nil {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/memory"
 	"roost/internal/machine/systemd"
 	"roost/internal/machine/upgrade"
@@ -65,7 +65,7 @@ func (b *Balancer) start() error {
 		err = cmp.Or(err, b.control.List(b.support.ctx, l))
 	}
 	if err == nil {
-		err = b.configure(&roost.Config{}, b.pending.cfg)
+		err = b.configure(&core.Config{}, b.pending.cfg)
 	}
 	if err == nil {
 		b.restoreChoices()
@@ -80,7 +80,7 @@ func (b *Balancer) start() error {
 	if b.o.Parent != nil {
 		err := b.applyServices(b.pending)
 		if err == nil { // there may be new service instances
-			err = b.publishConfig(b.pending.cfg, b.services.Nodes(&roost.Config{}, b.pending.cfg))
+			err = b.publishConfig(b.pending.cfg, b.services.Nodes(&core.Config{}, b.pending.cfg))
 		}
 		if err != nil {
 			b.log.Error("failed to apply the service configuration after the upgrade; retrying", "error", err)

@@ -21,7 +21,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/admin"
 	"roost/internal/admin/logging"
 	"roost/internal/admin/view"
@@ -29,6 +28,7 @@ import (
 	"roost/internal/cluster/peers"
 	"roost/internal/cluster/relay"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
 	"roost/internal/machine/idle"
@@ -51,23 +51,23 @@ type Options struct {
 	LogTo io.Writer
 	// Load rereads the configuration for a reload. If it is nil, a reload keeps the configuration
 	// and rereads only certificates and the admin token.
-	Load func() (*roost.Config, config.Diagnostics, error)
+	Load func() (*core.Config, config.Diagnostics, error)
 	// FromFlags means that Load builds the configuration from flags instead of a file.
 	FromFlags bool
 	// Listed holds the initial listings of other node sources, to be included in the first
 	// snapshot. Use List for later updates.
-	Listed []roost.Listing
+	Listed []core.Listing
 	// Record, if not nil, is called on the request path for each finished exchange. It must not
 	// retain the record or any data that the record points to.
-	Record func(*roost.Record)
+	Record func(*core.Record)
 	// Listening, if not nil, is called once the balancer accepts traffic. It receives the name and
 	// actual address of each listener, in configuration order.
-	Listening func([]roost.ListenerStatus)
+	Listening func([]core.ListenerStatus)
 	// Heard and Rendered are passed to [deploy.Options].
 	Heard    func() bool
 	Rendered func(name string, text []byte)
 	// Describe, if not nil, adds the caller's own information to each status.
-	Describe func(*roost.Status)
+	Describe func(*core.Status)
 	// Drain is how long to wait for requests in flight after the context is done. 0 means
 	// DefaultDrain.
 	Drain time.Duration
@@ -108,7 +108,7 @@ var ErrCut = errors.New("drain deadline passed with connections still open")
 
 // Run serves cfg until ctx is done, and then drains. It returns early with an error if the balancer
 // cannot start.
-func Run(ctx context.Context, cfg *roost.Config, o Options) error {
+func Run(ctx context.Context, cfg *core.Config, o Options) error {
 	b, err := Open(cfg, o)
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func Run(ctx context.Context, cfg *roost.Config, o Options) error {
 // before it returns.
 type Balancer struct {
 	o           Options
-	startConfig *roost.Config  // configuration at startup; some settings cannot change later
+	startConfig *core.Config   // configuration at startup; some settings cannot change later
 	pending     *pendingConfig // resources opened by Open, which Run installs
 	lifecycle
 	activity *idle.Activity // noted for traffic, new snapshots, and changes of condition
@@ -131,7 +131,7 @@ type Balancer struct {
 	access accessLog
 	spans  atomic.Pointer[tracing.Exporter] // nil until a configuration enables tracing
 
-	snapshot atomic.Pointer[roost.Snapshot]
+	snapshot atomic.Pointer[core.Snapshot]
 	control  *control.Loop
 	prober   *probe.Prober
 	engine   engine
@@ -198,12 +198,12 @@ type lifecycle struct {
 
 // edits holds operators' edits and the initial listings of other node sources.
 type edits struct {
-	stored *roost.Edits    // guarded by changeLock
-	listed []roost.Listing // listings at startup
-	served atomic.Pointer[roost.Edits]
+	stored *core.Edits    // guarded by changeLock
+	listed []core.Listing // listings at startup
+	served atomic.Pointer[core.Edits]
 	// given holds the edits served to peers. It is set before control applies them, because peers
 	// then request them immediately.
-	given  atomic.Pointer[roost.Edits]
+	given  atomic.Pointer[core.Edits]
 	missed atomic.Bool // a peer's change was detected while changeLock was held
 }
 
@@ -213,7 +213,7 @@ type inUse struct {
 	claimed []listen.Socket  // inherited sockets not yet passed to local services; guarded by changeLock
 
 	mu        sync.Mutex // guards the fields below, and conf and retired of each listener
-	cfg       *roost.Config
+	cfg       *core.Config
 	listeners []*listener // in configuration order, followed by retired listeners
-	reloaded  roost.ReloadStatus
+	reloaded  core.ReloadStatus
 }

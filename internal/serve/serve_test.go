@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 )
 
 // node is a real HTTP server that counts the calls it gets.
@@ -39,11 +39,11 @@ func balance(t *testing.T, f config.Flags, log io.Writer) (addrs []string, stop 
 		t.Fatal(b.String())
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	up := make(chan []roost.ListenerStatus, 1)
+	up := make(chan []core.ListenerStatus, 1)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- Run(ctx, cfg, Options{Version: "test", LogTo: log, Drain: 5 * time.Second,
-			Listening: func(ls []roost.ListenerStatus) { up <- ls }})
+			Listening: func(ls []core.ListenerStatus) { up <- ls }})
 	}()
 	var once sync.Once
 	var err error

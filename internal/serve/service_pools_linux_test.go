@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
 	"roost/internal/services/supervisor"
@@ -55,9 +55,9 @@ func (lb *testBalancer) starts() map[string]int {
 	return starts
 }
 
-func (lb *testBalancer) awaitShop(state string) roost.ServiceStatus {
+func (lb *testBalancer) awaitShop(state string) core.ServiceStatus {
 	lb.t.Helper()
-	s := lb.await("the service is "+state, func(s roost.Status) bool { return len(s.Services) == 1 && s.Services[0].State == state })
+	s := lb.await("the service is "+state, func(s core.Status) bool { return len(s.Services) == 1 && s.Services[0].State == state })
 	return s.Services[0]
 }
 
@@ -118,7 +118,7 @@ func TestKeysKeepTheirInstance(t *testing.T) {
 func TestSomeInstancesAlwaysRun(t *testing.T) {
 	t.Parallel()
 	lb := start(t, byKey(t, "2-3"), testOptions{})
-	lb.await("two run", func(s roost.Status) bool {
+	lb.await("two run", func(s core.Status) bool {
 		return len(s.Services) == 1 && s.Services[0].State == "running" && s.Services[0].Instances == 2
 	})
 	if starts := lb.starts(); !maps.Equal(starts, map[string]int{"shop-1": 1, "shop-2": 1, "shop-3": 0}) {
@@ -141,7 +141,7 @@ func TestBalancerRespondsForInstanceThatCannotStart(t *testing.T) {
 			t.Errorf("%s: %s %v", method, resp.Status, resp.Header)
 		}
 	}
-	s := lb.await("it says why", func(s roost.Status) bool { return len(s.Services) == 1 && s.Services[0].Problem != "" })
+	s := lb.await("it says why", func(s core.Status) bool { return len(s.Services) == 1 && s.Services[0].Problem != "" })
 	if p := s.Services[0].Problem; !strings.HasPrefix(p, "instance ") || !strings.HasSuffix(p, "last output: Cannot find module 'express'") {
 		t.Error(p)
 	}

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
 
 // ServiceLogs writes the output of a local service's programs to the writer. See
 // services.Services.Logs.
-func (b *Balancer) ServiceLogs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
+func (b *Balancer) ServiceLogs(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error {
 	return b.services.Logs(ctx, id, lines, follow, to)
 }
 
@@ -36,7 +36,7 @@ func (b *Balancer) applyServices(next *pendingConfig) error {
 	given, leaving, beside := slices.Clone(b.inUse.claimed), []*listener{}, []*listener{}
 	for _, l := range next.retire {
 		taken := func(how func(a, b string) bool) bool {
-			return l.socket != nil && slices.ContainsFunc(next.cfg.Listeners, func(c roost.Listener) bool { return c.Service != "" && how(c.Address, l.conf.Address) })
+			return l.socket != nil && slices.ContainsFunc(next.cfg.Listeners, func(c core.Listener) bool { return c.Service != "" && how(c.Address, l.conf.Address) })
 		}
 		if taken(listen.SameAddress) {
 			leaving = append(leaving, l)
@@ -102,7 +102,7 @@ const servicesPause = 2 * time.Second
 
 // retryServices reapplies cfg, which is already in use, until the supervisor accepts its services
 // or another configuration replaces it.
-func (b *Balancer) retryServices(ctx context.Context, cfg *roost.Config) {
+func (b *Balancer) retryServices(ctx context.Context, cfg *core.Config) {
 	for done := false; !done; {
 		select {
 		case <-time.After(servicesPause):
@@ -157,7 +157,7 @@ func (b *Balancer) resume(l *listener, ln net.Listener) {
 
 // refuse makes the engine respond on ln for a local service whose program cannot start. The
 // listener's view in the snapshot has no routes, and yields an error response instead.
-func (b *Balancer) refuse(id roost.ServiceID, ln net.Listener) (stop func()) {
+func (b *Balancer) refuse(id core.ServiceID, ln net.Listener) (stop func()) {
 	all := b.allListeners()
 	i := slices.IndexFunc(all, func(l *listener) bool { return l.conf.Service == id })
 	if i < 0 {

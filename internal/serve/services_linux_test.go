@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/services/supervisor"
 )
@@ -99,7 +99,7 @@ func nodejs(t *testing.T) string {
 func (lb *testBalancer) awaitService(what string, ok func(supervisor.Status) bool) supervisor.Status {
 	lb.t.Helper()
 	var found supervisor.Status
-	lb.await(what, func(roost.Status) bool {
+	lb.await(what, func(core.Status) bool {
 		for _, s := range lb.services.States() {
 			if s.ID == "shop" && ok(s) {
 				found = s
@@ -297,7 +297,7 @@ func TestKilledSupervisorIsReplaced(t *testing.T) {
 	killed := lb.services.Client()
 	killSupervisor(t, dir)
 	lb.log.await(0, "the service supervisor exited; starting a new one")
-	lb.await("another supervisor runs", func(roost.Status) bool { return lb.services.Client() != killed })
+	lb.await("another supervisor runs", func(core.Status) bool { return lb.services.Client() != killed })
 	lb.awaitService("it is there again", func(s supervisor.Status) bool { return s.Problem == "" })
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("got %q", body)
@@ -371,7 +371,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 	first.Process.Kill()
 	first.Wait()
 	lb.log.await(0, "the service supervisor exited; it is managed externally and must be started again")
-	lb.await("its services say so", func(s roost.Status) bool {
+	lb.await("its services say so", func(s core.Status) bool {
 		return len(s.Services) == 1 && strings.Contains(s.Services[0].Problem, "supervisor")
 	})
 	unit()

@@ -17,8 +17,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -75,8 +75,8 @@ func TestNodesComeFromDNSWhileTrafficGoesOn(t *testing.T) {
 	source := "srv:_http._tcp.api.internal?server=" + z.address
 	conf := fmt.Sprintf("listeners: { web: { address: %q } }\npools: { api: { nodes: [ %%q ] } }\nstate: %s\nstore: memory\nadmin: off\n", porttest.Free(t), state(t))
 	lb := start(t, fmt.Sprintf(conf, source), testOptions{})
-	nodes := func(want string) func(roost.Status) bool {
-		return func(s roost.Status) bool {
+	nodes := func(want string) func(core.Status) bool {
+		return func(s core.Status) bool {
 			var names []string
 			for _, n := range s.Pools[0].Nodes {
 				names = append(names, string(n.ID))
@@ -104,7 +104,7 @@ func TestNodesComeFromDNSWhileTrafficGoesOn(t *testing.T) {
 	z.set(map[string]string{"b": b, "c": c})
 	lb.await("one came and one went", nodes("b.internal c.internal"))
 	z.stop()
-	s = lb.await("DNS is away", func(s roost.Status) bool { return s.Pools[0].Sources[0].SilentSince != nil })
+	s = lb.await("DNS is away", func(s core.Status) bool { return s.Pools[0].Sources[0].SilentSince != nil })
 	if from := s.Pools[0].Sources[0]; !nodes("b.internal c.internal")(s) || from.Nodes != 2 || from.Problem == "" {
 		t.Errorf("status: %+v", s.Pools[0])
 	}
@@ -129,7 +129,7 @@ func TestSourcesKeepRunningAfterRefusedReload(t *testing.T) {
 	lb := start(t, fmt.Sprintf(conf, "srv:_http._tcp.api.internal?server="+z.address), testOptions{})
 	lb.write(fmt.Sprintf(conf, "127.0.0.1:2"))
 	load := lb.o.Load
-	lb.o.Load = func() (*roost.Config, config.Diagnostics, error) {
+	lb.o.Load = func() (*core.Config, config.Diagnostics, error) {
 		cfg, diags, err := load()
 		cfg.Pools = append(cfg.Pools, cfg.Pools[0])
 		return cfg, diags, err
@@ -138,7 +138,7 @@ func TestSourcesKeepRunningAfterRefusedReload(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	z.set(map[string]string{"b": "127.0.0.1:3"})
-	lb.await("it follows the source", func(s roost.Status) bool {
+	lb.await("it follows the source", func(s core.Status) bool {
 		return len(s.Pools[0].Nodes) == 1 && s.Pools[0].Nodes[0].ID == "b.internal" && len(s.Pools[0].Sources) == 1
 	})
 }
@@ -267,7 +267,7 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	await := func(when string, want ...string) {
 		t.Helper()
 		slices.Sort(want)
-		lb.await(when, func(s roost.Status) bool {
+		lb.await(when, func(s core.Status) bool {
 			for _, p := range s.Pools {
 				var have []string
 				for _, n := range p.Nodes {
@@ -312,8 +312,8 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	await("one went", nodes[:3]...)
 	r.set(func() { r.away = true })
 	server.CloseClientConnections()
-	lb.await("away", func(s roost.Status) bool {
-		return !slices.ContainsFunc(s.Pools, func(p roost.PoolStatus) bool { return p.Sources[0].SilentSince == nil })
+	lb.await("away", func(s core.Status) bool {
+		return !slices.ContainsFunc(s.Pools, func(p core.PoolStatus) bool { return p.Sources[0].SilentSince == nil })
 	})
 	await("away", nodes[:3]...)
 	r.set(func() { r.away, r.nodes = false, nodes[2:] })

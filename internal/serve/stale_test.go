@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 )
 
@@ -26,10 +26,10 @@ func TestUnusableRenewedCertificateIsReportedUntilFixed(t *testing.T) {
 		t.Errorf("%+v", s.StaleFiles)
 	}
 	put(t, filepath.Join(dir, "crt"), ca.PEM[:100])
-	s := lb.await("both listeners tell", func(s roost.Status) bool { return len(s.StaleFiles) == 2 })
+	s := lb.await("both listeners tell", func(s core.Status) bool { return len(s.StaleFiles) == 2 })
 	if s.StaleFiles[0].Listener != "web" || s.StaleFiles[1].Listener != "admin" || len(s.Listeners[0].Certificates) != 1 {
 		t.Errorf("%+v", s.StaleFiles)
 	}
 	renew()
-	lb.await("nothing is stale", func(s roost.Status) bool { return len(s.StaleFiles) == 0 })
+	lb.await("nothing is stale", func(s core.Status) bool { return len(s.StaleFiles) == 0 })
 }

@@ -6,20 +6,20 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
 
-func (b *Balancer) config() *roost.Config {
+func (b *Balancer) config() *core.Config {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
 	return b.inUse.cfg
 }
 
 // Status returns control's status, extended with the state of the other components.
-func (b *Balancer) Status() roost.Status {
+func (b *Balancer) Status() core.Status {
 	s := b.control.Status()
 	s.Version, s.Started, s.PID, s.Draining = b.o.Version, b.started, os.Getpid(), b.draining.Load()
 	s.Ready = b.ready() == nil
@@ -52,12 +52,12 @@ func (b *Balancer) Status() roost.Status {
 
 // listenerStatus returns the status of the configured listeners, followed by retired listeners that
 // still have connections.
-func (b *Balancer) listenerStatus() []roost.ListenerStatus {
+func (b *Balancer) listenerStatus() []core.ListenerStatus {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
-	ls := make([]roost.ListenerStatus, len(b.inUse.listeners))
+	ls := make([]core.ListenerStatus, len(b.inUse.listeners))
 	for i, l := range b.inUse.listeners {
-		ls[i] = roost.ListenerStatus{Name: l.conf.Name, Address: b.services.Address(l.conf.Service, l.address()), Retired: l.retired,
+		ls[i] = core.ListenerStatus{Name: l.conf.Name, Address: b.services.Address(l.conf.Service, l.address()), Retired: l.retired,
 			ServedBy: l.conf.ServedBy, TLS: l.conf.TLS != nil}
 		b.engine.DescribeListener(l.id, &l.conf.Settings, &ls[i])
 		if certs := l.tls.Certs(); certs != nil {
@@ -87,7 +87,7 @@ func (b *Balancer) open() (n int64) {
 
 // staleFiles returns the TLS files of traffic and admin listeners that have changed and are now
 // unusable.
-func (b *Balancer) staleFiles() (all []roost.StaleFile) {
+func (b *Balancer) staleFiles() (all []core.StaleFile) {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
 	add := func(listener string, t *listen.TLSState) {
@@ -145,7 +145,7 @@ func (b *Balancer) Explain(q api.Request) (api.Explanation, error) {
 }
 
 // Key returns the current placement of a key.
-func (b *Balancer) Key(pool roost.PoolID, key string) (api.Key, error) {
+func (b *Balancer) Key(pool core.PoolID, key string) (api.Key, error) {
 	if s := b.snapshot.Load(); s != nil {
 		return explain.Key(s, pool, key)
 	}
@@ -153,13 +153,13 @@ func (b *Balancer) Key(pool roost.PoolID, key string) (api.Key, error) {
 }
 
 // Table returns a pool's table. If rows is set, it includes the homes of every slot.
-func (b *Balancer) Table(pool roost.PoolID, rows bool) (api.Table, error) {
+func (b *Balancer) Table(pool core.PoolID, rows bool) (api.Table, error) {
 	s := b.snapshot.Load()
 	if s == nil {
 		return api.Table{}, errNoTable
 	}
 	t, err := explain.Table(s, pool, rows)
-	var conf []roost.PinIntent
+	var conf []core.PinIntent
 	for _, p := range b.config().Pools {
 		if p.ID == pool {
 			conf = p.Intent.Pins
@@ -172,7 +172,7 @@ func (b *Balancer) Table(pool roost.PoolID, rows bool) (api.Table, error) {
 
 // explainPins annotates pins, which must be sorted by key, with the requested nodes or homes and
 // with the origin of the request.
-func explainPins(pins []api.Pin, intents []roost.PinIntent, by string) {
+func explainPins(pins []api.Pin, intents []core.PinIntent, by string) {
 	for _, in := range intents {
 		i, found := slices.BinarySearchFunc(pins, in.Key, func(p api.Pin, key string) int { return strings.Compare(p.Key, key) })
 		if found {

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
 
@@ -83,12 +83,12 @@ func TestAListenerThatIsRetiredAsSoonAsItIsServedIsClosed(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
-	for i := range roost.ListenerID(20) {
+	for i := range core.ListenerID(20) {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := &listener{id: 1 + i, socket: listen.Track(ln), tls: listen.NewTLSState(), conf: &roost.Listener{Name: "short"}, retired: true}
+		l := &listener{id: 1 + i, socket: listen.Track(ln), tls: listen.NewTLSState(), conf: &core.Listener{Name: "short"}, retired: true}
 		lb.serve(l)
 		lb.engine.Retire(l.id)
 		// Dialling would prove nothing: another test may get the port, or fork a child that has the socket until it execs.
@@ -154,7 +154,7 @@ func TestChangeWaitingOnUpgradeProceedsOnlyIfUpgradeFails(t *testing.T) {
 	waits := make(chan error, 1)
 	go func() { waits <- lb.Balancer.waitForLock(t.Context()) }()
 	close(lb.replaced)
-	if c, ok := (<-waits).(*roost.ChangeError); !ok || c.Code != roost.CodeEnding {
+	if c, ok := (<-waits).(*core.ChangeError); !ok || c.Code != core.CodeEnding {
 		t.Errorf("who waits when another process serves: %v", c)
 	}
 }

@@ -4,19 +4,19 @@ import (
 	"cmp"
 	"os"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/traffic/tracing"
 )
 
 // startTracing creates the span exporter when a configuration first enables tracing. The exporter
 // then runs for the life of the process.
-func (b *Balancer) startTracing(cfg *roost.Config) {
+func (b *Balancer) startTracing(cfg *core.Config) {
 	if cfg.Tracing.Endpoint == "" || b.spans.Load() != nil {
 		return
 	}
 	host, _ := os.Hostname() // on error, spans have no instance name
-	e := tracing.New(tracing.Options{Settings: func() roost.Tracing { return b.config().Tracing }, Version: b.o.Version,
+	e := tracing.New(tracing.Options{Settings: func() core.Tracing { return b.config().Tracing }, Version: b.o.Version,
 		Instance: cmp.Or(string(b.startConfig.Gossip.Member), host), Log: b.log, Every: b.activity.Every})
 	b.spans.Store(e)
 	b.support.start("tracing", e.Run)
@@ -30,7 +30,7 @@ func (b *Balancer) logTracingHint() {
 }
 
 // trace handles a sampled exchange. It runs on the request path.
-func (b *Balancer) trace(r *roost.Record, t *roost.Trace) {
+func (b *Balancer) trace(r *core.Record, t *core.Trace) {
 	b.spans.Load().Add(r, t, b.snapshot.Load().Listener(r.Listener).Name)
 }
 

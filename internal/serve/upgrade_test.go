@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
@@ -93,12 +93,12 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 	dir := state(t)
 	web, admin := porttest.Free(t), porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ n=%s, m=%s ], health: { probe: none } } }\nstate: %s\nadmin: { listen: %s }\n", web, node, twin, dir, admin))
-	lb.change(roost.SetWeight{Pool: "fn", Node: "n", Weight: 3000})
+	lb.change(core.SetWeight{Pool: "fn", Node: "n", Weight: 3000})
 	homes := lb.homes("fn")
 	tunnel, busy := dial(t, web), dial(t, web)
 	tunnel.upgrade("/ws")
 	busy.ask("/slow")
-	lb.await("the request is at its node", func(s roost.Status) bool { return s.Listeners[0].Connections == 2 && s.Pools[0].InFlight >= 1 })
+	lb.await("the request is at its node", func(s core.Status) bool { return s.Listeners[0].Connections == 2 && s.Pools[0].InFlight >= 1 })
 
 	// Clients that never stop.
 	stop := make(chan struct{})
@@ -141,7 +141,7 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 	}
 
 	// The socket is the new process's at once, and it knows what the old one knew.
-	var st roost.Status
+	var st core.Status
 	if socket.do("GET", "/api/v1/status", "", &st); st.Version != "child" || st.Revision != 1 || !st.Ready {
 		t.Errorf("the new process: %+v", st)
 	}
@@ -157,7 +157,7 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 			break
 		}
 	}
-	if _, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != roost.CodeEnding {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != core.CodeEnding {
 		t.Errorf("a change in the old process: %v", err)
 	}
 	close(stop)
@@ -248,7 +248,7 @@ func TestFailedUpgradeChangesNothingAndReportsCause(t *testing.T) {
 	if body, closes := conn.get("/y"); body != "n /y" || closes {
 		t.Errorf("traffic: %q, closes %v", body, closes)
 	}
-	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
+	lb.change(core.SetHomes{Pool: "fn", Homes: 2})
 	if status := overSocket(t, dir+"/roost.sock").do("GET", "/api/v1/status", "", nil); status != 200 {
 		t.Errorf("the socket: %d", status)
 	}
@@ -266,11 +266,11 @@ func TestFailedUpgradeChangesNothingAndReportsCause(t *testing.T) {
 func TestAnUpgradeThatWouldForgetChangesIsRefused(t *testing.T) {
 	t.Parallel()
 	lb := upgradable(t, fmt.Sprintf(onePool, "127.0.0.1:1"))
-	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
+	lb.change(core.SetHomes{Pool: "fn", Homes: 2})
 	if _, err := lb.Upgrade(t.Context()); err == nil || !strings.Contains(err.Error(), "memory") {
 		t.Errorf("upgrade: %v", err)
 	}
-	if rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 1}); rev != 2 {
+	if rev := lb.change(core.SetHomes{Pool: "fn", Homes: 1}); rev != 2 {
 		t.Errorf("revision %d", rev)
 	}
 }

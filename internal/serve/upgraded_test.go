@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/place"
@@ -27,7 +27,7 @@ func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {
 	tunnel, busy := dial(t, web), dial(t, web)
 	tunnel.upgrade("/ws")
 	busy.ask("/slow")
-	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].InFlight == 1 })
+	lb.await("the request is at its node", func(s core.Status) bool { return s.Pools[0].InFlight == 1 })
 	up, err := lb.Upgrade(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {
 	endChild(t, dir+"/roost.sock", up.PID)
 
 	socket := overSocket(t, dir+"/roost.sock")
-	var s roost.Status
+	var s core.Status
 	socket.do("GET", "/api/v1/status", "", &s)
 	if n := s.Pools[0].Nodes[0]; s.Version != "child" || n.Connections != 1 || n.InFlight != 1 || s.Pools[0].InFlight != 1 || s.Listeners[0].Connections != 2 {
 		t.Errorf("the new process counts %+v, %+v", s.Pools[0], s.Listeners)
@@ -54,7 +54,7 @@ func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {
 	tunnel.Close()
 	lb.log.await(0, "the last connection from before the upgrade has ended")
 	for s.Pools[0].InFlight+s.Pools[0].Nodes[0].Connections+s.Listeners[0].Connections > 0 { // until its process has ended
-		s = roost.Status{}
+		s = core.Status{}
 		socket.do("GET", "/api/v1/status", "", &s)
 	}
 }
@@ -65,7 +65,7 @@ type read struct {
 	times atomic.Int64
 }
 
-func (r *read) Published(ctx context.Context, has func(roost.Digest) bool) (*roost.Manifest, map[roost.Digest][]byte, error) {
+func (r *read) Published(ctx context.Context, has func(core.Digest) bool) (*core.Manifest, map[core.Digest][]byte, error) {
 	r.times.Add(1)
 	return r.sharedStore.Published(ctx, has)
 }
@@ -88,15 +88,15 @@ func TestAnOlderProcessLeavesTheSharedStoreAlone(t *testing.T) {
 	// Another balancer leads, and changes a table.
 	var l store.Lease
 	for l == (store.Lease{}) { // until the old process has given the lease back
-		l, _ = s.Lead(t.Context(), store.Bid{By: roost.Incarnation{9}, Above: 100, For: time.Minute})
+		l, _ = s.Lead(t.Context(), store.Bid{By: core.Incarnation{9}, Above: 100, For: time.Minute})
 	}
-	b, err := place.Build(nil, place.Input{Pool: "fn", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3}, Nodes: []roost.Node{nodeAt("a", "127.0.0.1:1")}})
+	b, err := place.Build(nil, place.Input{Pool: "fn", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3}, Nodes: []core.Node{nodeAt("a", "127.0.0.1:1")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.Epoch = roost.Epoch{Era: 1, Term: l.Term, Seq: 1}
-	m := &roost.Manifest{Epoch: b.Epoch, Tables: map[roost.PoolID]roost.Digest{"fn": b.Digest}}
-	if err := s.Publish(t.Context(), l, m, map[roost.Digest][]byte{b.Digest: place.Encode(b)}); err != nil {
+	b.Epoch = core.Epoch{Era: 1, Term: l.Term, Seq: 1}
+	m := &core.Manifest{Epoch: b.Epoch, Tables: map[core.PoolID]core.Digest{"fn": b.Digest}}
+	if err := s.Publish(t.Context(), l, m, map[core.Digest][]byte{b.Digest: place.Encode(b)}); err != nil {
 		t.Fatal(err)
 	}
 	before := s.times.Load()

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	apiclient "roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 func shortSocketPath(t testing.TB) string {
@@ -42,7 +42,7 @@ func startViewed(t testing.TB, pool string) (lb *testBalancer, operator *apiclie
 
 func awaitView(lb *testBalancer, operator *apiclient.Client, what string, ok func(*api.View) bool) (v *api.View) {
 	lb.t.Helper()
-	lb.await(what, func(roost.Status) bool {
+	lb.await(what, func(core.Status) bool {
 		var err error
 		if v, err = operator.View(lb.t.Context(), api.Screen{Pool: ""}); err != nil {
 			lb.t.Fatal(err)
@@ -79,7 +79,7 @@ func TestCameHomeShareMatchesClientCount(t *testing.T) {
 			}
 			served[body] = true
 		}
-		lb.await("the counters equal the client's", func(roost.Status) bool {
+		lb.await("the counters equal the client's", func(core.Status) bool {
 			lb.view.View(api.Screen{Pool: "fn"}) // collects at once
 			n := lb.view.Counts("fn")
 			return n.First == keys && n.Home == home && n.Gone == cold && n.Busy+n.Moved == 0
@@ -92,7 +92,7 @@ func TestCameHomeShareMatchesClientCount(t *testing.T) {
 	began := time.Now()
 	had := round().Nodes[2].Warm
 	victim.Close()
-	shares := []*roost.CameHome{round().Totals.CameHome, lb.Status().Pools[0].CameHome}
+	shares := []*core.CameHome{round().Totals.CameHome, lb.Status().Pools[0].CameHome}
 	for _, got := range shares {
 		if want := home / (home + cold); got == nil || got.About || math.Abs(got.Share-want) > 0.01 || math.Abs(got.Gone-(1-want)) > 0.01 {
 			t.Errorf("%+v after %v, want a share of %.4f", got, time.Since(began), want)
@@ -125,7 +125,7 @@ func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
 	lb, operator, _ := startViewed(t, "{ nodes: [ "+a+" ] }")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if p, ok := errors.AsType[*apiclient.Problem](operator.FollowView(ctx, api.Screen{Pool: "no&ne"}, nil)); !ok || p.Problem.Code != roost.CodeNoPool {
+	if p, ok := errors.AsType[*apiclient.Problem](operator.FollowView(ctx, api.Screen{Pool: "no&ne"}, nil)); !ok || p.Problem.Code != core.CodeNoPool {
 		t.Errorf("of a pool that is not there: %v", p)
 	}
 	c, ended := dial(t, lb.addr("web")), errors.New("no change came")

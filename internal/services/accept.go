@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/supervisor"
 )
 
@@ -16,7 +16,7 @@ import (
 // listener. Only the goroutine of Services.watch uses it.
 type acceptors struct {
 	s   *Services
-	all map[roost.ServiceID]acceptor
+	all map[core.ServiceID]acceptor
 }
 
 type acceptor struct {

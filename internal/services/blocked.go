@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/supervisor"
 )
 
@@ -17,13 +17,13 @@ import (
 // blockedPause is the interval between attempts to open the addresses of blocked services.
 const blockedPause = 2 * time.Second
 
-func anyService(roost.ServiceID) bool { return true }
+func anyService(core.ServiceID) bool { return true }
 
 // applyExcept applies the wanted services. It leaves out a service whose address cannot be opened
 // if mayBlock returns true for it. The caller holds s.telling.
-func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted []roost.Service, given []supervisor.Listener,
-	mayBlock func(roost.ServiceID) bool) ([]supervisor.Listener, error) {
-	problems := map[roost.ServiceID]supervisor.Status{}
+func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted []core.Service, given []supervisor.Listener,
+	mayBlock func(core.ServiceID) bool) ([]supervisor.Listener, error) {
+	problems := map[core.ServiceID]supervisor.Status{}
 	for wanted = slices.Clone(wanted); ; {
 		released, err := c.Apply(ctx, wanted, given)
 		if err == nil {
@@ -34,7 +34,7 @@ func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted
 		if !ok || !mayBlock(failed.Service) {
 			return nil, err
 		}
-		i := slices.IndexFunc(wanted, func(w roost.Service) bool { return w.ID == failed.Service })
+		i := slices.IndexFunc(wanted, func(w core.Service) bool { return w.ID == failed.Service })
 		if i < 0 || len(wanted[i].Listeners) == 0 {
 			return nil, err
 		}
@@ -45,7 +45,7 @@ func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted
 }
 
 // setBlocked records which services are blocked, and logs the changes.
-func (s *Services) setBlocked(problems map[roost.ServiceID]supervisor.Status) {
+func (s *Services) setBlocked(problems map[core.ServiceID]supervisor.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id := range s.blocked {
@@ -53,7 +53,7 @@ func (s *Services) setBlocked(problems map[roost.ServiceID]supervisor.Status) {
 			delete(s.states, id)
 		}
 	}
-	s.blocked = map[roost.ServiceID]bool{} // a new map, because Apply reads the old one without the lock
+	s.blocked = map[core.ServiceID]bool{} // a new map, because Apply reads the old one without the lock
 	for id, status := range problems {
 		s.blocked[id] = true
 		if s.states[id].Problem != status.Problem {

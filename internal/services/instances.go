@@ -10,11 +10,11 @@ import (
 	"slices"
 	"sync"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // instances returns the instance IDs of a service that a pool uses, or nil for other services.
-func (s *Services) instances(id roost.ServiceID) (all []roost.ServiceID) {
+func (s *Services) instances(id core.ServiceID) (all []core.ServiceID) {
 	for _, w := range s.configured() {
 		if name, instance := serviceOf(w.ID); name == id && instance != "" {
 			all = append(all, w.ID)
@@ -25,16 +25,16 @@ func (s *Services) instances(id roost.ServiceID) (all []roost.ServiceID) {
 
 // commandTargets returns the supervisor's IDs to which an operator's command for a service applies.
 // A restart applies to the instances that are not stopped, or to all instances if all are stopped.
-func (s *Services) commandTargets(id roost.ServiceID, what string) []roost.ServiceID {
+func (s *Services) commandTargets(id core.ServiceID, what string) []core.ServiceID {
 	all := s.instances(id)
 	if len(all) == 0 {
-		return []roost.ServiceID{id}
+		return []core.ServiceID{id}
 	}
 	if what == "restart" {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		stopped := func(one roost.ServiceID) bool { return s.states[one].State == "stopped" }
-		if !slices.ContainsFunc(all, func(one roost.ServiceID) bool { return !stopped(one) }) {
+		stopped := func(one core.ServiceID) bool { return s.states[one].State == "stopped" }
+		if !slices.ContainsFunc(all, func(one core.ServiceID) bool { return !stopped(one) }) {
 			return all
 		}
 		return slices.DeleteFunc(all, stopped)
@@ -43,8 +43,8 @@ func (s *Services) commandTargets(id roost.ServiceID, what string) []roost.Servi
 }
 
 // mergeStatuses combines the statuses of each service's instances into one status per service.
-func mergeStatuses(all []roost.ServiceStatus) (services []roost.ServiceStatus) {
-	byService := map[roost.ServiceID][]roost.ServiceStatus{}
+func mergeStatuses(all []core.ServiceStatus) (services []core.ServiceStatus) {
+	byService := map[core.ServiceID][]core.ServiceStatus{}
 	for _, s := range all {
 		name, instance := serviceOf(s.ID)
 		if instance != "" && s.Problem != "" {
@@ -56,19 +56,19 @@ func mergeStatuses(all []roost.ServiceStatus) (services []roost.ServiceStatus) {
 	for _, list := range byService {
 		services = append(services, sum(list))
 	}
-	slices.SortFunc(services, func(a, b roost.ServiceStatus) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(services, func(a, b core.ServiceStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return services
 }
 
 // sum combines the statuses of one service's instances. The state is taken from an instance in
 // transition, or else from the most active instance.
-func sum(list []roost.ServiceStatus) roost.ServiceStatus {
+func sum(list []core.ServiceStatus) core.ServiceStatus {
 	states := []string{"starting", "draining", "ending", "running", "frozen", "paused", "stopped"}
 	address := list[0].Address
 	if more := len(list) - 1; more > 0 { // the other addresses are listed with the pool's nodes
 		address += fmt.Sprintf(" and %d more", more)
 	}
-	slices.SortStableFunc(list, func(a, b roost.ServiceStatus) int {
+	slices.SortStableFunc(list, func(a, b core.ServiceStatus) int {
 		return cmp.Or(cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State)), a.Since.Compare(b.Since))
 	})
 	all := list[0]
@@ -95,7 +95,7 @@ func sum(list []roost.ServiceStatus) roost.ServiceStatus {
 
 // mergeLogs interleaves the logs of all instances, prefixing each line with the name of its node.
 // It returns when all logs have ended.
-func mergeLogs(ctx context.Context, all []roost.ServiceID, to io.Writer, logs func(context.Context, roost.ServiceID, io.Writer) error) error {
+func mergeLogs(ctx context.Context, all []core.ServiceID, to io.Writer, logs func(context.Context, core.ServiceID, io.Writer) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var mu sync.Mutex // guards to

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // instanceMark separates the service name from the number in an instance's ID. It is valid in file
@@ -17,23 +17,23 @@ import (
 const instanceMark = "@"
 
 // instanceID returns the supervisor's ID for an instance. Instances are numbered from 1.
-func instanceID(id roost.ServiceID, instance int) roost.ServiceID {
-	return id + instanceMark + roost.ServiceID(strconv.Itoa(instance))
+func instanceID(id core.ServiceID, instance int) core.ServiceID {
+	return id + instanceMark + core.ServiceID(strconv.Itoa(instance))
 }
 
 // serviceOf splits id into the configured service and the instance number, which is "" unless a
 // pool uses the service.
-func serviceOf(id roost.ServiceID) (service roost.ServiceID, instance string) {
+func serviceOf(id core.ServiceID) (service core.ServiceID, instance string) {
 	name, instance, _ := strings.Cut(string(id), instanceMark)
-	return roost.ServiceID(name), instance
+	return core.ServiceID(name), instance
 }
 
 // supervised returns the services as the supervisor runs them.
-func supervised(cfg *roost.Config) (all []roost.Service) {
-	instances := map[roost.ServiceID][]roost.ServiceID{}
+func supervised(cfg *core.Config) (all []core.Service) {
+	instances := map[core.ServiceID][]core.ServiceID{}
 	for _, s := range cfg.Services {
-		if !slices.ContainsFunc(cfg.Pools, func(p roost.Pool) bool { return p.Service == s.ID }) {
-			all, instances[s.ID] = append(all, s), []roost.ServiceID{s.ID}
+		if !slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID }) {
+			all, instances[s.ID] = append(all, s), []core.ServiceID{s.ID}
 			continue
 		}
 		for i := 1; i <= s.Max; i++ {
@@ -46,7 +46,7 @@ func supervised(cfg *roost.Config) (all []roost.Service) {
 		}
 	}
 	for i := range all {
-		var ids []roost.ServiceID
+		var ids []core.ServiceID
 		for _, name := range all[i].DependsOn {
 			ids = append(ids, instances[name]...)
 		}
@@ -56,10 +56,10 @@ func supervised(cfg *roost.Config) (all []roost.Service) {
 }
 
 // leavingInstances returns the previously wanted instances that are missing from wanted.
-func (s *Services) leavingInstances(wanted []roost.Service) (all []roost.Service) {
+func (s *Services) leavingInstances(wanted []core.Service) (all []core.Service) {
 	for _, old := range s.configured() {
 		_, instance := serviceOf(old.ID)
-		if instance != "" && !slices.ContainsFunc(wanted, func(w roost.Service) bool { return w.ID == old.ID }) {
+		if instance != "" && !slices.ContainsFunc(wanted, func(w core.Service) bool { return w.ID == old.ID }) {
 			all = append(all, old)
 		}
 	}
@@ -72,10 +72,10 @@ func (s *Services) leavingInstances(wanted []roost.Service) (all []roost.Service
 //
 // Instances are reached over loopback, so only this balancer can use them. Package config rejects
 // such pools in a cluster.
-func (s *Services) Nodes(was, cfg *roost.Config) (all []roost.Listing) {
+func (s *Services) Nodes(was, cfg *core.Config) (all []core.Listing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	hadService := map[roost.PoolID]bool{}
+	hadService := map[core.PoolID]bool{}
 	for i := range was.Pools {
 		if p := &was.Pools[i]; p.Service != "" {
 			hadService[p.ID] = true
@@ -86,15 +86,15 @@ func (s *Services) Nodes(was, cfg *roost.Config) (all []roost.Listing) {
 		if p.Service == "" && !hadService[p.ID] {
 			continue
 		}
-		l := roost.Listing{Source: roost.Source{Kind: "service"}, Pool: p.ID}
-		if at := slices.IndexFunc(cfg.Services, func(s roost.Service) bool { return s.ID == p.Service }); at >= 0 {
+		l := core.Listing{Source: core.Source{Kind: "service"}, Pool: p.ID}
+		if at := slices.IndexFunc(cfg.Services, func(s core.Service) bool { return s.ID == p.Service }); at >= 0 {
 			service := &cfg.Services[at]
 			for i := 1; i <= service.Max; i++ {
 				address := s.states[instanceID(service.ID, i)].Address
 				if address == "" { // not listening yet, but list the node anyway so that it keeps its keys
 					address = fmt.Sprintf("unix:/%s", service.Node(i))
 				}
-				l.Nodes = append(l.Nodes, roost.Node{ID: service.Node(i), Addr: address, Weight: roost.WeightOne, Sleeps: true})
+				l.Nodes = append(l.Nodes, core.Node{ID: service.Node(i), Addr: address, Weight: core.WeightOne, Sleeps: true})
 			}
 		}
 		all = append(all, l)

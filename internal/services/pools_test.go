@@ -10,30 +10,30 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/supervisor"
 )
 
-func config(service roost.ServiceID) *roost.Config {
-	return &roost.Config{Pools: []roost.Pool{{ID: "web", Service: service}},
-		Services: []roost.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop", Min: 1, Max: 2}}}
+func config(service core.ServiceID) *core.Config {
+	return &core.Config{Pools: []core.Pool{{ID: "web", Service: service}},
+		Services: []core.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop", Min: 1, Max: 2}}}
 }
 
 func TestPoolInstancesMapToServicesAndNodes(t *testing.T) {
-	want := []roost.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop@1", Min: 1, Max: 1}, {ID: "shop@2", Max: 1}}
+	want := []core.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop@1", Min: 1, Max: 1}, {ID: "shop@2", Max: 1}}
 	if got := supervised(config("shop")); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v", got)
 	}
-	s := Services{states: map[roost.ServiceID]supervisor.Status{"shop@1": {Address: "127.0.0.1:4001"}}}
-	source := roost.Source{Kind: "service"}
-	nodes := []roost.Node{{ID: "shop-1", Addr: "127.0.0.1:4001", Weight: roost.WeightOne, Sleeps: true}, {ID: "shop-2", Addr: "unix:/shop-2", Weight: roost.WeightOne, Sleeps: true}}
+	s := Services{states: map[core.ServiceID]supervisor.Status{"shop@1": {Address: "127.0.0.1:4001"}}}
+	source := core.Source{Kind: "service"}
+	nodes := []core.Node{{ID: "shop-1", Addr: "127.0.0.1:4001", Weight: core.WeightOne, Sleeps: true}, {ID: "shop-2", Addr: "unix:/shop-2", Weight: core.WeightOne, Sleeps: true}}
 	for _, c := range []struct {
-		was, now roost.ServiceID
-		want     []roost.Listing
+		was, now core.ServiceID
+		want     []core.Listing
 	}{
 		{"", "", nil},
-		{"", "shop", []roost.Listing{{Source: source, Pool: "web", Nodes: nodes}}},
-		{"shop", "", []roost.Listing{{Source: source, Pool: "web"}}},
+		{"", "shop", []core.Listing{{Source: source, Pool: "web", Nodes: nodes}}},
+		{"shop", "", []core.Listing{{Source: source, Pool: "web"}}},
 	} {
 		if got := s.Nodes(config(c.was), config(c.now)); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%q, then %q: %+v", c.was, c.now, got)
@@ -44,13 +44,13 @@ func TestPoolInstancesMapToServicesAndNodes(t *testing.T) {
 func TestInstanceStatusesAreMerged(t *testing.T) {
 	at := time.Unix(1e9, 0)
 	later := at.Add(time.Minute)
-	got := mergeStatuses([]roost.ServiceStatus{
+	got := mergeStatuses([]core.ServiceStatus{
 		{ID: "mail", State: "stopped", Address: ":25"},
 		{ID: "shop@1", State: "stopped", Since: at, Starts: 1, Address: "127.0.0.1:1", Woken: &later, WakeSeconds: 2},
 		{ID: "shop@2", State: "running", Since: later, Starts: 2, Address: "127.0.0.1:2", Instances: 1, Memory: 5, Woken: &at, WakeSeconds: 1},
 		{ID: "shop@3", State: "paused", Since: at, Starts: 3, Address: "127.0.0.1:3", Problem: "no luck", Refusing: true},
 	})
-	want := []roost.ServiceStatus{{ID: "mail", State: "stopped", Address: ":25"},
+	want := []core.ServiceStatus{{ID: "mail", State: "stopped", Address: ":25"},
 		{ID: "shop", State: "running", Since: later, Starts: 6, Address: "127.0.0.1:1 and 2 more", Instances: 1, Memory: 5, Woken: &later, WakeSeconds: 2,
 			Problem: "instance 3: no luck", Refusing: true}}
 	if !reflect.DeepEqual(got, want) {
@@ -62,7 +62,7 @@ func TestMergedLogsKeepLinesIntact(t *testing.T) {
 	var out bytes.Buffer
 	var half sync.WaitGroup
 	half.Add(2)
-	err := mergeLogs(t.Context(), []roost.ServiceID{"shop@1", "shop@2"}, &out, func(_ context.Context, id roost.ServiceID, to io.Writer) error {
+	err := mergeLogs(t.Context(), []core.ServiceID{"shop@1", "shop@2"}, &out, func(_ context.Context, id core.ServiceID, to io.Writer) error {
 		to.Write([]byte("one\nhal"))
 		half.Done()
 		half.Wait()

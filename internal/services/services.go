@@ -26,7 +26,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/services/supervisor"
 )
@@ -42,7 +42,7 @@ type Options struct {
 	Temporary bool
 	// Refuse responds with 503 to connections on a service's listener, until stop is called. If it
 	// is nil, a plain HTTP server is used.
-	Refuse func(id roost.ServiceID, ln net.Listener) (stop func())
+	Refuse func(id core.ServiceID, ln net.Listener) (stop func())
 	// Moved is called when a new supervisor has changed the addresses that Nodes returns. It is
 	// retried if it fails.
 	Moved func(context.Context) error
@@ -66,13 +66,13 @@ type Services struct {
 	mu      sync.Mutex // guards the fields below; never held during a call to the supervisor
 	claimed *os.File   // lock file held by claim, or nil
 	client  *supervisor.Client
-	started bool            // this process started the supervisor
-	applied bool            // an Apply of this process has succeeded
-	wanted  []roost.Service // as returned by supervised
-	leaving bool            // the supervisor has instances that are no longer wanted
-	states  map[roost.ServiceID]supervisor.Status
-	blocked map[roost.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
-	retry   map[roost.ServiceID]*atomic.Int32
+	started bool           // this process started the supervisor
+	applied bool           // an Apply of this process has succeeded
+	wanted  []core.Service // as returned by supervised
+	leaving bool           // the supervisor has instances that are no longer wanted
+	states  map[core.ServiceID]supervisor.Status
+	blocked map[core.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
+	retry   map[core.ServiceID]*atomic.Int32
 	unwatch func() // stops watch; nil if it was not started
 	watched chan struct{}
 }
@@ -82,8 +82,8 @@ type Services struct {
 //
 // The supervisor's socket is in the state directory, because a service manager removes the runtime
 // directory when the balancer's unit stops.
-func New(cfg *roost.Config, o Options) *Services {
-	s := &Services{o: o, limit: applyTimeout, blocking: make(chan struct{}, 1), states: map[roost.ServiceID]supervisor.Status{}, retry: map[roost.ServiceID]*atomic.Int32{}}
+func New(cfg *core.Config, o Options) *Services {
+	s := &Services{o: o, limit: applyTimeout, blocking: make(chan struct{}, 1), states: map[core.ServiceID]supervisor.Status{}, retry: map[core.ServiceID]*atomic.Int32{}}
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
@@ -146,7 +146,7 @@ func (s *Services) States() (all []supervisor.Status) {
 
 // Address returns the actual address of a service if it is known, and otherwise configured, whose
 // port may be 0.
-func (s *Services) Address(id roost.ServiceID, configured string) string {
+func (s *Services) Address(id core.ServiceID, configured string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cmp.Or(s.states[id].Address, configured)
@@ -154,7 +154,7 @@ func (s *Services) Address(id roost.ServiceID, configured string) string {
 
 // Retry returns the Retry-After value, in seconds, for clients that a service refuses. It returns
 // nil if id is empty.
-func (s *Services) Retry(id roost.ServiceID) *atomic.Int32 {
+func (s *Services) Retry(id core.ServiceID) *atomic.Int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if id != "" && s.retry[id] == nil {
@@ -190,7 +190,7 @@ func (s *Services) Holds(address string) bool {
 //
 // Instances that are no longer wanted keep running until Finish, because requests are still routed
 // to them.
-func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.Socket, stop func()) (released []listen.Socket, err error) {
+func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.Socket, stop func()) (released []listen.Socket, err error) {
 	wanted, atStart := supervised(cfg), !s.applyCalled.Swap(true)
 	if len(wanted) == 0 && s.Client() == nil {
 		return nil, nil
@@ -227,7 +227,7 @@ func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.
 	s.mu.Lock()
 	blocked, tolerant := s.blocked, s.o.Tolerant && atStart && len(cfg.Listeners) > 1
 	s.mu.Unlock()
-	moved, err := s.applyExcept(ctx, client, slices.Concat(wanted, leaving), files, func(id roost.ServiceID) bool { return tolerant || blocked[id] })
+	moved, err := s.applyExcept(ctx, client, slices.Concat(wanted, leaving), files, func(id core.ServiceID) bool { return tolerant || blocked[id] })
 	if err != nil {
 		for _, f := range undo {
 			f()
@@ -363,7 +363,7 @@ const restartPause = time.Second
 
 func (s *Services) watch(ctx context.Context) error {
 	defer close(s.watched)
-	a := acceptors{s: s, all: map[roost.ServiceID]acceptor{}}
+	a := acceptors{s: s, all: map[core.ServiceID]acceptor{}}
 	defer a.stop()
 	var retries sync.WaitGroup
 	defer retries.Wait()
@@ -400,7 +400,7 @@ func (s *Services) watch(ctx context.Context) error {
 		s.mu.Unlock()
 		for said := ""; ctx.Err() == nil; {
 			err := s.reconnect(ctx)
-			if err == nil && slices.ContainsFunc(s.configured(), func(w roost.Service) bool { return strings.Contains(string(w.ID), instanceMark) }) {
+			if err == nil && slices.ContainsFunc(s.configured(), func(w core.Service) bool { return strings.Contains(string(w.ID), instanceMark) }) {
 				err = s.o.Moved(ctx)
 			}
 			if err == nil {
@@ -433,7 +433,7 @@ func (s *Services) reconnect(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	maps.DeleteFunc(s.states, func(id roost.ServiceID, _ supervisor.Status) bool { return !s.blocked[id] })
+	maps.DeleteFunc(s.states, func(id core.ServiceID, _ supervisor.Status) bool { return !s.blocked[id] })
 	s.mu.Unlock()
 	s.look(ctx, c)
 	return nil

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/supervisor"
 )
 
@@ -23,7 +23,7 @@ type mock struct {
 	mu      sync.Mutex
 	build   string
 	asked   []string
-	applied []roost.Service                    // by the last call
+	applied []core.Service                     // by the last call
 	during  func(call string) (problem string) // before it answers; nil: nothing
 }
 
@@ -47,7 +47,7 @@ func (m *mock) supervise(t *testing.T, dir string) {
 				line, _ := bufio.NewReader(c).ReadBytes('\n')
 				var q struct {
 					Call     string
-					Services []roost.Service
+					Services []core.Service
 				}
 				json.Unmarshal(line, &q)
 				m.mu.Lock()
@@ -84,7 +84,7 @@ func TestASupervisorOfAnotherBuildIsReplacedOnce(t *testing.T) {
 	for build, want := range map[string]int{ours: 0, "another": 1, "": 1} {
 		dir, m := t.TempDir(), mock{build: build}
 		m.supervise(t, dir)
-		s := New(&roost.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler)})
+		s := New(&core.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler)})
 		for range 2 {
 			if _, err := s.Apply(t.Context(), config(""), nil, func() {}); err != nil {
 				t.Fatal(err)
@@ -110,7 +110,7 @@ func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 		}
 		m.supervise(t, dir)
 		t.Cleanup(func() { close(over) })
-		s := New(&roost.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler)})
+		s := New(&core.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler)})
 		s.limit = 50 * time.Millisecond
 		for range 2 {
 			_, err := s.Apply(t.Context(), config(""), nil, func() {})
@@ -157,17 +157,17 @@ func TestReconnectDoesNotOverwriteNewerConfiguration(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	s := New(&roost.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler), Go: func(_ string, f func(context.Context) error) func() {
+	s := New(&core.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler), Go: func(_ string, f func(context.Context) error) func() {
 		running.Go(func() { f(ctx) })
 		return cancel
 	}})
-	apply := func(cfg *roost.Config) {
+	apply := func(cfg *core.Config) {
 		if _, err := s.Apply(t.Context(), cfg, nil, func() {}); err != nil {
 			t.Error(err)
 		}
 	}
 	apply(config(""))
-	running.Go(func() { apply(&roost.Config{Services: []roost.Service{{ID: "new"}}}) })
+	running.Go(func() { apply(&core.Config{Services: []core.Service{{ID: "new"}}}) })
 	<-reloads
 	s.Watch()
 	<-watched

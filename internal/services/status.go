@@ -8,24 +8,24 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/supervisor"
 )
 
 var errNoSupervisor = errors.New("the supervisor, which keeps services running, is not responding; see the log")
 
-func (s *Services) configured() []roost.Service {
+func (s *Services) configured() []core.Service {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.wanted
 }
 
 // Known returns the last reported status of each service, without querying the supervisor.
-func (s *Services) Known() []roost.ServiceStatus { return mergeStatuses(statuses(s.States())) }
+func (s *Services) Known() []core.ServiceStatus { return mergeStatuses(statuses(s.States())) }
 
 // List queries the supervisor for the status of each service, including the fields that are
 // computed on demand.
-func (s *Services) List(ctx context.Context) ([]roost.ServiceStatus, error) {
+func (s *Services) List(ctx context.Context) ([]core.ServiceStatus, error) {
 	client := s.Client()
 	if client == nil {
 		if len(s.configured()) > 0 {
@@ -44,12 +44,12 @@ func (s *Services) List(ctx context.Context) ([]roost.ServiceStatus, error) {
 }
 
 // Ask sends a command to a service. what is "wake", "sleep", "stop" or "restart".
-func (s *Services) Ask(ctx context.Context, id roost.ServiceID, what string) error {
+func (s *Services) Ask(ctx context.Context, id core.ServiceID, what string) error {
 	client := s.Client()
 	if client == nil {
 		return s.missing(id)
 	}
-	ask := map[string]func(context.Context, roost.ServiceID) error{"wake": client.Wake, "sleep": client.Sleep, "stop": client.Stop, "restart": client.Restart}[what]
+	ask := map[string]func(context.Context, core.ServiceID) error{"wake": client.Wake, "sleep": client.Sleep, "stop": client.Stop, "restart": client.Restart}[what]
 	for _, one := range s.commandTargets(id, what) {
 		if err := ask(ctx, one); errors.Is(err, supervisor.ErrUnknown) {
 			return s.missing(id)
@@ -62,13 +62,13 @@ func (s *Services) Ask(ctx context.Context, id roost.ServiceID, what string) err
 
 // Logs copies the last lines of a service's output. With follow, it keeps copying new output until
 // ctx is done or the service is removed.
-func (s *Services) Logs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
+func (s *Services) Logs(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error {
 	client := s.Client()
 	if client == nil {
 		return s.missing(id)
 	}
 	if all := s.instances(id); len(all) > 0 {
-		return mergeLogs(ctx, all, to, func(ctx context.Context, one roost.ServiceID, to io.Writer) error {
+		return mergeLogs(ctx, all, to, func(ctx context.Context, one core.ServiceID, to io.Writer) error {
 			return client.Logs(ctx, one, lines, follow, to)
 		})
 	}
@@ -76,7 +76,7 @@ func (s *Services) Logs(ctx context.Context, id roost.ServiceID, lines int, foll
 }
 
 // missing returns the error for a service that the supervisor cannot be queried about.
-func (s *Services) missing(id roost.ServiceID) error {
+func (s *Services) missing(id core.ServiceID) error {
 	s.mu.Lock()
 	blocked, problem := s.blocked[id], s.states[id].Problem
 	s.mu.Unlock()
@@ -88,10 +88,10 @@ func (s *Services) missing(id roost.ServiceID) error {
 			return errNoSupervisor
 		}
 	}
-	return &roost.ChangeError{Code: roost.CodeNoService, Text: fmt.Sprintf("there is no service %q", id)}
+	return &core.ChangeError{Code: core.CodeNoService, Text: fmt.Sprintf("there is no service %q", id)}
 }
 
-func statuses(all []supervisor.Status) (list []roost.ServiceStatus) {
+func statuses(all []supervisor.Status) (list []core.ServiceStatus) {
 	at := func(t time.Time) *time.Time {
 		if t.IsZero() {
 			return nil
@@ -100,7 +100,7 @@ func statuses(all []supervisor.Status) (list []roost.ServiceStatus) {
 	}
 	for i := range all {
 		s := &all[i]
-		list = append(list, roost.ServiceStatus{ID: s.ID, State: s.State, Since: s.Since, Starts: s.Starts, Wakes: s.Wakes, Started: at(s.Started),
+		list = append(list, core.ServiceStatus{ID: s.ID, State: s.State, Since: s.Since, Starts: s.Starts, Wakes: s.Wakes, Started: at(s.Started),
 			Woken: at(s.Woken), WakeSeconds: s.Took.Seconds(), Problem: s.Problem, Refusing: s.Refusing, Relayed: s.Relayed, Address: s.Address,
 			Port: s.Port, WokenBy: s.WokenBy, KeptUpBy: s.KeptUpBy, Connections: s.Connections, Instances: s.Instances, Processes: s.Processes, CPUSeconds: s.CPU.Seconds(), Memory: s.Memory})
 	}

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxTerm is the maximum for Bid.Above. Terms increase by one from there, and database integers end
@@ -16,7 +16,7 @@ const maxTerm = 1 << 62
 // Check returns an error if no store could grant the bid. store is the store's name, for errors.
 func (b Bid) Check(store string) error {
 	switch {
-	case b.By == (roost.Incarnation{}) || b.For <= 0:
+	case b.By == (core.Incarnation{}) || b.For <= 0:
 		return fmt.Errorf("%s: acquire lease: a bid needs an incarnation and a duration, not %s and %v", store, b.By, b.For)
 	case b.Above > maxTerm:
 		return fmt.Errorf("%s: acquire lease: no term above %d can be stored: raise the era", store, b.Above)
@@ -32,7 +32,7 @@ func (b Bid) Grant(store string, last Lease, free bool) (Lease, error) {
 	switch {
 	case last.Holder == b.By && last.Term >= b.Above:
 		return last, nil
-	case last.Holder != b.By && last.Holder != (roost.Incarnation{}) && !free:
+	case last.Holder != b.By && last.Holder != (core.Incarnation{}) && !free:
 		return Lease{}, &Error{Held, store, fmt.Errorf("%s leads in term %d", last.Holder, last.Term)}
 	}
 	return Lease{b.By, max(last.Term, b.Above) + 1}, nil
@@ -40,25 +40,25 @@ func (b Bid) Grant(store string, last Lease, free bool) (Lease, error) {
 
 // Publication lists the writes that a store must make to publish a manifest.
 type Publication struct {
-	Manifest []byte         // encoded manifest; nil if it is already in effect
-	Gone     []roost.Digest // tables to delete
-	New      []roost.Digest // tables to write, a subset of those supplied
+	Manifest []byte        // encoded manifest; nil if it is already in effect
+	Gone     []core.Digest // tables to delete
+	New      []core.Digest // tables to write, a subset of those supplied
 }
 
 // Publishing validates a call of [Store.Publish] and returns the writes to make. All store
 // implementations use it. last is the most recently granted lease. before is the manifest in
 // effect, or nil if there is none. store is the store's name, for errors.
-func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables map[roost.Digest][]byte) (Publication, error) {
+func Publishing(store string, last, l Lease, before, m *core.Manifest, tables map[core.Digest][]byte) (Publication, error) {
 	var p Publication
 	encoded, err := EncodeManifest(m)
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", store, err)
 	}
-	if l != last || l.Holder == (roost.Incarnation{}) && l.Term > 0 { // the latter is a released lease
+	if l != last || l.Holder == (core.Incarnation{}) && l.Term > 0 { // the latter is a released lease
 		return p, &Error{Fenced, store, fmt.Errorf("publish table version %s with the lease of %s in term %d: the latest lease belongs to %s in term %d",
 			m.Epoch, l.Holder, l.Term, last.Holder, last.Term)}
 	}
-	had := map[roost.Digest]bool{}
+	had := map[core.Digest]bool{}
 	if before != nil {
 		if order := m.Epoch.Compare(before.Epoch); order == 0 {
 			if now, err := EncodeManifest(before); err != nil || string(now) != string(encoded) {
@@ -72,7 +72,7 @@ func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables m
 			had[d] = true
 		}
 	}
-	want := map[roost.Digest]bool{}
+	want := map[core.Digest]bool{}
 	for pool, d := range m.Tables {
 		if _, given := tables[d]; given && !had[d] && !want[d] {
 			p.New = append(p.New, d)
@@ -81,7 +81,7 @@ func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables m
 		}
 		want[d] = true
 	}
-	maps.DeleteFunc(had, func(d roost.Digest, _ bool) bool { return want[d] })
+	maps.DeleteFunc(had, func(d core.Digest, _ bool) bool { return want[d] })
 	p.Gone, p.Manifest = slices.Collect(maps.Keys(had)), encoded
 	return p, nil
 }

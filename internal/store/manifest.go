@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxManifest is the maximum size of a manifest in bytes. It has room for the tables of 10,000
@@ -17,23 +17,23 @@ const maxManifest = 1_400_000
 // manifestValue is the stored form of a manifest. Older versions of Roost reject fields that newer
 // versions add.
 type manifestValue struct {
-	Epoch  epochValue                    `json:"epoch"`
-	Voters []roost.MemberID              `json:"voters,omitempty"`
-	Silent []roost.MemberID              `json:"silent,omitempty"`
-	Tables map[roost.PoolID]roost.Digest `json:"tables,omitempty"`
+	Epoch  epochValue                  `json:"epoch"`
+	Voters []core.MemberID             `json:"voters,omitempty"`
+	Silent []core.MemberID             `json:"silent,omitempty"`
+	Tables map[core.PoolID]core.Digest `json:"tables,omitempty"`
 }
 
 type epochValue struct {
-	Era    uint64            `json:"era,omitempty"`
-	Term   uint64            `json:"term,omitempty"`
-	Seq    uint64            `json:"seq,omitempty"`
-	Leader roost.Incarnation `json:"leader"`
+	Era    uint64           `json:"era,omitempty"`
+	Term   uint64           `json:"term,omitempty"`
+	Seq    uint64           `json:"seq,omitempty"`
+	Leader core.Incarnation `json:"leader"`
 }
 
 // EncodeManifest encodes a manifest deterministically as a JSON object of at most maxManifest
 // bytes. It returns an error if [DecodeManifest] could not restore the manifest, or if the epoch is
 // zero, which is never published.
-func EncodeManifest(m *roost.Manifest) ([]byte, error) {
+func EncodeManifest(m *core.Manifest) ([]byte, error) {
 	v := manifestValue{epochValue(m.Epoch), m.Voters, m.Silent, m.Tables}
 	if err := v.check(); err != nil {
 		return nil, fmt.Errorf("encode the manifest of version %s: %w", m.Epoch, err)
@@ -48,7 +48,7 @@ func EncodeManifest(m *roost.Manifest) ([]byte, error) {
 // DecodeManifest decodes the output of EncodeManifest. It returns an [*Error] of kind [Newer] if
 // the manifest has unknown fields, or of kind [Corrupt] if it is malformed. store is the store's
 // name, for errors.
-func DecodeManifest(store string, encoded []byte) (*roost.Manifest, error) {
+func DecodeManifest(store string, encoded []byte) (*core.Manifest, error) {
 	var v manifestValue
 	kind, err := decodeStrict(string(encoded), &v)
 	if err == nil {
@@ -57,7 +57,7 @@ func DecodeManifest(store string, encoded []byte) (*roost.Manifest, error) {
 	if err != nil {
 		return nil, &Error{kind, store, fmt.Errorf("read the manifest: %w", err)}
 	}
-	return &roost.Manifest{Epoch: roost.Epoch(v.Epoch), Voters: v.Voters, Silent: v.Silent, Tables: v.Tables}, nil
+	return &core.Manifest{Epoch: core.Epoch(v.Epoch), Voters: v.Voters, Silent: v.Silent, Tables: v.Tables}, nil
 }
 
 func (v *manifestValue) check() error {
@@ -79,7 +79,7 @@ func (v *manifestValue) check() error {
 
 // EncodeEpoch returns the stored form of an epoch. Stores keep the epoch separately, so that
 // [Store.Peek] need not read the whole manifest.
-func EncodeEpoch(e roost.Epoch) string {
+func EncodeEpoch(e core.Epoch) string {
 	text, err := json.Marshal(epochValue(e))
 	if err != nil {
 		panic(err) // cannot happen: only numbers and hex digits
@@ -89,13 +89,13 @@ func EncodeEpoch(e roost.Epoch) string {
 
 // DecodeEpoch decodes the output of EncodeEpoch, with the same errors as [DecodeManifest]. The
 // empty string is the zero epoch.
-func DecodeEpoch(store, text string) (roost.Epoch, error) {
+func DecodeEpoch(store, text string) (core.Epoch, error) {
 	if text == "" {
-		return roost.Epoch{}, nil
+		return core.Epoch{}, nil
 	}
 	var v epochValue
 	if kind, err := decodeStrict(text, &v); err != nil {
-		return roost.Epoch{}, &Error{kind, store, fmt.Errorf("read the table version: %w", err)}
+		return core.Epoch{}, &Error{kind, store, fmt.Errorf("read the table version: %w", err)}
 	}
-	return roost.Epoch(v), nil
+	return core.Epoch(v), nil
 }

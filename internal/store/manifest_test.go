@@ -7,15 +7,15 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Balancers of several versions read it: these bytes stay.
 func TestManifestEncodingIsStable(t *testing.T) {
-	m := &roost.Manifest{
-		Epoch:  roost.Epoch{Era: 1, Term: 1<<64 - 1, Seq: 3, Leader: roost.Incarnation{0xab, 15: 1}},
-		Voters: []roost.MemberID{"lb2", "lb1"},
-		Tables: map[roost.PoolID]roost.Digest{"ws": {1}, "fn": {31: 0xff}},
+	m := &core.Manifest{
+		Epoch:  core.Epoch{Era: 1, Term: 1<<64 - 1, Seq: 3, Leader: core.Incarnation{0xab, 15: 1}},
+		Voters: []core.MemberID{"lb2", "lb1"},
+		Tables: map[core.PoolID]core.Digest{"ws": {1}, "fn": {31: 0xff}},
 	}
 	const want = `{"epoch":{"era":1,"term":18446744073709551615,"seq":3,"leader":"ab000000000000000000000000000001"},"voters":["lb2","lb1"],` +
 		`"tables":{"fn":"00000000000000000000000000000000000000000000000000000000000000ff",` +
@@ -33,9 +33,9 @@ func TestManifestEncodingIsStable(t *testing.T) {
 }
 
 func TestManifestHasRoomForAllPools(t *testing.T) {
-	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[roost.PoolID]roost.Digest{}}
+	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[core.PoolID]core.Digest{}}
 	for i := range 10_300 {
-		m.Tables[roost.PoolID(fmt.Sprintf("%063d", i))] = roost.Digest{1}
+		m.Tables[core.PoolID(fmt.Sprintf("%063d", i))] = core.Digest{1}
 	}
 	if _, err := EncodeManifest(m); err != nil {
 		t.Error(err)
@@ -47,7 +47,7 @@ func TestManifestsAndMembersAreStoredWhole(t *testing.T) {
 	for _, c := range []struct {
 		of     any
 		fields int
-	}{{roost.Manifest{}, 4}, {roost.Epoch{}, 4}, {roost.Member{}, 5 + 1}} { // that a name is taken is true now, and not stored
+	}{{core.Manifest{}, 4}, {core.Epoch{}, 4}, {core.Member{}, 5 + 1}} { // that a name is taken is true now, and not stored
 		if n := reflect.TypeOf(c.of).NumField(); n != c.fields {
 			t.Errorf("%T has %d fields, %d are stored: store the others too", c.of, n, c.fields)
 		}
@@ -76,7 +76,7 @@ func TestInvalidManifestsAreRejected(t *testing.T) {
 
 // While a cluster is upgraded, members of both versions must find each other.
 func TestMembersOfNewerVersionsDecode(t *testing.T) {
-	m := roost.Member{ID: "lb", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer, Addr: "lb:7946", Version: "1.0"}
+	m := core.Member{ID: "lb", Incarnation: core.Incarnation{1}, Roles: core.Balancer, Addr: "lb:7946", Version: "1.0"}
 	text, err := EncodeMember(m)
 	if err != nil {
 		t.Fatal(err)

@@ -11,28 +11,28 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // memory is the in-memory Store. It encodes records like the other stores, so that it rejects the
 // same edits.
 type memory struct {
-	id     roost.StoreID
+	id     core.StoreID
 	secret [32]byte
 
 	mu       sync.Mutex // guards all below
 	closed   bool
 	rev      uint64
 	edits    map[Key]string
-	manifest *roost.Manifest // nil if none was published
-	tables   map[roost.Digest][]byte
+	manifest *core.Manifest // nil if none was published
+	tables   map[core.Digest][]byte
 	lease    Lease // most recent lease; has no holder once released
 	until    time.Time
-	members  map[roost.MemberID]seenMember
+	members  map[core.MemberID]seenMember
 }
 
 type seenMember struct {
-	roost.Member
+	core.Member
 	seen time.Time
 }
 
@@ -40,19 +40,19 @@ const memoryName = "memory store"
 
 // NewMemory returns a store that keeps its data in memory only.
 func NewMemory() Store {
-	m := &memory{edits: map[Key]string{}, tables: map[roost.Digest][]byte{}, members: map[roost.MemberID]seenMember{}}
+	m := &memory{edits: map[Key]string{}, tables: map[core.Digest][]byte{}, members: map[core.MemberID]seenMember{}}
 	rand.Read(m.id[:])
 	rand.Read(m.secret[:])
 	return m
 }
 
-func (m *memory) ID() roost.StoreID { return m.id }
-func (m *memory) Kind() string      { return "memory" }
-func (m *memory) Path() string      { return "" }
-func (m *memory) Secret() [32]byte  { return m.secret }
-func (m *memory) Shared() bool      { return false }
+func (m *memory) ID() core.StoreID { return m.id }
+func (m *memory) Kind() string     { return "memory" }
+func (m *memory) Path() string     { return "" }
+func (m *memory) Secret() [32]byte { return m.secret }
+func (m *memory) Shared() bool     { return false }
 
-func (m *memory) Load(ctx context.Context) (e *roost.Edits, err error) {
+func (m *memory) Load(ctx context.Context) (e *core.Edits, err error) {
 	err = m.do(ctx, func() (err error) {
 		var records []Record
 		for k, v := range m.edits {
@@ -64,7 +64,7 @@ func (m *memory) Load(ctx context.Context) (e *roost.Edits, err error) {
 	return e, err
 }
 
-func (m *memory) Save(ctx context.Context, prev, next *roost.Edits) error {
+func (m *memory) Save(ctx context.Context, prev, next *core.Edits) error {
 	d, err := Diff(prev, next)
 	if err != nil {
 		return err
@@ -98,12 +98,12 @@ func (m *memory) Peek(ctx context.Context) (p Peek, err error) {
 	return p, err
 }
 
-func (m *memory) Published(ctx context.Context, have func(roost.Digest) bool) (now *roost.Manifest, tables map[roost.Digest][]byte, err error) {
+func (m *memory) Published(ctx context.Context, have func(core.Digest) bool) (now *core.Manifest, tables map[core.Digest][]byte, err error) {
 	err = m.do(ctx, func() error {
 		if m.manifest == nil {
 			return nil
 		}
-		now, tables = clone(m.manifest), map[roost.Digest][]byte{}
+		now, tables = clone(m.manifest), map[core.Digest][]byte{}
 		for d, encoded := range m.tables {
 			if !have(d) {
 				tables[d] = bytes.Clone(encoded)
@@ -114,7 +114,7 @@ func (m *memory) Published(ctx context.Context, have func(roost.Digest) bool) (n
 	return now, tables, err
 }
 
-func (m *memory) Publish(ctx context.Context, l Lease, next *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (m *memory) Publish(ctx context.Context, l Lease, next *core.Manifest, tables map[core.Digest][]byte) error {
 	return m.do(ctx, func() error {
 		p, err := Publishing(memoryName, m.lease, l, m.manifest, next, tables)
 		if err != nil || p.Manifest == nil {
@@ -131,8 +131,8 @@ func (m *memory) Publish(ctx context.Context, l Lease, next *roost.Manifest, tab
 	})
 }
 
-func clone(m *roost.Manifest) *roost.Manifest {
-	return &roost.Manifest{Epoch: m.Epoch, Voters: slices.Clone(m.Voters), Silent: slices.Clone(m.Silent), Tables: maps.Clone(m.Tables)}
+func clone(m *core.Manifest) *core.Manifest {
+	return &core.Manifest{Epoch: m.Epoch, Voters: slices.Clone(m.Voters), Silent: slices.Clone(m.Silent), Tables: maps.Clone(m.Tables)}
 }
 
 func (m *memory) Lead(ctx context.Context, b Bid) (l Lease, err error) {
@@ -152,19 +152,19 @@ func (m *memory) Lead(ctx context.Context, b Bid) (l Lease, err error) {
 func (m *memory) Resign(ctx context.Context, l Lease) error {
 	return m.do(ctx, func() error {
 		if l == m.lease {
-			m.lease.Holder = roost.Incarnation{}
+			m.lease.Holder = core.Incarnation{}
 		}
 		return nil
 	})
 }
 
-func (m *memory) Greet(ctx context.Context, self roost.Member) (all []roost.Member, err error) {
+func (m *memory) Greet(ctx context.Context, self core.Member) (all []core.Member, err error) {
 	if _, err := EncodeMember(self); err != nil {
 		return nil, fmt.Errorf("%s: %w", memoryName, err)
 	}
 	err = m.do(ctx, func() error {
 		now := time.Now()
-		maps.DeleteFunc(m.members, func(_ roost.MemberID, seen seenMember) bool { return now.Sub(seen.seen) >= GreetFor })
+		maps.DeleteFunc(m.members, func(_ core.MemberID, seen seenMember) bool { return now.Sub(seen.seen) >= GreetFor })
 		m.members[self.ID] = seenMember{self, now}
 		for _, id := range slices.Sorted(maps.Keys(m.members)) {
 			all = append(all, m.members[id].Member)

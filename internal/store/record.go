@@ -14,7 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Record is one edit in a form that every store can hold. Only this package interprets records.
@@ -26,8 +26,8 @@ type Record struct {
 // Key identifies a record. Its parts are UTF-8 without NUL.
 type Key struct {
 	// Kind is node, weight, hold, pin or homes, one of those prefixed with markOf, or met.
-	Kind string       `json:"Kind"`
-	Pool roost.PoolID `json:"Pool"` // at most MaxName bytes
+	Kind string      `json:"Kind"`
+	Pool core.PoolID `json:"Pool"` // at most MaxName bytes
 	// Name is the node's ID, the hex SHA-256 of a pin's key, or empty for homes. It has at most
 	// MaxName bytes.
 	Name string `json:"Name"`
@@ -47,11 +47,11 @@ const (
 // rather than dropping them.
 type (
 	nodeValue struct {
-		Addr   string         `json:"addr"`
-		Zone   string         `json:"zone,omitempty"`
-		Weight uint32         `json:"weight"` // thousandths
-		Host   roost.MemberID `json:"host,omitempty"`
-		Sleeps bool           `json:"sleeps,omitempty"`
+		Addr   string        `json:"addr"`
+		Zone   string        `json:"zone,omitempty"`
+		Weight uint32        `json:"weight"` // thousandths
+		Host   core.MemberID `json:"host,omitempty"`
+		Sleeps bool          `json:"sleeps,omitempty"`
 
 		Ports  map[string]uint16 `json:"ports,omitempty"`
 		Public string            `json:"public,omitempty"`
@@ -60,25 +60,25 @@ type (
 		Weight uint32 `json:"weight"` // thousandths
 	}
 	holdValue struct {
-		Kind     string         `json:"kind"` // draining, down
-		Cause    string         `json:"cause"`
-		Wall     uint64         `json:"wall"` // Wall, Count and By form the hold's timestamp
-		Count    uint64         `json:"count,omitempty"`
-		By       roost.MemberID `json:"by,omitempty"`
-		Deadline time.Duration  `json:"deadline,omitempty"` // nanoseconds
+		Kind     string        `json:"kind"` // draining, down
+		Cause    string        `json:"cause"`
+		Wall     uint64        `json:"wall"` // Wall, Count and By form the hold's timestamp
+		Count    uint64        `json:"count,omitempty"`
+		By       core.MemberID `json:"by,omitempty"`
+		Deadline time.Duration `json:"deadline,omitempty"` // nanoseconds
 	}
 	pinValue struct {
-		Key   string         `json:"key"`
-		Nodes []roost.NodeID `json:"nodes,omitempty"`
-		Homes uint8          `json:"homes,omitempty"`
+		Key   string        `json:"key"`
+		Nodes []core.NodeID `json:"nodes,omitempty"`
+		Homes uint8         `json:"homes,omitempty"`
 	}
 	homesValue struct {
 		Homes uint8 `json:"homes"`
 	}
 	markValue struct {
-		Wall  uint64         `json:"wall"`
-		Count uint64         `json:"count,omitempty"`
-		By    roost.MemberID `json:"by,omitempty"`
+		Wall  uint64        `json:"wall"`
+		Count uint64        `json:"count,omitempty"`
+		By    core.MemberID `json:"by,omitempty"`
 	}
 	metValue struct {
 		Wall uint64 `json:"wall"`
@@ -96,7 +96,7 @@ func isEdit(kind string) bool {
 
 // Encode converts edits to sorted records, which do not include the revision. It returns an error
 // if [Decode] could not restore the edits.
-func Encode(e *roost.Edits) ([]Record, error) {
+func Encode(e *core.Edits) ([]Record, error) {
 	var enc encoder
 	for pool, edits := range e.Pools {
 		for _, n := range edits.Nodes {
@@ -112,9 +112,9 @@ func Encode(e *roost.Edits) ([]Record, error) {
 		for id, h := range edits.Holds {
 			v := holdValue{"", h.Cause, h.Since.Wall, h.Since.Count, h.Since.By, h.Deadline}
 			switch h.Kind {
-			case roost.Draining:
+			case core.Draining:
 				v.Kind = "draining"
-			case roost.Down:
+			case core.Down:
 				v.Kind = "down"
 			default:
 				return nil, fmt.Errorf("encode hold of node %q of pool %q: kind %d is unknown", id, pool, h.Kind)
@@ -209,8 +209,8 @@ func pinName(key string) string {
 // Decode converts records, in any order, to edits. It never skips a record: it returns an [*Error]
 // of kind [Newer] for an unknown kind or field, and of kind [Corrupt] for a malformed record. name
 // is the store's name, for errors.
-func Decode(name string, rev uint64, records []Record) (*roost.Edits, error) {
-	e := &roost.Edits{Rev: rev, Pools: map[roost.PoolID]roost.PoolEdits{}}
+func Decode(name string, rev uint64, records []Record) (*core.Edits, error) {
+	e := &core.Edits{Rev: rev, Pools: map[core.PoolID]core.PoolEdits{}}
 	seen := make(map[Key]bool, len(records))
 	for _, r := range records {
 		kind, err := r.decodeInto(e)
@@ -223,21 +223,21 @@ func Decode(name string, rev uint64, records []Record) (*roost.Edits, error) {
 		seen[r.Key] = true
 	}
 	for _, p := range e.Pools {
-		slices.SortFunc(p.Nodes, func(a, b roost.Node) int { return cmp.Compare(a.ID, b.ID) })
-		slices.SortFunc(p.Pins, func(a, b roost.PinIntent) int { return cmp.Compare(a.Key, b.Key) })
+		slices.SortFunc(p.Nodes, func(a, b core.Node) int { return cmp.Compare(a.ID, b.ID) })
+		slices.SortFunc(p.Pins, func(a, b core.PinIntent) int { return cmp.Compare(a.Key, b.Key) })
 	}
 	return e, nil
 }
 
 // decodeInto adds the record to e. On failure, the Kind classifies the error.
-func (r *Record) decodeInto(e *roost.Edits) (Kind, error) {
+func (r *Record) decodeInto(e *core.Edits) (Kind, error) {
 	if edit, ok := strings.CutPrefix(r.Kind, markOf); ok && isEdit(edit) {
 		var v markValue
 		kind, err := r.checkAndDecode(&v)
 		if e.Marks == nil {
-			e.Marks = map[roost.EditKey]roost.Stamp{}
+			e.Marks = map[core.EditKey]core.Stamp{}
 		}
-		e.Marks[roost.EditKey{Kind: edit, Pool: r.Pool, Name: r.Name}] = roost.Stamp{Wall: v.Wall, Count: v.Count, By: v.By}
+		e.Marks[core.EditKey{Kind: edit, Pool: r.Pool, Name: r.Name}] = core.Stamp{Wall: v.Wall, Count: v.Count, By: v.By}
 		return kind, err
 	}
 	if r.Key == (Key{Kind: "met"}) {
@@ -258,7 +258,7 @@ func (r *Record) decodeInto(e *roost.Edits) (Kind, error) {
 }
 
 // decode adds the record to its pool's edits. On failure, the Kind classifies the error.
-func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
+func (r *Record) decode(p *core.PoolEdits) (Kind, error) {
 	var (
 		node   nodeValue
 		weight weightValue
@@ -273,23 +273,23 @@ func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
 	if kind, err := r.checkAndDecode(value); err != nil {
 		return kind, err
 	}
-	id := roost.NodeID(r.Name)
+	id := core.NodeID(r.Name)
 	switch r.Kind {
 	case "node":
 		if len(node.Ports) == 0 {
 			node.Ports = nil
 		}
-		p.Nodes = append(p.Nodes, roost.Node{ID: id, Addr: node.Addr, Zone: node.Zone, Weight: node.Weight, Host: node.Host, Sleeps: node.Sleeps,
+		p.Nodes = append(p.Nodes, core.Node{ID: id, Addr: node.Addr, Zone: node.Zone, Weight: node.Weight, Host: node.Host, Sleeps: node.Sleeps,
 			Ports: node.Ports, Public: node.Public})
 	case "weight":
 		setNode(&p.Weights, id, weight.Weight)
 	case "hold":
-		h := roost.Hold{Cause: hold.Cause, Since: roost.Stamp{Wall: hold.Wall, Count: hold.Count, By: hold.By}, Deadline: hold.Deadline}
+		h := core.Hold{Cause: hold.Cause, Since: core.Stamp{Wall: hold.Wall, Count: hold.Count, By: hold.By}, Deadline: hold.Deadline}
 		switch hold.Kind {
 		case "draining":
-			h.Kind = roost.Draining
+			h.Kind = core.Draining
 		case "down":
-			h.Kind = roost.Down
+			h.Kind = core.Down
 		default:
 			return Newer, fmt.Errorf("unknown hold kind %q", hold.Kind)
 		}
@@ -298,7 +298,7 @@ func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
 		if r.Name != pinName(pin.Key) {
 			return Corrupt, fmt.Errorf("record name does not match the pin's key %q", pin.Key)
 		}
-		p.Pins = append(p.Pins, roost.PinIntent{Key: pin.Key, Nodes: append([]roost.NodeID(nil), pin.Nodes...), Homes: pin.Homes})
+		p.Pins = append(p.Pins, core.PinIntent{Key: pin.Key, Nodes: append([]core.NodeID(nil), pin.Nodes...), Homes: pin.Homes})
 	case "homes":
 		if homes.Homes == 0 || r.Name != "" {
 			return Corrupt, errors.New("invalid homes record: count is 0 or name is set")
@@ -308,9 +308,9 @@ func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
 	return "", nil
 }
 
-func setNode[V any](m *map[roost.NodeID]V, id roost.NodeID, v V) {
+func setNode[V any](m *map[core.NodeID]V, id core.NodeID, v V) {
 	if *m == nil {
-		*m = map[roost.NodeID]V{}
+		*m = map[core.NodeID]V{}
 	}
 	(*m)[id] = v
 }
@@ -358,7 +358,7 @@ func (d *Delta) Moved(store string, at uint64) error {
 
 // Between is like [Diff], but sets only From and To. It is for stores that do not need the changed
 // records.
-func Between(prev, next *roost.Edits) (Delta, error) {
+func Between(prev, next *core.Edits) (Delta, error) {
 	d := Delta{To: next.Rev}
 	if prev != nil {
 		d.From = prev.Rev
@@ -370,13 +370,13 @@ func Between(prev, next *roost.Edits) (Delta, error) {
 }
 
 // Diff returns the changes from prev to next. A nil prev means empty edits.
-func Diff(prev, next *roost.Edits) (Delta, error) {
+func Diff(prev, next *core.Edits) (Delta, error) {
 	d, err := Between(prev, next)
 	if err != nil {
 		return d, err
 	}
 	if prev == nil {
-		prev = &roost.Edits{}
+		prev = &core.Edits{}
 	}
 	before, err := Encode(prev)
 	if err != nil {

@@ -8,28 +8,28 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // What is stored is read by later versions: these bytes stay.
 func TestRecordEncodingIsStable(t *testing.T) {
-	e := &roost.Edits{Rev: 7, Pools: map[roost.PoolID]roost.PoolEdits{
+	e := &core.Edits{Rev: 7, Pools: map[core.PoolID]core.PoolEdits{
 		"fn": {
-			Nodes: []roost.Node{
+			Nodes: []core.Node{
 				{ID: "10.0.0.1:80", Addr: "10.0.0.1:80", Weight: 1000},
 				{ID: "b", Addr: "unix:/run/b.sock", Zone: "z", Weight: 1, Host: "lb", Sleeps: true},
 				{ID: "d", Addr: "d:1883", Weight: 1000, Ports: map[string]uint16{"web": 65535, "mqtt": 1883}, Public: "d.example.com"},
 			},
-			Weights: map[roost.NodeID]uint32{"b": 500},
-			Holds: map[roost.NodeID]roost.Hold{
-				"b": {Kind: roost.Draining, Cause: "operator", Since: roost.Stamp{Wall: 3, Count: 2, By: "lb"}, Deadline: time.Second},
-				"c": {Kind: roost.Down, Cause: "operator", Since: roost.Stamp{Wall: 4}},
+			Weights: map[core.NodeID]uint32{"b": 500},
+			Holds: map[core.NodeID]core.Hold{
+				"b": {Kind: core.Draining, Cause: "operator", Since: core.Stamp{Wall: 3, Count: 2, By: "lb"}, Deadline: time.Second},
+				"c": {Kind: core.Down, Cause: "operator", Since: core.Stamp{Wall: 4}},
 			},
-			Pins:  []roost.PinIntent{{Key: "/r/a", Nodes: []roost.NodeID{"c", "b"}}, {Key: "k", Homes: 2}},
+			Pins:  []core.PinIntent{{Key: "/r/a", Nodes: []core.NodeID{"c", "b"}}, {Key: "k", Homes: 2}},
 			Homes: 4,
 		},
 		"ws": {Homes: 1},
-	}, Marks: map[roost.EditKey]roost.Stamp{
+	}, Marks: map[core.EditKey]core.Stamp{
 		{Kind: "homes", Pool: "ws"}:                {Wall: 5, Count: 6, By: "lb"},
 		{Kind: "node", Pool: "gone", Name: "x:80"}: {Wall: 7},
 	}, Met: 8}
@@ -69,7 +69,7 @@ func TestRecordsCoverEveryField(t *testing.T) {
 	for _, c := range []struct {
 		of     any
 		fields int
-	}{{roost.Edits{}, 4}, {roost.EditKey{}, 3}, {roost.PoolEdits{}, 5}, {roost.Node{}, 10}, {roost.Hold{}, 4}, {roost.Stamp{}, 3}, {roost.PinIntent{}, 3}} {
+	}{{core.Edits{}, 4}, {core.EditKey{}, 3}, {core.PoolEdits{}, 5}, {core.Node{}, 10}, {core.Hold{}, 4}, {core.Stamp{}, 3}, {core.PinIntent{}, 3}} {
 		if n := reflect.TypeOf(c.of).NumField(); n != c.fields {
 			t.Errorf("%T has %d fields, records know %d: store the others too", c.of, n, c.fields)
 		}
@@ -125,7 +125,7 @@ func FuzzRecords(f *testing.F) {
 		if kind1 == "pin" { // or nothing but pins' names would be tried
 			name1 = pinNameIn(value1)
 		}
-		given := []Record{{Key{kind1, roost.PoolID(pool1), name1}, value1}, {Key{kind2, roost.PoolID(pool2), name2}, value2}}
+		given := []Record{{Key{kind1, core.PoolID(pool1), name1}, value1}, {Key{kind2, core.PoolID(pool2), name2}, value2}}
 		e, err := Decode("it", 1, given)
 		if err != nil {
 			return

@@ -2,7 +2,7 @@
 // package client requests them, and the command line prints them.
 //
 // Field names and meanings do not change within a version, but fields may be added. The API also
-// sends roost.Status and the types it contains, which are defined in package roost.
+// sends core.Status and the types it contains, which are defined in package roost.
 package api
 
 import (
@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Node is a node to be added.
@@ -26,14 +26,14 @@ type Node struct {
 
 // PoolNode is an entry in the list of the nodes of all pools.
 type PoolNode struct {
-	Pool roost.PoolID `json:"pool"`
-	roost.NodeStatus
+	Pool core.PoolID `json:"pool"`
+	core.NodeStatus
 }
 
 // PoolMoves describes the placement of a pool's device groups.
 type PoolMoves struct {
-	Pool roost.PoolID `json:"pool"`
-	roost.MovesStatus
+	Pool core.PoolID `json:"pool"`
+	core.MovesStatus
 }
 
 // Weight sets a node's weight.
@@ -49,13 +49,13 @@ type Hold struct {
 
 // Pin overrides a key's placement with either a list of nodes or a number of homes.
 type Pin struct {
-	Key   string         `json:"key" minLength:"1" example:"acme/billing"`
-	Nodes []roost.NodeID `json:"nodes,omitempty" doc:"the key's homes, in order of preference"`
-	Homes uint8          `json:"homes,omitempty" minimum:"1" maximum:"255" doc:"instead of nodes: the number of homes, which Roost chooses"`
-	By    string         `json:"by,omitempty" doc:"origin of the pin: file or api"`
+	Key   string        `json:"key" minLength:"1" example:"acme/billing"`
+	Nodes []core.NodeID `json:"nodes,omitempty" doc:"the key's homes, in order of preference"`
+	Homes uint8         `json:"homes,omitempty" minimum:"1" maximum:"255" doc:"instead of nodes: the number of homes, which Roost chooses"`
+	By    string        `json:"by,omitempty" doc:"origin of the pin: file or api"`
 
-	ListedNodes []roost.NodeID `json:"listed_nodes,omitempty" doc:"the homes that the configuration pins the key to, if this pin overrides them"`
-	ListedHomes uint8          `json:"listed_homes,omitempty" doc:"the number of homes that the configuration gives the key, if this pin overrides it"`
+	ListedNodes []core.NodeID `json:"listed_nodes,omitempty" doc:"the homes that the configuration pins the key to, if this pin overrides them"`
+	ListedHomes uint8         `json:"listed_homes,omitempty" doc:"the number of homes that the configuration gives the key, if this pin overrides it"`
 }
 
 // Homes sets how many homes a key of a pool has.
@@ -65,27 +65,27 @@ type Homes struct {
 
 // Changed is the response to a change.
 type Changed struct {
-	Revision uint64       `json:"revision" doc:"number of changes made through the API"`
-	Pool     roost.PoolID `json:"pool"`
-	Epoch    string       `json:"epoch" doc:"version of the pool's table that contains the change"`
-	Preview  *Preview     `json:"preview,omitempty" doc:"result of a dry run: nothing was changed, and the other fields show the current state"`
+	Revision uint64      `json:"revision" doc:"number of changes made through the API"`
+	Pool     core.PoolID `json:"pool"`
+	Epoch    string      `json:"epoch" doc:"version of the pool's table that contains the change"`
+	Preview  *Preview    `json:"preview,omitempty" doc:"result of a dry run: nothing was changed, and the other fields show the current state"`
 }
 
 // Preview describes the effect of a change without applying it.
-type Preview = roost.Preview
+type Preview = core.Preview
 
 // Key describes the current placement of a key.
 type Key struct {
-	Pool       roost.PoolID   `json:"pool"`
-	Key        string         `json:"key"`
-	Hash       string         `json:"hash"`
-	Slot       uint32         `json:"slot"`
-	Exception  string         `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
-	Homes      []roost.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
-	Next       []roost.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
-	Epoch      string         `json:"epoch"`
-	Spread     Spread         `json:"spread,omitzero"`
-	Remembered *Remembered    `json:"remembered,omitempty" doc:"only in a pool with remember; a remembered node that takes requests is also the first of homes"`
+	Pool       core.PoolID   `json:"pool"`
+	Key        string        `json:"key"`
+	Hash       string        `json:"hash"`
+	Slot       uint32        `json:"slot"`
+	Exception  string        `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
+	Homes      []core.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
+	Next       []core.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
+	Epoch      string        `json:"epoch"`
+	Spread     Spread        `json:"spread,omitzero"`
+	Remembered *Remembered   `json:"remembered,omitempty" doc:"only in a pool with remember; a remembered node that takes requests is also the first of homes"`
 }
 
 // Spread is the number of homes that a key uses at this balancer now.
@@ -106,40 +106,40 @@ func (s Spread) String() string {
 
 // Table summarizes a pool's table, and optionally includes all of its rows.
 type Table struct {
-	Pool   roost.PoolID     `json:"pool"`
-	Epoch  string           `json:"epoch"`
-	Digest string           `json:"digest"`
-	Slots  int              `json:"slots"`
-	Homes  int              `json:"homes"`
-	Shares []Share          `json:"shares"`
-	Pins   []Pin            `json:"pins"`
-	Rows   [][]roost.NodeID `json:"rows,omitempty" doc:"the homes of each slot, if requested"`
+	Pool   core.PoolID     `json:"pool"`
+	Epoch  string          `json:"epoch"`
+	Digest string          `json:"digest"`
+	Slots  int             `json:"slots"`
+	Homes  int             `json:"homes"`
+	Shares []Share         `json:"shares"`
+	Pins   []Pin           `json:"pins"`
+	Rows   [][]core.NodeID `json:"rows,omitempty" doc:"the homes of each slot, if requested"`
 }
 
 // Share describes one node's part of a table.
 type Share struct {
-	Node   roost.NodeID `json:"node"`
-	Weight float64      `json:"weight"`
-	Slots  int          `json:"slots" doc:"number of slots that have this node as their first home"`
-	Closed bool         `json:"closed,omitempty" doc:"the node is draining or down"`
+	Node   core.NodeID `json:"node"`
+	Weight float64     `json:"weight"`
+	Slots  int         `json:"slots" doc:"number of slots that have this node as their first home"`
+	Closed bool        `json:"closed,omitempty" doc:"the node is draining or down"`
 }
 
 // Config is the configuration in use.
 type Config struct {
-	Digest string             `json:"digest"`
-	Files  []string           `json:"files" doc:"the files that the configuration was read from"`
-	YAML   string             `json:"yaml" doc:"the complete configuration, with defaults filled in and secrets omitted"`
-	Reload roost.ReloadStatus `json:"reload" doc:"result of the last reload"`
+	Digest string            `json:"digest"`
+	Files  []string          `json:"files" doc:"the files that the configuration was read from"`
+	YAML   string            `json:"yaml" doc:"the complete configuration, with defaults filled in and secrets omitted"`
+	Reload core.ReloadStatus `json:"reload" doc:"result of the last reload"`
 }
 
 // Reload is the result of a reload or of its dry run.
 type Reload struct {
-	OK       bool            `json:"ok"`
-	Digest   string          `json:"digest" doc:"checksum of the configuration in use afterwards"`
-	Changes  []string        `json:"changes" doc:"the changes that were or would be made, one line each"`
-	Errors   []roost.Mistake `json:"errors,omitempty" doc:"the errors that prevented the reload"`
-	Warnings []roost.Mistake `json:"warnings,omitempty"`
-	Note     string          `json:"note,omitempty" doc:"set if the balancer has no configuration file, because it was started with flags"`
+	OK       bool           `json:"ok"`
+	Digest   string         `json:"digest" doc:"checksum of the configuration in use afterwards"`
+	Changes  []string       `json:"changes" doc:"the changes that were or would be made, one line each"`
+	Errors   []core.Mistake `json:"errors,omitempty" doc:"the errors that prevented the reload"`
+	Warnings []core.Mistake `json:"warnings,omitempty"`
+	Note     string         `json:"note,omitempty" doc:"set if the balancer has no configuration file, because it was started with flags"`
 }
 
 // Upgrade is the result of an upgrade.
@@ -172,9 +172,9 @@ type Joined struct {
 // Keyring lists the keys that gossip is encrypted with, by fingerprint. The keys themselves are
 // never shown.
 type Keyring struct {
-	Members int              `json:"members" doc:"number of reachable members, including this balancer"`
-	Keys    []GossipKey      `json:"keys" doc:"the gossip keys, starting with the key that this balancer encrypts with"`
-	Missed  []roost.MemberID `json:"missed,omitempty" doc:"members that did not respond or did not apply the change"`
+	Members int             `json:"members" doc:"number of reachable members, including this balancer"`
+	Keys    []GossipKey     `json:"keys" doc:"the gossip keys, starting with the key that this balancer encrypts with"`
+	Missed  []core.MemberID `json:"missed,omitempty" doc:"members that did not respond or did not apply the change"`
 }
 
 // GossipKey is a key of a Keyring.
@@ -213,27 +213,27 @@ type Request struct {
 
 // Explanation describes how a request would be routed, and why.
 type Explanation struct {
-	Listener   string         `json:"listener"`
-	Route      string         `json:"route"`
-	Pool       roost.PoolID   `json:"pool"`
-	Key        string         `json:"key"`
-	HasKey     bool           `json:"has_key"`
-	KeyProgram string         `json:"key_program,omitempty" doc:"which of the route's key definitions produced the key"`
-	Unverified bool           `json:"unverified,omitempty" doc:"the key is a JWT claim whose signature was not verified"`
-	Slot       uint32         `json:"slot"`
-	Slots      int            `json:"slots"`
-	Exception  string         `json:"exception,omitempty"`
-	Epoch      string         `json:"epoch"`
-	Digest     string         `json:"digest"`
-	Live       bool           `json:"live" doc:"load and health come from a running balancer"`
-	Homes      int            `json:"homes"`
-	Spread     *Spread        `json:"spread,omitempty" doc:"omitted for a request without a key"`
-	Remembered *Remembered    `json:"remembered,omitempty" doc:"only for a key in a pool with remember"`
-	Candidates []Candidate    `json:"candidates"`
-	Choice     roost.NodeID   `json:"choice,omitempty"`
-	Via        roost.MemberID `json:"via,omitempty" doc:"the balancer that relays to the chosen node; omitted if the node is reached directly"`
-	Why        string         `json:"why"`
-	Notes      []string       `json:"notes,omitempty"`
+	Listener   string        `json:"listener"`
+	Route      string        `json:"route"`
+	Pool       core.PoolID   `json:"pool"`
+	Key        string        `json:"key"`
+	HasKey     bool          `json:"has_key"`
+	KeyProgram string        `json:"key_program,omitempty" doc:"which of the route's key definitions produced the key"`
+	Unverified bool          `json:"unverified,omitempty" doc:"the key is a JWT claim whose signature was not verified"`
+	Slot       uint32        `json:"slot"`
+	Slots      int           `json:"slots"`
+	Exception  string        `json:"exception,omitempty"`
+	Epoch      string        `json:"epoch"`
+	Digest     string        `json:"digest"`
+	Live       bool          `json:"live" doc:"load and health come from a running balancer"`
+	Homes      int           `json:"homes"`
+	Spread     *Spread       `json:"spread,omitempty" doc:"omitted for a request without a key"`
+	Remembered *Remembered   `json:"remembered,omitempty" doc:"only for a key in a pool with remember"`
+	Candidates []Candidate   `json:"candidates"`
+	Choice     core.NodeID   `json:"choice,omitempty"`
+	Via        core.MemberID `json:"via,omitempty" doc:"the balancer that relays to the chosen node; omitted if the node is reached directly"`
+	Why        string        `json:"why"`
+	Notes      []string      `json:"notes,omitempty"`
 
 	Client          string         `json:"client,omitempty" doc:"the client's address, after applying the listener's trusted proxies"`
 	BeforeRedirect  bool           `json:"before_redirect,omitempty" doc:"the route names the listener, and so comes before its redirect to HTTPS"`
@@ -264,17 +264,17 @@ type HeaderChange struct {
 
 // Candidate is one node of an Explanation. Candidates are listed in the order they would be tried.
 type Candidate struct {
-	Node       roost.NodeID `json:"node"`
-	Address    string       `json:"address"`
-	Home       bool         `json:"home"`
-	Health     string       `json:"health" doc:"checking, healthy, degraded or unhealthy"`
-	Verdict    string       `json:"verdict" doc:"the older form of health"`
-	AdminState string       `json:"admin_state" doc:"up, joining, draining or down"`
-	Duty       string       `json:"duty" doc:"the older name of admin_state"`
-	InFlight   int64        `json:"in_flight"`
-	Elsewhere  float64      `json:"elsewhere,omitempty" doc:"requests in flight from other balancers over the last few seconds; they count towards the limit"`
-	Limit      int64        `json:"limit" doc:"requests in flight above which the next node is tried"`
-	Chosen     bool         `json:"chosen"`
+	Node       core.NodeID `json:"node"`
+	Address    string      `json:"address"`
+	Home       bool        `json:"home"`
+	Health     string      `json:"health" doc:"checking, healthy, degraded or unhealthy"`
+	Verdict    string      `json:"verdict" doc:"the older form of health"`
+	AdminState string      `json:"admin_state" doc:"up, joining, draining or down"`
+	Duty       string      `json:"duty" doc:"the older name of admin_state"`
+	InFlight   int64       `json:"in_flight"`
+	Elsewhere  float64     `json:"elsewhere,omitempty" doc:"requests in flight from other balancers over the last few seconds; they count towards the limit"`
+	Limit      int64       `json:"limit" doc:"requests in flight above which the next node is tried"`
+	Chosen     bool        `json:"chosen"`
 }
 
 // Event is a state change, as recorded in the operator log.
@@ -288,17 +288,17 @@ type Event struct {
 
 // Problem is an error (RFC 9457).
 type Problem struct {
-	Type   string          `json:"type,omitempty"`
-	Title  string          `json:"title"`
-	Status int             `json:"status"`
-	Detail string          `json:"detail"`
-	Code   string          `json:"code,omitempty" doc:"stable error code for scripts"`
-	Errors []roost.Mistake `json:"errors,omitempty" doc:"the configuration errors, if any"`
+	Type   string         `json:"type,omitempty"`
+	Title  string         `json:"title"`
+	Status int            `json:"status"`
+	Detail string         `json:"detail"`
+	Code   string         `json:"code,omitempty" doc:"stable error code for scripts"`
+	Errors []core.Mistake `json:"errors,omitempty" doc:"the configuration errors, if any"`
 }
 
 // Remembered describes how a pool with the setting remember places a key.
 type Remembered struct {
-	State string       `json:"state" enum:"remembered,new,by_table"`
-	Node  roost.NodeID `json:"node,omitempty" doc:"the node of the key's last request"`
-	Text  string       `json:"text" doc:"the state in words"`
+	State string      `json:"state" enum:"remembered,new,by_table"`
+	Node  core.NodeID `json:"node,omitempty" doc:"the node of the key's last request"`
+	Text  string      `json:"text" doc:"the state in words"`
 }

@@ -1,15 +1,15 @@
 package api
 
-import "roost"
+import "roost/internal/core"
 
 // Certificates lists the certificates of a balancer's listeners.
 type Certificates struct {
-	ACME  *roost.ACMEStatus `json:"acme,omitempty" doc:"the automatic certificates; absent if no listener has acme"`
+	ACME  *core.ACMEStatus  `json:"acme,omitempty" doc:"the automatic certificates; absent if no listener has acme"`
 	Files []CertificateFile `json:"files" doc:"the certificate files of the listeners that Roost serves itself"`
 }
 
 // CertificateFile is a certificate that was read from a file.
 type CertificateFile struct {
-	roost.CertStatus
+	core.CertStatus
 	Listeners []string `json:"listeners"`
 }

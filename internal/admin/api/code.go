@@ -1,6 +1,6 @@
 package api
 
-// Codes of a Problem, in addition to those of a [roost.ChangeError]. Scripts may rely on them.
+// Codes of a Problem, in addition to those of a [core.ChangeError]. Scripts may rely on them.
 const (
 	CodeBadRequest     = "bad_request"        // 400: malformed target, query or header field
 	CodeBadBody        = "body_invalid"       // 400: the body is not JSON, or the route takes no body
@@ -19,7 +19,7 @@ const (
 	CodeNoListener     = "no_admin_listener"  // 409: no listener serves the web page
 	CodeTooLarge       = "too_large"          // 413
 	CodeMediaType      = "media_type"         // 415: only application/json is accepted
-	CodeInvalid        = "invalid"            // 422: well-formed but invalid; equals roost.CodeBadChange
+	CodeInvalid        = "invalid"            // 422: well-formed but invalid; equals core.CodeBadChange
 	CodeHeadTooLarge   = "head_too_large"     // 431
 	CodeInternal       = "internal"           // 500: a bug; see the log
 	CodeNotOffered     = "not_offered"        // 501: this process lacks the feature

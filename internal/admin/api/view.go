@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Screens that a View can describe.
@@ -16,8 +16,8 @@ const (
 // Screen selects a View. The zero value selects the busiest pool. At most one of Pool, Service and
 // Overview may be set.
 type Screen struct {
-	Pool     roost.PoolID
-	Service  roost.ServiceID
+	Pool     core.PoolID
+	Service  core.ServiceID
 	Overview bool
 
 	HideOutput bool // omit the output of a service; set by the server
@@ -30,15 +30,15 @@ type View struct {
 	Screen string `json:"screen" enum:"pool,overview,service" doc:"what this view describes; earlier releases omit it, and have only pools"`
 	Start  string `json:"start" enum:"pool,overview" doc:"the screen to open first: the overview, unless there is one pool and no service"`
 
-	Time    time.Time    `json:"time"`
-	Cluster string       `json:"cluster"`
-	Scope   string       `json:"scope" doc:"which balancer's requests are shown, as in 'lb1 only, 1 of 3 balancers'; empty for a single balancer"`
-	Pool    roost.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
-	Pools   []ViewPool   `json:"pools" doc:"all pools, sorted by name"`
+	Time    time.Time   `json:"time"`
+	Cluster string      `json:"cluster"`
+	Scope   string      `json:"scope" doc:"which balancer's requests are shown, as in 'lb1 only, 1 of 3 balancers'; empty for a single balancer"`
+	Pool    core.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
+	Pools   []ViewPool  `json:"pools" doc:"all pools, sorted by name"`
 
-	Headline     Headline        `json:"headline"`
-	Problems     []roost.Problem `json:"problems" doc:"up to 50 problems of the whole balancer: errors first and, within a severity, those of this screen's pool or service"`
-	ProblemCount int             `json:"problem_count" doc:"the number of problems, including those not listed"`
+	Headline     Headline       `json:"headline"`
+	Problems     []core.Problem `json:"problems" doc:"up to 50 problems of the whole balancer: errors first and, within a severity, those of this screen's pool or service"`
+	ProblemCount int            `json:"problem_count" doc:"the number of problems, including those not listed"`
 
 	Totals  Totals  `json:"totals" doc:"on the overview, the totals of all listeners, without keys and latencies"`
 	History History `json:"history"`
@@ -84,15 +84,15 @@ type Headline struct {
 
 // ViewPool is a pool that can be viewed.
 type ViewPool struct {
-	ID    roost.PoolID `json:"id"`
-	Level string       `json:"level" enum:"info,warn,error" doc:"the severity of the pool's worst problem; info if it has none"`
+	ID    core.PoolID `json:"id"`
+	Level string      `json:"level" enum:"info,warn,error" doc:"the severity of the pool's worst problem; info if it has none"`
 }
 
 // Totals holds the statistics of a whole pool.
 type Totals struct {
-	CameHome *roost.CameHome `json:"came_home,omitempty" doc:"affinity hit rate; omitted if no request repeated an earlier key"`
-	Keys     int             `json:"keys" doc:"number of keys seen in the last ten minutes"`
-	About    bool            `json:"about" doc:"all key counts in the view are estimated from a sample, and rounded"`
+	CameHome *core.CameHome `json:"came_home,omitempty" doc:"affinity hit rate; omitted if no request repeated an earlier key"`
+	Keys     int            `json:"keys" doc:"number of keys seen in the last ten minutes"`
+	About    bool           `json:"about" doc:"all key counts in the view are estimated from a sample, and rounded"`
 
 	Rate        float64 `json:"rate" doc:"requests per second"`
 	Errors      float64 `json:"errors" doc:"share of requests that failed, 0 to 1"`
@@ -126,14 +126,14 @@ const (
 
 // ViewNode is a node of a View.
 type ViewNode struct {
-	ID      roost.NodeID `json:"id"`
-	Address string       `json:"address"`
-	Zone    string       `json:"zone,omitempty"`
-	Agent   string       `json:"agent,omitempty" doc:"the agent that announces the node"`
-	Weight  float64      `json:"weight"`
-	State   string       `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down"`
-	Since   time.Time    `json:"since"`
-	Reason  string       `json:"reason,omitempty" doc:"why the node is not healthy, or gets no new groups"`
+	ID      core.NodeID `json:"id"`
+	Address string      `json:"address"`
+	Zone    string      `json:"zone,omitempty"`
+	Agent   string      `json:"agent,omitempty" doc:"the agent that announces the node"`
+	Weight  float64     `json:"weight"`
+	State   string      `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down"`
+	Since   time.Time   `json:"since"`
+	Reason  string      `json:"reason,omitempty" doc:"why the node is not healthy, or gets no new groups"`
 	Figures
 }
 
@@ -156,31 +156,31 @@ type Figures struct {
 
 // BusyKey is one of the keys that use the most node time.
 type BusyKey struct {
-	Key    string         `json:"key"`
-	Masked bool           `json:"masked,omitempty" doc:"key holds only a hash or prefix of the real key, and cannot be used to pin it or look it up"`
-	Homes  []roost.NodeID `json:"homes" doc:"up to three of the key's homes that currently accept requests, in order of preference"`
-	Spread Spread         `json:"spread,omitzero"`
-	Pinned bool           `json:"pinned,omitempty"`
-	Rate   float64        `json:"rate" doc:"requests per second"`
-	Busy   float64        `json:"busy" doc:"the key's share of the total busy time of the pool's nodes, 0 to 1"`
-	About  bool           `json:"about,omitempty" doc:"rate and busy are estimated from a sample"`
+	Key    string        `json:"key"`
+	Masked bool          `json:"masked,omitempty" doc:"key holds only a hash or prefix of the real key, and cannot be used to pin it or look it up"`
+	Homes  []core.NodeID `json:"homes" doc:"up to three of the key's homes that currently accept requests, in order of preference"`
+	Spread Spread        `json:"spread,omitzero"`
+	Pinned bool          `json:"pinned,omitempty"`
+	Rate   float64       `json:"rate" doc:"requests per second"`
+	Busy   float64       `json:"busy" doc:"the key's share of the total busy time of the pool's nodes, 0 to 1"`
+	About  bool          `json:"about,omitempty" doc:"rate and busy are estimated from a sample"`
 }
 
 // Move describes the keys that changed nodes for one cause.
 type Move struct {
-	Time  time.Time    `json:"time" doc:"when the first key moved"`
-	Cause string       `json:"cause" enum:"failed,drained,removed,returned,pinned,placed"`
-	Node  roost.NodeID `json:"node,omitempty" doc:"the node that failed, was drained or removed, or returned"`
-	Text  string       `json:"text" example:"node-06 failed: 84 keys moved to 11 other nodes"`
-	Keys  int          `json:"keys"`
-	From  []MovedKeys  `json:"from" doc:"up to 16 nodes that lost keys, most keys first"`
-	To    []MovedKeys  `json:"to" doc:"up to 16 nodes that gained keys, most keys first"`
+	Time  time.Time   `json:"time" doc:"when the first key moved"`
+	Cause string      `json:"cause" enum:"failed,drained,removed,returned,pinned,placed"`
+	Node  core.NodeID `json:"node,omitempty" doc:"the node that failed, was drained or removed, or returned"`
+	Text  string      `json:"text" example:"node-06 failed: 84 keys moved to 11 other nodes"`
+	Keys  int         `json:"keys"`
+	From  []MovedKeys `json:"from" doc:"up to 16 nodes that lost keys, most keys first"`
+	To    []MovedKeys `json:"to" doc:"up to 16 nodes that gained keys, most keys first"`
 }
 
 // MovedKeys is a number of keys at a node.
 type MovedKeys struct {
-	Node roost.NodeID `json:"node"`
-	Keys int          `json:"keys"`
+	Node core.NodeID `json:"node"`
+	Keys int         `json:"keys"`
 }
 
 // Happening is an Event formatted as one line.
@@ -192,6 +192,6 @@ type Happening struct {
 
 // ViewBalancer is a balancer of the cluster.
 type ViewBalancer struct {
-	ID   roost.MemberID `json:"id"`
-	Text string         `json:"text" example:"this balancer, leader"`
+	ID   core.MemberID `json:"id"`
+	Text string        `json:"text" example:"this balancer, leader"`
 }

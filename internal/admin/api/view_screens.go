@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Kinds of Item, in the order in which a View lists them.
@@ -26,8 +26,8 @@ type Item struct {
 	Level    string `json:"level" enum:"info,warn,error" doc:"the severity of its worst problem; info if it has none. A route has the level of its pool"`
 	Problems int    `json:"problems,omitempty" doc:"the number of its problems"`
 
-	Pool    roost.PoolID    `json:"pool,omitempty" doc:"the pool whose screen shows more"`
-	Service roost.ServiceID `json:"service,omitempty" doc:"the local service whose screen shows more"`
+	Pool    core.PoolID    `json:"pool,omitempty" doc:"the pool whose screen shows more"`
+	Service core.ServiceID `json:"service,omitempty" doc:"the local service whose screen shows more"`
 
 	// Counted is false for certificates and members, and for local services and their listeners,
 	// whose requests do not pass through the balancer.
@@ -44,10 +44,10 @@ type Traffic struct {
 
 // ViewService describes a local service.
 type ViewService struct {
-	ID    roost.ServiceID `json:"id"`
-	State string          `json:"state" example:"running"`
-	Level string          `json:"level" enum:"info,warn,error"`
-	Since time.Time       `json:"since" doc:"when the state began"`
+	ID    core.ServiceID `json:"id"`
+	State string         `json:"state" example:"running"`
+	Level string         `json:"level" enum:"info,warn,error"`
+	Since time.Time      `json:"since" doc:"when the state began"`
 
 	Instances   int    `json:"instances"`
 	Connections int    `json:"connections"`
@@ -78,11 +78,11 @@ type Groups struct {
 
 // Group is one of the largest groups.
 type Group struct {
-	Name        string       `json:"name"`
-	Masked      bool         `json:"masked,omitempty" doc:"name is not a single key, so it cannot be used to pin the group or look it up"`
-	Node        roost.NodeID `json:"node" doc:"its owner"`
-	Connections int          `json:"connections"`
-	Split       bool         `json:"split,omitempty"`
+	Name        string      `json:"name"`
+	Masked      bool        `json:"masked,omitempty" doc:"name is not a single key, so it cannot be used to pin the group or look it up"`
+	Node        core.NodeID `json:"node" doc:"its owner"`
+	Connections int         `json:"connections"`
+	Split       bool        `json:"split,omitempty"`
 }
 
 // Progress describes a rebalance or a drain.

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // Status returns the balancer's status.
-func (c *Client) Status(ctx context.Context) (*roost.Status, error) {
-	s, err := get[roost.Status](ctx, c, "/status")
+func (c *Client) Status(ctx context.Context) (*core.Status, error) {
+	s, err := get[core.Status](ctx, c, "/status")
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func (c *Client) Status(ctx context.Context) (*roost.Status, error) {
 }
 
 // Pools returns all pools with their nodes.
-func (c *Client) Pools(ctx context.Context) ([]roost.PoolStatus, error) {
+func (c *Client) Pools(ctx context.Context) ([]core.PoolStatus, error) {
 	s, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -38,8 +38,8 @@ func (c *Client) Pools(ctx context.Context) ([]roost.PoolStatus, error) {
 }
 
 // Pool returns one pool with its nodes.
-func (c *Client) Pool(ctx context.Context, pool roost.PoolID) (*roost.PoolStatus, error) {
-	p, err := get[roost.PoolStatus](ctx, c, poolPath(pool))
+func (c *Client) Pool(ctx context.Context, pool core.PoolID) (*core.PoolStatus, error) {
+	p, err := get[core.PoolStatus](ctx, c, poolPath(pool))
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +48,8 @@ func (c *Client) Pool(ctx context.Context, pool roost.PoolID) (*roost.PoolStatus
 }
 
 // Node returns one node of a pool.
-func (c *Client) Node(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*roost.NodeStatus, error) {
-	n, err := get[roost.NodeStatus](ctx, c, nodePath(pool, node))
+func (c *Client) Node(ctx context.Context, pool core.PoolID, node core.NodeID) (*core.NodeStatus, error) {
+	n, err := get[core.NodeStatus](ctx, c, nodePath(pool, node))
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (c *Client) Node(ctx context.Context, pool roost.PoolID, node roost.NodeID)
 	return n, nil
 }
 
-func completeNodes(nodes []roost.NodeStatus) {
+func completeNodes(nodes []core.NodeStatus) {
 	for i := range nodes {
 		completeNode(&nodes[i])
 	}
@@ -65,53 +65,53 @@ func completeNodes(nodes []roost.NodeStatus) {
 
 // completeNode fills in Health and AdminState for older balancers, which send only Verdict and
 // Duty.
-func completeNode(n *roost.NodeStatus) {
-	n.Health, n.AdminState = cmp.Or(n.Health, roost.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
+func completeNode(n *core.NodeStatus) {
+	n.Health, n.AdminState = cmp.Or(n.Health, core.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
 }
 
 // AddNode adds a node to a pool.
-func (c *Client) AddNode(ctx context.Context, pool roost.PoolID, n api.Node) (*api.Changed, error) {
+func (c *Client) AddNode(ctx context.Context, pool core.PoolID, n api.Node) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, poolPath(pool)+"/nodes", n)
 }
 
 // RemoveNode removes a node that was added with AddNode.
-func (c *Client) RemoveNode(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*api.Changed, error) {
+func (c *Client) RemoveNode(ctx context.Context, pool core.PoolID, node core.NodeID) (*api.Changed, error) {
 	return c.change(ctx, http.MethodDelete, nodePath(pool, node), nil)
 }
 
 // SetWeight sets a node's weight. A nil weight restores the configured value.
-func (c *Client) SetWeight(ctx context.Context, pool roost.PoolID, node roost.NodeID, weight *float64) (*api.Changed, error) {
+func (c *Client) SetWeight(ctx context.Context, pool core.PoolID, node core.NodeID, weight *float64) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPatch, nodePath(pool, node), api.Weight{Weight: weight})
 }
 
 // Drain stops sending new traffic to a node. In a pool with moves, the node's device groups move to
 // other nodes.
-func (c *Client) Drain(ctx context.Context, pool roost.PoolID, node roost.NodeID, h api.Hold) (*api.Changed, error) {
+func (c *Client) Drain(ctx context.Context, pool core.PoolID, node core.NodeID, h api.Hold) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, nodePath(pool, node)+"/drain", h)
 }
 
 // Down stops all traffic to a node and closes its open connections.
-func (c *Client) Down(ctx context.Context, pool roost.PoolID, node roost.NodeID, h api.Hold) (*api.Changed, error) {
+func (c *Client) Down(ctx context.Context, pool core.PoolID, node core.NodeID, h api.Hold) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, nodePath(pool, node)+"/down", h)
 }
 
 // Undrain undoes a Drain or Down.
-func (c *Client) Undrain(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*api.Changed, error) {
+func (c *Client) Undrain(ctx context.Context, pool core.PoolID, node core.NodeID) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, nodePath(pool, node)+"/undrain", nil)
 }
 
 // SetHomes sets the number of homes per key in a pool. nil restores the configured value.
-func (c *Client) SetHomes(ctx context.Context, pool roost.PoolID, homes *uint8) (*api.Changed, error) {
+func (c *Client) SetHomes(ctx context.Context, pool core.PoolID, homes *uint8) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPatch, poolPath(pool), api.Homes{Homes: homes})
 }
 
 // Moves returns the placement of a pool's device groups.
-func (c *Client) Moves(ctx context.Context, pool roost.PoolID) (*api.PoolMoves, error) {
+func (c *Client) Moves(ctx context.Context, pool core.PoolID) (*api.PoolMoves, error) {
 	return get[api.PoolMoves](ctx, c, poolPath(pool)+"/rebalance")
 }
 
 // Rebalance starts or stops rebalancing a pool. verb is "start" or "stop".
-func (c *Client) Rebalance(ctx context.Context, pool roost.PoolID, verb string) (*api.PoolMoves, error) {
+func (c *Client) Rebalance(ctx context.Context, pool core.PoolID, verb string) (*api.PoolMoves, error) {
 	var m api.PoolMoves
 	return &m, c.call(ctx, callTimeout, http.MethodPost, poolPath(pool)+"/rebalance/"+verb, nil, &m)
 }
@@ -122,18 +122,18 @@ func (c *Client) Certificates(ctx context.Context) (*api.Certificates, error) {
 }
 
 // RenewCertificate makes the order for an automatic certificate due now.
-func (c *Client) RenewCertificate(ctx context.Context, name string) (*roost.AutoCertStatus, error) {
-	var s roost.AutoCertStatus
+func (c *Client) RenewCertificate(ctx context.Context, name string) (*core.AutoCertStatus, error) {
+	var s core.AutoCertStatus
 	return &s, c.call(ctx, callTimeout, http.MethodPost, "/certificates/"+url.PathEscape(name)+"/renew", nil, &s)
 }
 
 // Where returns the current placement of a key.
-func (c *Client) Where(ctx context.Context, pool roost.PoolID, key string) (*api.Key, error) {
+func (c *Client) Where(ctx context.Context, pool core.PoolID, key string) (*api.Key, error) {
 	return get[api.Key](ctx, c, poolPath(pool)+"/keys/where?key="+url.QueryEscape(key))
 }
 
 // Pins returns the pinned keys of a pool.
-func (c *Client) Pins(ctx context.Context, pool roost.PoolID) ([]api.Pin, error) {
+func (c *Client) Pins(ctx context.Context, pool core.PoolID) ([]api.Pin, error) {
 	pins, err := get[[]api.Pin](ctx, c, poolPath(pool)+"/pins")
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (c *Client) Pins(ctx context.Context, pool roost.PoolID) ([]api.Pin, error)
 }
 
 // SetPin pins a key.
-func (c *Client) SetPin(ctx context.Context, pool roost.PoolID, p api.Pin) (*api.Changed, error) {
+func (c *Client) SetPin(ctx context.Context, pool core.PoolID, p api.Pin) (*api.Changed, error) {
 	if err := checkUTF8("key", p.Key); err != nil {
 		return nil, err
 	}
@@ -150,12 +150,12 @@ func (c *Client) SetPin(ctx context.Context, pool roost.PoolID, p api.Pin) (*api
 }
 
 // RemovePin undoes a SetPin.
-func (c *Client) RemovePin(ctx context.Context, pool roost.PoolID, key string) (*api.Changed, error) {
+func (c *Client) RemovePin(ctx context.Context, pool core.PoolID, key string) (*api.Changed, error) {
 	return c.change(ctx, http.MethodDelete, poolPath(pool)+"/pins?key="+url.QueryEscape(key), nil)
 }
 
 // Table returns a pool's table. If rows is set, it includes the homes of every slot.
-func (c *Client) Table(ctx context.Context, pool roost.PoolID, rows bool) (*api.Table, error) {
+func (c *Client) Table(ctx context.Context, pool core.PoolID, rows bool) (*api.Table, error) {
 	if rows {
 		return get[api.Table](ctx, c, poolPath(pool)+"/table?rows=true")
 	}
@@ -163,8 +163,8 @@ func (c *Client) Table(ctx context.Context, pool roost.PoolID, rows bool) (*api.
 }
 
 // Members returns the balancer's view of the cluster.
-func (c *Client) Members(ctx context.Context) (*roost.MembersStatus, error) {
-	return get[roost.MembersStatus](ctx, c, "/members")
+func (c *Client) Members(ctx context.Context) (*core.MembersStatus, error) {
+	return get[core.MembersStatus](ctx, c, "/members")
 }
 
 // Join looks for other balancers at addresses.
@@ -174,14 +174,14 @@ func (c *Client) Join(ctx context.Context, addresses []string) (*api.Joined, err
 }
 
 // Forget removes a member that will not return from the cluster.
-func (c *Client) Forget(ctx context.Context, member roost.MemberID) (*roost.MembersStatus, error) {
-	var s roost.MembersStatus
+func (c *Client) Forget(ctx context.Context, member core.MemberID) (*core.MembersStatus, error) {
+	var s core.MembersStatus
 	return &s, c.call(ctx, callTimeout, http.MethodDelete, "/members/"+url.PathEscape(string(member)), nil, &s)
 }
 
 // Leave starts a graceful shutdown of the balancer and makes its peers forget it.
-func (c *Client) Leave(ctx context.Context) (*roost.MembersStatus, error) {
-	var s roost.MembersStatus
+func (c *Client) Leave(ctx context.Context) (*core.MembersStatus, error) {
+	var s core.MembersStatus
 	return &s, c.call(ctx, callTimeout, http.MethodPost, "/leave", nil, &s)
 }
 
@@ -203,8 +203,8 @@ func (c *Client) ChangeKeyring(ctx context.Context, change api.KeyChange) (*api.
 }
 
 // Services returns the local services on the balancer's host.
-func (c *Client) Services(ctx context.Context) ([]roost.ServiceStatus, error) {
-	all, err := get[[]roost.ServiceStatus](ctx, c, "/services")
+func (c *Client) Services(ctx context.Context) ([]core.ServiceStatus, error) {
+	all, err := get[[]core.ServiceStatus](ctx, c, "/services")
 	if err != nil {
 		return nil, err
 	}
@@ -212,20 +212,20 @@ func (c *Client) Services(ctx context.Context) ([]roost.ServiceStatus, error) {
 }
 
 // Service returns one local service.
-func (c *Client) Service(ctx context.Context, id roost.ServiceID) (*roost.ServiceStatus, error) {
-	return get[roost.ServiceStatus](ctx, c, servicePath(id))
+func (c *Client) Service(ctx context.Context, id core.ServiceID) (*core.ServiceStatus, error) {
+	return get[core.ServiceStatus](ctx, c, servicePath(id))
 }
 
 // AskService wakes, freezes, stops or restarts a local service and returns its resulting state.
 // what is "wake", "sleep", "stop" or "restart".
-func (c *Client) AskService(ctx context.Context, id roost.ServiceID, what string) (*roost.ServiceStatus, error) {
-	var s roost.ServiceStatus
+func (c *Client) AskService(ctx context.Context, id core.ServiceID, what string) (*core.ServiceStatus, error) {
+	var s core.ServiceStatus
 	return &s, c.call(ctx, callTimeout, http.MethodPost, servicePath(id)+"/"+what, nil, &s)
 }
 
 // ServiceLogs copies the last lines of a local service's output. If follow is set, it keeps copying
 // new output until ctx is done.
-func (c *Client) ServiceLogs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
+func (c *Client) ServiceLogs(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error {
 	path := fmt.Sprintf("%s/logs?lines=%d&follow=%t", servicePath(id), lines, follow)
 	resp, err := c.send(ctx, http.MethodGet, path, nil, nil)
 	if err != nil {
@@ -277,7 +277,7 @@ func (c *Client) Explain(ctx context.Context, q api.Request) (*api.Explanation, 
 	err := c.call(ctx, callTimeout, http.MethodPost, "/explain", q, &e)
 	for i := range e.Candidates { // for older balancers, as in completeNode
 		n := &e.Candidates[i]
-		n.Health, n.AdminState = cmp.Or(n.Health, roost.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
+		n.Health, n.AdminState = cmp.Or(n.Health, core.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
 	}
 	return &e, err
 }
@@ -337,17 +337,17 @@ func checkUTF8(what, text string) error {
 	return nil
 }
 
-func servicePath(id roost.ServiceID) string { return "/services/" + url.PathEscape(string(id)) }
+func servicePath(id core.ServiceID) string { return "/services/" + url.PathEscape(string(id)) }
 
-func poolPath(pool roost.PoolID) string { return "/pools/" + url.PathEscape(string(pool)) }
+func poolPath(pool core.PoolID) string { return "/pools/" + url.PathEscape(string(pool)) }
 
-func nodePath(pool roost.PoolID, node roost.NodeID) string {
+func nodePath(pool core.PoolID, node core.NodeID) string {
 	return poolPath(pool) + "/nodes/" + url.PathEscape(string(node))
 }
 
 // Announced returns the services announced by agents.
-func (c *Client) Announced(ctx context.Context) ([]roost.AnnouncedStatus, error) {
-	all, err := get[[]roost.AnnouncedStatus](ctx, c, "/announced")
+func (c *Client) Announced(ctx context.Context) ([]core.AnnouncedStatus, error) {
+	all, err := get[[]core.AnnouncedStatus](ctx, c, "/announced")
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // socket serves h on a unix socket, whose path it returns.
@@ -72,11 +72,11 @@ func TestEveryCallSendsTheExpectedRequest(t *testing.T) {
 		answer any
 	}{
 		{"status", func(ctx context.Context, c *client.Client) (any, error) { return c.Status(ctx) },
-			"GET /api/v1/status", "", &roost.Status{Version: "v9", Pools: []roost.PoolStatus{{ID: "fn"}}}},
+			"GET /api/v1/status", "", &core.Status{Version: "v9", Pools: []core.PoolStatus{{ID: "fn"}}}},
 		{"pool", func(ctx context.Context, c *client.Client) (any, error) { return c.Pool(ctx, "a b") },
-			"GET /api/v1/pools/a%20b", "", &roost.PoolStatus{ID: "fn", Homes: 3}},
+			"GET /api/v1/pools/a%20b", "", &core.PoolStatus{ID: "fn", Homes: 3}},
 		{"node", func(ctx context.Context, c *client.Client) (any, error) { return c.Node(ctx, "fn", "unix:/run/a?b") },
-			"GET /api/v1/pools/fn/nodes/unix:%2Frun%2Fa%3Fb", "", &roost.NodeStatus{ID: "unix:/run/a?b"}},
+			"GET /api/v1/pools/fn/nodes/unix:%2Frun%2Fa%3Fb", "", &core.NodeStatus{ID: "unix:/run/a?b"}},
 		{"add", func(ctx context.Context, c *client.Client) (any, error) {
 			return c.AddNode(ctx, "fn", api.Node{Address: "a:1", Name: "a", Weight: 2, Zone: "z"})
 		}, "POST /api/v1/pools/fn/nodes", `{"address":"a:1","name":"a","weight":2,"zone":"z"}`, changed},
@@ -97,26 +97,26 @@ func TestEveryCallSendsTheExpectedRequest(t *testing.T) {
 		{"homes", func(ctx context.Context, c *client.Client) (any, error) { return c.SetHomes(ctx, "fn", &two) },
 			"PATCH /api/v1/pools/fn", `{"homes":2}`, changed},
 		{"where", func(ctx context.Context, c *client.Client) (any, error) { return c.Where(ctx, "fn", "a/b &c") },
-			"GET /api/v1/pools/fn/keys/where?key=a%2Fb+%26c", "", &api.Key{Key: "a/b &c", Homes: []roost.NodeID{"a"}}},
+			"GET /api/v1/pools/fn/keys/where?key=a%2Fb+%26c", "", &api.Key{Key: "a/b &c", Homes: []core.NodeID{"a"}}},
 		{"pins", func(ctx context.Context, c *client.Client) (any, error) { return c.Pins(ctx, "fn") },
 			"GET /api/v1/pools/fn/pins", "", []api.Pin{{Key: "k", Homes: 2, By: "api"}}},
 		{"pin", func(ctx context.Context, c *client.Client) (any, error) {
-			return c.SetPin(ctx, "fn", api.Pin{Key: "k", Nodes: []roost.NodeID{"a"}})
+			return c.SetPin(ctx, "fn", api.Pin{Key: "k", Nodes: []core.NodeID{"a"}})
 		}, "PUT /api/v1/pools/fn/pins", `{"key":"k","nodes":["a"]}`, changed},
 		{"unpin", func(ctx context.Context, c *client.Client) (any, error) { return c.RemovePin(ctx, "fn", "a/b") },
 			"DELETE /api/v1/pools/fn/pins?key=a%2Fb", "", changed},
 		{"table", func(ctx context.Context, c *client.Client) (any, error) { return c.Table(ctx, "fn", false) },
 			"GET /api/v1/pools/fn/table", "", &api.Table{Pool: "fn", Slots: 4096}},
 		{"rows", func(ctx context.Context, c *client.Client) (any, error) { return c.Table(ctx, "fn", true) },
-			"GET /api/v1/pools/fn/table?rows=true", "", &api.Table{Rows: [][]roost.NodeID{{"a"}}}},
+			"GET /api/v1/pools/fn/table?rows=true", "", &api.Table{Rows: [][]core.NodeID{{"a"}}}},
 		{"members", func(ctx context.Context, c *client.Client) (any, error) { return c.Members(ctx) },
-			"GET /api/v1/members", "", &roost.MembersStatus{Summary: "s", Members: []roost.MemberStatus{{ID: "a"}}}},
+			"GET /api/v1/members", "", &core.MembersStatus{Summary: "s", Members: []core.MemberStatus{{ID: "a"}}}},
 		{"join", func(ctx context.Context, c *client.Client) (any, error) { return c.Join(ctx, []string{"a:1"}) },
 			"POST /api/v1/members", `{"addresses":["a:1"]}`, &api.Joined{Members: 1}},
 		{"forget", func(ctx context.Context, c *client.Client) (any, error) { return c.Forget(ctx, "a b") },
-			"DELETE /api/v1/members/a%20b", "", &roost.MembersStatus{Summary: "s"}},
+			"DELETE /api/v1/members/a%20b", "", &core.MembersStatus{Summary: "s"}},
 		{"leave", func(ctx context.Context, c *client.Client) (any, error) { return c.Leave(ctx) },
-			"POST /api/v1/leave", "", &roost.MembersStatus{Summary: "s"}},
+			"POST /api/v1/leave", "", &core.MembersStatus{Summary: "s"}},
 		{"keyring", func(ctx context.Context, c *client.Client) (any, error) { return c.Keyring(ctx) },
 			"GET /api/v1/keyring", "", &api.Keyring{Members: 2}},
 		{"use key", func(ctx context.Context, c *client.Client) (any, error) {
@@ -127,7 +127,7 @@ func TestEveryCallSendsTheExpectedRequest(t *testing.T) {
 		{"reload", func(ctx context.Context, c *client.Client) (any, error) { return c.Reload(ctx, false) },
 			"POST /api/v1/reload", "", &api.Reload{OK: true, Changes: []string{"x"}}},
 		{"dry run", func(ctx context.Context, c *client.Client) (any, error) { return c.Reload(ctx, true) },
-			"POST /api/v1/reload?dry_run=true", "", &api.Reload{Errors: []roost.Mistake{{File: "f", Line: 1, Column: 2}}}},
+			"POST /api/v1/reload?dry_run=true", "", &api.Reload{Errors: []core.Mistake{{File: "f", Line: 1, Column: 2}}}},
 		{"explain", func(ctx context.Context, c *client.Client) (any, error) {
 			return c.Explain(ctx, api.Request{URL: "/a"})
 		}, "POST /api/v1/explain", `{"url":"/a"}`, &api.Explanation{Route: "r", Choice: "a"}},
@@ -166,7 +166,7 @@ func TestErrorResponseKeepsTheBalancersMessage(t *testing.T) {
 	}))
 	_, err := at(t, client.Options{Sockets: []string{path}}).Drain(t.Context(), "fn", "a", api.Hold{})
 	var p *client.Problem
-	if !errors.As(err, &p) || err.Error() != "a is the last open node of fn" || p.Problem.Code != roost.CodeLastNode ||
+	if !errors.As(err, &p) || err.Error() != "a is the last open node of fn" || p.Problem.Code != core.CodeLastNode ||
 		p.Problem.Status != 409 || len(p.Problem.Errors) != 1 {
 		t.Errorf("%#v", err)
 	}
@@ -211,7 +211,7 @@ func TestNonAdminServerIsDetected(t *testing.T) {
 func TestFirstReachableSocketIsUsed(t *testing.T) {
 	answer := func(name string) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			json.NewEncoder(w).Encode(roost.Status{Version: name})
+			json.NewEncoder(w).Encode(core.Status{Version: name})
 		})
 	}
 	first, second := socket(t, answer("first")), socket(t, answer("second"))
@@ -274,7 +274,7 @@ func TestTimeoutOrTruncatedReplyIsErrNobody(t *testing.T) {
 
 func TestTokenIsSentOnlyOverLoopbackOrTLS(t *testing.T) {
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		json.NewEncoder(w).Encode(roost.Status{Version: r.Header.Get("Authorization")})
+		json.NewEncoder(w).Encode(core.Status{Version: r.Header.Get("Authorization")})
 	})
 	token := write(t, "token", "s3cret\n")
 	clear := httptest.NewServer(h)

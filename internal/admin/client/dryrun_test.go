@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 func TestADryRunNeverBecomesAChange(t *testing.T) {
@@ -22,7 +22,7 @@ func TestADryRunNeverBecomesAChange(t *testing.T) {
 	c := at(t, client.Options{Sockets: []string{socket(t, older)}}).DryRun()
 	for _, name := range []string{"a", "a?b", "a#b", "a&b"} {
 		_, unpin := c.RemovePin(t.Context(), "fn", name)
-		_, undrain := c.Undrain(t.Context(), "fn", roost.NodeID(name))
+		_, undrain := c.Undrain(t.Context(), "fn", core.NodeID(name))
 		for _, err := range []error{unpin, undrain} {
 			if err == nil || !strings.Contains(err.Error(), "too old") {
 				t.Errorf("%s: %v", name, err)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -17,16 +17,16 @@ import (
 const conversationPart = "conversation"
 
 // bodyParts returns the sources that rt reads from a body, or nil if the key does not depend on it.
-func bodyParts(rt *roost.Route, r *roost.Request, now int64) (parts []string) {
+func bodyParts(rt *core.Route, r *core.Request, now int64) (parts []string) {
 	if !route.NeedsMoreBody(rt, r, nil, nil, now) {
 		return nil
 	}
 	for _, k := range rt.Keys {
 		for _, op := range k.Ops {
 			part := conversationPart
-			if op.From == roost.FromJSON {
+			if op.From == core.FromJSON {
 				part = "json:" + op.Name
-			} else if op.From != roost.FromConversation {
+			} else if op.From != core.FromConversation {
 				continue
 			}
 			if !slices.Contains(parts, part) {
@@ -40,11 +40,11 @@ func bodyParts(rt *roost.Route, r *roost.Request, now int64) (parts []string) {
 // ScanBody searches body for the BodyParts of an explanation, as the data path does. It returns them
 // as values for Request.Given, and a note on each part that is missing.
 func ScanBody(body io.Reader, parts []string) (given, notes []string, err error) {
-	var ops []roost.KeyOp
+	var ops []core.KeyOp
 	for _, part := range parts {
-		op := roost.KeyOp{From: roost.FromConversation}
+		op := core.KeyOp{From: core.FromConversation}
 		if path, ok := strings.CutPrefix(part, "json:"); ok {
-			op = roost.KeyOp{From: roost.FromJSON, Name: path}
+			op = core.KeyOp{From: core.FromJSON, Name: path}
 		}
 		ops = append(ops, op)
 	}
@@ -53,7 +53,7 @@ func ScanBody(body io.Reader, parts []string) (given, notes []string, err error)
 		return nil, nil, err
 	}
 	var scan route.BodyScan
-	scan.Reset(&roost.Route{Keys: []roost.KeyProgram{{Ops: ops}}})
+	scan.Reset(&core.Route{Keys: []core.KeyProgram{{Ops: ops}}})
 	scan.Write(text)
 	searched := "the body"
 	if len(text) == route.MaxBodyScan {

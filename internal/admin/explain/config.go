@@ -3,13 +3,13 @@ package explain
 import (
 	"fmt"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // AddConfigNotes adds notes about settings that qualify an explanation but are not part of a
 // snapshot.
-func AddConfigNotes(a *api.Explanation, cfg *roost.Config) {
+func AddConfigNotes(a *api.Explanation, cfg *core.Config) {
 	for i := range cfg.Listeners {
 		switch l := &cfg.Listeners[i]; {
 		case l.Name != a.Listener:

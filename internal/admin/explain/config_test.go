@@ -4,15 +4,15 @@ import (
 	"slices"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
+	"roost/internal/core"
 )
 
 func TestConfigNotesNameTheLimitsOfAnExplanation(t *testing.T) {
-	cfg := &roost.Config{
-		Listeners: []roost.Listener{{Name: "web"}, {Name: "shop", Service: "shop"}, {Name: "front", ServedBy: roost.Nginx}},
-		Pools:     []roost.Pool{{ID: "api", Sources: []roost.NodeSource{{Scheme: "docker", Name: "app=api"}}}},
+	cfg := &core.Config{
+		Listeners: []core.Listener{{Name: "web"}, {Name: "shop", Service: "shop"}, {Name: "front", ServedBy: core.Nginx}},
+		Pools:     []core.Pool{{ID: "api", Sources: []core.NodeSource{{Scheme: "docker", Name: "app=api"}}}},
 	}
 	for _, c := range []struct {
 		given api.Explanation

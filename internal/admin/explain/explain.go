@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 )
@@ -28,12 +28,12 @@ const DefaultClient = "192.0.2.1"
 
 // maxCandidates limits the list of candidates to the homes plus enough successors to show which
 // would take over. A hot key may have more homes.
-const maxCandidates = roost.RowLen
+const maxCandidates = core.RowLen
 
 // Explain routes the request q using snap. live indicates that snap comes from a running balancer,
-// so that its load and health are meaningful. The error is a *roost.ChangeError that names the
+// so that its load and health are meaningful. The error is a *core.ChangeError that names the
 // invalid part of the request. A request that matches no route is not an error.
-func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, error) {
+func Explain(snap *core.Snapshot, q api.Request, live bool) (*api.Explanation, error) {
 	lv, err := findListener(snap, q.Listener)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 	}
 	r.Client = origin.Client
 	now := time.Now()
-	id := roost.RequestID{Given: cmp.Or(origin.RequestID, newRequestID)}
+	id := core.RequestID{Given: cmp.Or(origin.RequestID, newRequestID)}
 	s := steps{a: a, lv: lv, facts: route.Facts{Request: r, ID: &id, Scheme: origin.Scheme, Now: now.Unix()}}
 	rt := s.findRoute()
 	if rt != nil {
@@ -69,7 +69,7 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 }
 
 // forward explains the key, the request's headers, the pool and the node.
-func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, now time.Time) error {
+func (s *steps) forward(snap *core.Snapshot, rt *core.Route, given []string, now time.Time) error {
 	a := s.a
 	rt, err := withGiven(rt, given)
 	if err != nil {
@@ -95,10 +95,10 @@ func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, n
 	s.hasOwnKey = program >= 0
 	switch {
 	case a.HasKey:
-	case rt.OnMissing == roost.MissingReject:
+	case rt.OnMissing == core.MissingReject:
 		s.refuse(400, "key_missing", "the request has no key")
 		return nil
-	case rt.OnMissing == roost.MissingSetCookie:
+	case rt.OnMissing == core.MissingSetCookie:
 		key = useNewCookie(a, rt)
 	}
 	a.RequestHeaders = s.headerChanges(s.lv.Settings.Headers.Request, rt.Headers.Request)
@@ -116,14 +116,14 @@ func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, n
 }
 
 func badRequest(format string, args ...any) error {
-	return &roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf(format, args...)}
+	return &core.ChangeError{Code: core.CodeBadChange, Text: fmt.Sprintf(format, args...)}
 }
 
 // copyPool copies the counters that pick reads and updates, so that Explain does not affect the
 // live counters.
-func copyPool(p *roost.PoolView) *roost.PoolView {
+func copyPool(p *core.PoolView) *core.PoolView {
 	s := *p
-	s.Live, s.Nodes = &roost.PoolLive{}, make([]roost.NodeView, len(p.Nodes))
+	s.Live, s.Nodes = &core.PoolLive{}, make([]core.NodeView, len(p.Nodes))
 	s.Live.InFlight.Store(p.Live.InFlight.Load())
 	s.Live.Elsewhere.Store(p.Live.Elsewhere.Load())
 	copyCounters(s.Live.Keys[:], p.Live.Keys[:])
@@ -132,7 +132,7 @@ func copyPool(p *roost.PoolView) *roost.PoolView {
 		copyCounters(counters, *more)
 		s.Live.MoreKeys.Store(&counters)
 	}
-	live := make([]roost.Live, len(p.Nodes))
+	live := make([]core.Live, len(p.Nodes))
 	for i := range p.Nodes {
 		s.Nodes[i] = p.Nodes[i]
 		s.Nodes[i].Live = &live[i]
@@ -153,19 +153,19 @@ func copyCounters(to, from []atomic.Uint64) {
 }
 
 // choose lists the candidates and calls pick to select one.
-func choose(a *api.Explanation, p *roost.PoolView, key []byte, now int64) {
-	var k *roost.Key
+func choose(a *api.Explanation, p *core.PoolView, key []byte, now int64) {
+	var k *core.Key
 	if a.HasKey {
-		k = &roost.Key{Bytes: key, Hash: p.Table.Hash.Sum(key)}
+		k = &core.Key{Bytes: key, Hash: p.Table.Hash.Sum(key)}
 		a.Slot = p.Table.SlotOf(k.Hash)
 		if ex := p.Table.Exception(k.Hash); ex != nil {
 			a.Exception = ex.Cause.String()
 		}
 		addCandidates(a, p, k.Hash, now)
 	}
-	var t roost.Tried
+	var t core.Tried
 	at, refusal := pick.Begin(p, k, &t, 0, now)
-	if refusal != roost.NotRefused {
+	if refusal != core.NotRefused {
 		a.Why = refusal.String()
 		a.Notes = append(a.Notes, "no node can accept the request; the response is 503 "+refusal.String())
 		return
@@ -178,7 +178,7 @@ func choose(a *api.Explanation, p *roost.PoolView, key []byte, now int64) {
 	if !a.HasKey {
 		a.Notes = append(a.Notes, "a request without a key goes to the less busy of two random nodes, so the choice varies")
 	}
-	if at.Why == roost.WhyHot {
+	if at.Why == core.WhyHot {
 		a.Notes = append(a.Notes, "a request with a hot key goes to the least loaded of up to four of its homes, so the choice varies")
 	}
 	for i := range a.Candidates {
@@ -187,7 +187,7 @@ func choose(a *api.Explanation, p *roost.PoolView, key []byte, now int64) {
 }
 
 // addCandidates lists the homes of a key, and some successors.
-func addCandidates(a *api.Explanation, p *roost.PoolView, k roost.KeyHash, now int64) {
+func addCandidates(a *api.Explanation, p *core.PoolView, k core.KeyHash, now int64) {
 	spread, hot := Spread(p, k)
 	w := p.Table.Walk(k)
 	a.Homes, a.Spread = w.Homes, &spread
@@ -195,8 +195,8 @@ func addCandidates(a *api.Explanation, p *roost.PoolView, k roost.KeyHash, now i
 	if pick.SpreadOf(p, k).Concurrent {
 		limit = pick.ConcurrentLimit
 	}
-	isHot, seen := map[roost.NodeRef]bool{}, map[roost.NodeRef]bool{}
-	add := func(ref roost.NodeRef, home bool) {
+	isHot, seen := map[core.NodeRef]bool{}, map[core.NodeRef]bool{}
+	add := func(ref core.NodeRef, home bool) {
 		if seen[ref] || p.Table.Roster[ref].Share == 0 {
 			return
 		}
@@ -209,14 +209,14 @@ func addCandidates(a *api.Explanation, p *roost.PoolView, k roost.KeyHash, now i
 	for _, ref := range hot {
 		isHot[ref] = true
 	}
-	var kept roost.NodeRef
+	var kept core.NodeRef
 	a.Remembered, kept = remembered(p, k, now)
-	if kept != roost.NoNode && !spread.Hot {
+	if kept != core.NoNode && !spread.Hot {
 		add(kept, true)
 	}
 	for len(a.Candidates) < maxCandidates {
 		ref, home := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		add(ref, home || isHot[ref])

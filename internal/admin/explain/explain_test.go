@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/pick"
 )
@@ -34,7 +34,7 @@ pools:
     pins: { "billing/report": { nodes: [ c ] } }
 `
 
-func snapshot(t *testing.T) *roost.Snapshot {
+func snapshot(t *testing.T) *core.Snapshot {
 	t.Helper()
 	cfg, diags := config.Parse("test.yaml", []byte(file))
 	if diags.Failed() {
@@ -50,20 +50,20 @@ func snapshot(t *testing.T) *roost.Snapshot {
 }
 
 // busy is a snapshot of a balancer that runs: a has 30 requests in flight, b is dead.
-func busy(t *testing.T) *roost.Snapshot {
+func busy(t *testing.T) *core.Snapshot {
 	snap := snapshot(t)
 	p := &snap.Pools[0]
 	p.Live.InFlight.Store(30)
-	p.Weight, p.Takers = 2*roost.WeightOne, 2
+	p.Weight, p.Takers = 2*core.WeightOne, 2
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		n.Verdict = roost.Well
+		n.Verdict = core.Well
 		switch n.ID {
 		case "a":
 			n.Live.InFlight.Store(30)
 		case "b":
-			n.Verdict, n.Weight = roost.Dead, 0
-			p.Liveness = &roost.Liveness{Rev: 1, Dead: []uint64{1 << i}}
+			n.Verdict, n.Weight = core.Dead, 0
+			p.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1 << i}}
 		}
 	}
 	return snap
@@ -136,7 +136,7 @@ func TestExplainLeavesSnapshotCountersUnchanged(t *testing.T) {
 
 func TestInvalidRequestErrorNamesThePart(t *testing.T) {
 	snap := snapshot(t)
-	snap.Listeners = slices.Insert(snap.Listeners, 0, roost.ListenerView{}, roost.ListenerView{Name: "old", Retired: true})
+	snap.Listeners = slices.Insert(snap.Listeners, 0, core.ListenerView{}, core.ListenerView{Name: "old", Retired: true})
 	for _, c := range []struct {
 		q    api.Request
 		want string
@@ -150,8 +150,8 @@ func TestInvalidRequestErrorNamesThePart(t *testing.T) {
 		{api.Request{URL: "/x", Client: "nobody"}, `"nobody" is not an IP address`},
 	} {
 		_, err := explain.Explain(snap, c.q, false)
-		var refused *roost.ChangeError
-		if !errors.As(err, &refused) || refused.Code != roost.CodeBadChange || !strings.Contains(refused.Text, c.want) {
+		var refused *core.ChangeError
+		if !errors.As(err, &refused) || refused.Code != core.CodeBadChange || !strings.Contains(refused.Text, c.want) {
 			t.Errorf("%+v: %v, want %q", c.q, err, c.want)
 		}
 	}
@@ -161,7 +161,7 @@ func TestInvalidRequestErrorNamesThePart(t *testing.T) {
 }
 
 func TestKeyPlacementMatchesTable(t *testing.T) {
-	for name, snap := range map[string]*roost.Snapshot{"key-idle": snapshot(t), "key-dead": busy(t)} {
+	for name, snap := range map[string]*core.Snapshot{"key-idle": snapshot(t), "key-dead": busy(t)} {
 		var got bytes.Buffer
 		e := json.NewEncoder(&got)
 		e.SetIndent("", "  ")
@@ -183,7 +183,7 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 	snap := snapshot(t)
 	p := &snap.Pools[0]
 	for range 5 {
-		pick.Begin(p, &roost.Key{Bytes: []byte("app/hello")}, &roost.Tried{}, 0, 0)
+		pick.Begin(p, &core.Key{Bytes: []byte("app/hello")}, &core.Tried{}, 0, 0)
 	}
 	p.Live.Elsewhere.Store(2500)
 	p.Nodes[0].Live.Elsewhere.Store(2500)
@@ -205,7 +205,7 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 }
 
 func TestLongKeyIsTruncatedAsInRoutes(t *testing.T) {
-	snap, key := snapshot(t), strings.Repeat("k", roost.MaxKey)
+	snap, key := snapshot(t), strings.Repeat("k", core.MaxKey)
 	want, err := explain.Key(snap, "fn", key)
 	if err != nil {
 		t.Fatal(err)
@@ -228,7 +228,7 @@ func TestTableSummaryIsConsistent(t *testing.T) {
 	if short.Rows != nil || len(whole.Rows) != short.Slots {
 		t.Errorf("%d and %d rows of %d slots", len(short.Rows), len(whole.Rows), short.Slots)
 	}
-	first := map[roost.NodeID]int{}
+	first := map[core.NodeID]int{}
 	for slot, row := range whole.Rows {
 		first[row[0]]++
 		if len(row) != whole.Homes {
@@ -240,7 +240,7 @@ func TestTableSummaryIsConsistent(t *testing.T) {
 			t.Errorf("%+v, but it is the first home of %d rows", s, first[s.Node])
 		}
 	}
-	want := api.Pin{Key: "billing/report", Nodes: []roost.NodeID{"c"}}
+	want := api.Pin{Key: "billing/report", Nodes: []core.NodeID{"c"}}
 	if len(whole.Pins) != 1 || whole.Pins[0].Key != want.Key || !slices.Equal(whole.Pins[0].Nodes, want.Nodes) {
 		t.Errorf("pins %+v", whole.Pins)
 	}
@@ -250,8 +250,8 @@ func TestUnknownPoolIsRejected(t *testing.T) {
 	_, noKey := explain.Key(snapshot(t), "nope", "k")
 	_, noTable := explain.Table(snapshot(t), "nope", false)
 	for _, err := range []error{noKey, noTable} {
-		var refused *roost.ChangeError
-		if !errors.As(err, &refused) || refused.Code != roost.CodeNoPool {
+		var refused *core.ChangeError
+		if !errors.As(err, &refused) || refused.Code != core.CodeNoPool {
 			t.Error(err)
 		}
 	}
@@ -261,7 +261,7 @@ func TestExplainReportsRelayedNode(t *testing.T) {
 	snap := snapshot(t)
 	for i := range snap.Pools[0].Nodes {
 		n := &snap.Pools[0].Nodes[i]
-		n.Via = &roost.Way{Member: "lb2", Pool: "fn", Node: n.ID}
+		n.Via = &core.Way{Member: "lb2", Pool: "fn", Node: n.ID}
 	}
 	a, err := explain.Explain(snap, api.Request{URL: "http://x/r/app/hello"}, true)
 	if err != nil || a.Via != "lb2" || !strings.Contains(strings.Join(a.Notes, "\n"), "is relayed through lb2") {

@@ -6,14 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
 // withGiven returns a copy of rt in which key parts are replaced by the given values, each written
 // as SOURCE=value.
-func withGiven(rt *roost.Route, given []string) (*roost.Route, error) {
+func withGiven(rt *core.Route, given []string) (*core.Route, error) {
 	own := *rt
 	own.Keys = slices.Clone(rt.Keys)
 	for _, g := range given {
@@ -32,14 +32,14 @@ func withGiven(rt *roost.Route, given []string) (*roost.Route, error) {
 	return &own, nil
 }
 
-func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (found bool) {
+func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found bool) {
 	for i := range keys {
 		keys[i].Ops = slices.Clone(keys[i].Ops)
 		for j, op := range keys[i].Ops {
 			// For a header field, Index is a slot assigned by the listener, so it is not compared.
 			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
-				keys[i].Ops[j], found = roost.KeyOp{From: roost.FromLiteral, Name: value}, true
-				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decode && op.From != roost.FromQuery {
+				keys[i].Ops[j], found = core.KeyOp{From: core.FromLiteral, Name: value}, true
+				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decode && op.From != core.FromQuery {
 					keys[i].Ops[j].Name = decoded // Extract does not decode literals
 				}
 			}
@@ -49,7 +49,7 @@ func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (foun
 }
 
 // findKey extracts the key and records in a how it was derived.
-func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) []byte {
+func findKey(a *api.Explanation, rt *core.Route, r *core.Request, now int64) []byte {
 	key, ok := route.Extract(rt, r, nil, now)
 	a.Key, a.HasKey = string(key), ok
 	a.BodyParts = bodyParts(rt, r, now)
@@ -64,7 +64,7 @@ func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) [
 	}
 	if ok {
 		findKeyProgram(a, rt, r, now)
-	} else if rt.Reads(roost.FromCert) {
+	} else if rt.Reads(core.FromCert) {
 		a.Notes = append(a.Notes, "the key is read from the client's certificate, which is not available here")
 	}
 	return key
@@ -74,19 +74,19 @@ func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) [
 const exampleCookie = "0123456789abcdef0123456789abcdef"
 
 // useNewCookie returns the key of a request that gets a cookie.
-func useNewCookie(a *api.Explanation, rt *roost.Route) []byte {
+func useNewCookie(a *api.Explanation, rt *core.Route) []byte {
 	a.Key, a.HasKey, a.KeyProgram, a.SetCookie = exampleCookie, true, "set_cookie (on_missing_key)", route.StickyCookie(rt)
 	a.Notes = append(a.Notes, fmt.Sprintf("the request has no key, so the response sets the cookie %s to a random one; the key and the node shown are an example", a.SetCookie))
 	return []byte(exampleCookie)
 }
 
-func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) {
+func findKeyProgram(a *api.Explanation, rt *core.Route, r *core.Request, now int64) {
 	for _, p := range rt.Keys {
 		lookup := p.Lookup
 		if lookup != nil {
-			p.Lookup = &roost.Lookup{} // an empty lookup yields the unmapped value
+			p.Lookup = &core.Lookup{} // an empty lookup yields the unmapped value
 		}
-		if value, ok := route.Extract(&roost.Route{Keys: []roost.KeyProgram{p}}, r, nil, now); ok {
+		if value, ok := route.Extract(&core.Route{Keys: []core.KeyProgram{p}}, r, nil, now); ok {
 			a.KeyProgram, a.Unverified = p.Text, p.Unverified()
 			a.KeyDecoded, a.KeyLowered = p.Decode, p.Lower
 			if lookup != nil {
@@ -99,7 +99,7 @@ func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now i
 }
 
 // lookupNote describes a group lookup. It never includes the URL, which may contain a secret.
-func lookupNote(lookup *roost.Lookup, value string) string {
+func lookupNote(lookup *core.Lookup, value string) string {
 	if lookup.URL != "" {
 		return fmt.Sprintf("the group of %q is looked up by HTTP, which explain does not do; the result shown applies if the value is not listed", value)
 	}

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 )
 
@@ -28,14 +28,14 @@ pools:
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := &roost.Lookup{File: "orgs.csv", Groups: map[string]string{"Acme": "acme"}}
+	file := &core.Lookup{File: "orgs.csv", Groups: map[string]string{"Acme": "acme"}}
 	for _, c := range []struct {
-		lookup           *roost.Lookup
+		lookup           *core.Lookup
 		given, key, note string
 	}{
 		{file, "mqtt:username=Acme/7", "acme", `orgs.csv maps "Acme" to the group "acme"`},
 		{file, "mqtt:username=x/7", "x", "does not list"},
-		{&roost.Lookup{URL: "http://directory.example"}, "mqtt:username=x/7", "x", "which explain does not do"},
+		{&core.Lookup{URL: "http://directory.example"}, "mqtt:username=x/7", "x", "which explain does not do"},
 		{nil, "", "", "first message"},
 	} {
 		snap.Listeners[0].Routes[0].Keys[0].Lookup = c.lookup

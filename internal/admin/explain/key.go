@@ -6,40 +6,40 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // Key returns the placement of a key in a pool. If the pool does not exist, the error is a
-// *roost.ChangeError.
-func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
+// *core.ChangeError.
+func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 	p, err := findPool(snap, pool)
 	if err != nil {
 		return api.Key{}, err
 	}
 	t := p.Table
-	key = key[:min(len(key), roost.MaxKey)] // truncate as routes do
+	key = key[:min(len(key), core.MaxKey)] // truncate as routes do
 	hash := t.Hash.Sum([]byte(key))
 	a := api.Key{Pool: pool, Key: key, Hash: fmt.Sprintf("%016x", uint64(hash)), Slot: t.SlotOf(hash), Epoch: t.Epoch.String()}
 	if ex := t.Exception(hash); ex != nil {
 		a.Exception = ex.Cause.String()
 	}
 	refs := t.Homes(p.Liveness, hash, nil)
-	var hot []roost.NodeRef
+	var hot []core.NodeRef
 	a.Spread, hot = Spread(p, hash)
 	if len(hot) > len(refs) {
 		refs = hot
 	}
-	var kept roost.NodeRef
+	var kept core.NodeRef
 	a.Remembered, kept = remembered(p, hash, time.Now().UnixNano())
-	if kept != roost.NoNode && !a.Spread.Hot {
-		refs = slices.Insert(slices.DeleteFunc(refs, func(r roost.NodeRef) bool { return r == kept }), 0, kept)
+	if kept != core.NoNode && !a.Spread.Hot {
+		refs = slices.Insert(slices.DeleteFunc(refs, func(r core.NodeRef) bool { return r == kept }), 0, kept)
 	}
-	a.Homes, a.Next = nodeIDs(t, refs), []roost.NodeID{}
+	a.Homes, a.Next = nodeIDs(t, refs), []core.NodeID{}
 	w := t.Walk(hash)
 	for len(a.Homes)+len(a.Next) < maxCandidates {
 		ref, _ := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if n := &t.Roster[ref]; n.Share > 0 && !n.Closed && !p.Liveness.IsDead(ref) && !slices.Contains(refs, ref) {
@@ -51,8 +51,8 @@ func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
 }
 
 // Table summarizes a pool's table and, if rows is set, includes the homes of every slot. If the
-// pool does not exist, the error is a *roost.ChangeError.
-func Table(snap *roost.Snapshot, pool roost.PoolID, rows bool) (api.Table, error) {
+// pool does not exist, the error is a *core.ChangeError.
+func Table(snap *core.Snapshot, pool core.PoolID, rows bool) (api.Table, error) {
 	p, err := findPool(snap, pool)
 	if err != nil {
 		return api.Table{}, err
@@ -61,12 +61,12 @@ func Table(snap *roost.Snapshot, pool roost.PoolID, rows bool) (api.Table, error
 	a := api.Table{Pool: pool, Epoch: t.Epoch.String(), Digest: t.Digest.String(), Slots: t.Slots(), Homes: int(t.Policy.Homes),
 		Shares: []api.Share{}, Pins: []api.Pin{}}
 	if rows {
-		a.Rows = make([][]roost.NodeID, t.Slots())
+		a.Rows = make([][]core.NodeID, t.Slots())
 	}
 	first := make([]int, len(t.Roster)) // per node, the slots whose first home it is
 	for slot := range t.Slots() {
 		row := t.Row(uint32(slot))
-		if row[0] != roost.NoNode {
+		if row[0] != core.NoNode {
 			first[row[0]]++
 		}
 		if rows {
@@ -75,12 +75,12 @@ func Table(snap *roost.Snapshot, pool roost.PoolID, rows bool) (api.Table, error
 	}
 	for i := range t.Roster {
 		if n := &t.Roster[i]; n.Share > 0 {
-			a.Shares = append(a.Shares, api.Share{Node: n.ID, Weight: float64(n.Share) / roost.WeightOne, Slots: first[i], Closed: n.Closed})
+			a.Shares = append(a.Shares, api.Share{Node: n.ID, Weight: float64(n.Share) / core.WeightOne, Slots: first[i], Closed: n.Closed})
 		}
 	}
 	for _, page := range t.Pages {
 		for i := range page.Exceptions {
-			if ex := &page.Exceptions[i]; ex.Cause == roost.Pin {
+			if ex := &page.Exceptions[i]; ex.Cause == core.Pin {
 				a.Pins = append(a.Pins, api.Pin{Key: ex.Name, Nodes: nodeIDs(t, ex.Homes)})
 			}
 		}
@@ -89,20 +89,20 @@ func Table(snap *roost.Snapshot, pool roost.PoolID, rows bool) (api.Table, error
 	return a, nil
 }
 
-func findPool(snap *roost.Snapshot, pool roost.PoolID) (*roost.PoolView, error) {
+func findPool(snap *core.Snapshot, pool core.PoolID) (*core.PoolView, error) {
 	for i := range snap.Pools {
 		if snap.Pools[i].ID == pool {
 			return &snap.Pools[i], nil
 		}
 	}
-	return nil, &roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", pool)}
+	return nil, &core.ChangeError{Code: core.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", pool)}
 }
 
-// nodeIDs returns the IDs of refs, skipping roost.NoNode.
-func nodeIDs(t *roost.Table, refs []roost.NodeRef) []roost.NodeID {
-	ids := make([]roost.NodeID, 0, len(refs))
+// nodeIDs returns the IDs of refs, skipping core.NoNode.
+func nodeIDs(t *core.Table, refs []core.NodeRef) []core.NodeID {
+	ids := make([]core.NodeID, 0, len(refs))
 	for _, r := range refs {
-		if r != roost.NoNode {
+		if r != core.NoNode {
 			ids = append(ids, t.Roster[r].ID)
 		}
 	}

@@ -3,12 +3,12 @@ package explain
 import (
 	"fmt"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
 // limit records the rate limits that count the request. It must be called after the key is known.
-func (s *steps) limit(rt *roost.Route) {
+func (s *steps) limit(rt *core.Route) {
 	if s.a.Allowed != nil && !*s.a.Allowed {
 		return
 	}

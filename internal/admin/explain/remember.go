@@ -3,36 +3,36 @@ package explain
 import (
 	"fmt"
 
-	"roost"
 	"roost/internal/admin/api"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/format/human"
 )
 
 // remembered describes what a pool remembers about a key, or returns nil if that has no effect. It
 // also returns the remembered node if that takes requests, and otherwise NoNode.
-func remembered(p *roost.PoolView, k roost.KeyHash, now int64) (*api.Remembered, roost.NodeRef) {
+func remembered(p *core.PoolView, k core.KeyHash, now int64) (*api.Remembered, core.NodeRef) {
 	if p.Settings.Remember <= 0 || p.Table.Exception(k) != nil {
-		return nil, roost.NoNode
+		return nil, core.NoNode
 	}
-	c, byTable := choices.Choice{Node: roost.NoNode, Free: true}, false
+	c, byTable := choices.Choice{Node: core.NoNode, Free: true}, false
 	if m, ok := choices.Of(p); ok {
 		c, byTable = m.Get(k, now), m.ByTable()
 	}
 	switch {
 	case c.Free:
 		text := fmt.Sprintf("the key is new, so it takes its least busy candidate and stays there until it is unused for %s", human.DurationExact(p.Settings.Remember))
-		return &api.Remembered{State: "new", Text: text}, roost.NoNode
-	case c.Node == roost.NoNode && byTable:
-		return &api.Remembered{State: "by_table", Text: "the key goes by the table, because this balancer lacks the remembered keys of another"}, roost.NoNode
-	case c.Node == roost.NoNode:
-		return &api.Remembered{State: "by_table", Text: "the key goes by the table, because its node was removed or too many keys are remembered"}, roost.NoNode
+		return &api.Remembered{State: "new", Text: text}, core.NoNode
+	case c.Node == core.NoNode && byTable:
+		return &api.Remembered{State: "by_table", Text: "the key goes by the table, because this balancer lacks the remembered keys of another"}, core.NoNode
+	case c.Node == core.NoNode:
+		return &api.Remembered{State: "by_table", Text: "the key goes by the table, because its node was removed or too many keys are remembered"}, core.NoNode
 	}
 	n := &p.Nodes[c.Node]
 	r := &api.Remembered{State: "remembered", Node: n.ID, Text: fmt.Sprintf("the key went to %s %s ago", n.ID, human.AgeShort(c.Age))}
 	if n.Weight == 0 || p.Liveness.IsDead(c.Node) {
 		r.State, r.Text = "by_table", r.Text+", but that node takes no requests now"
-		return r, roost.NoNode
+		return r, core.NoNode
 	}
 	r.Text += ", and stays there while that node is below its limit"
 	return r, c.Node

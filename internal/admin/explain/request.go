@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
@@ -17,9 +17,9 @@ import (
 
 // findListener returns the configured listener with the given name. If name is empty, it returns
 // the first listener, preferring one that does not redirect.
-func findListener(snap *roost.Snapshot, name string) (*roost.ListenerView, error) {
+func findListener(snap *core.Snapshot, name string) (*core.ListenerView, error) {
 	var names []string
-	var first *roost.ListenerView
+	var first *core.ListenerView
 	for i := range snap.Listeners {
 		lv := &snap.Listeners[i]
 		if lv.Name == "" || lv.Retired {
@@ -37,7 +37,7 @@ func findListener(snap *roost.Snapshot, name string) (*roost.ListenerView, error
 }
 
 // parseRequest converts q to the Request that the engine would build from the request head.
-func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error) {
+func parseRequest(lv *core.ListenerView, q api.Request) (*core.Request, error) {
 	u, err := parseURL(q.URL)
 	if err != nil {
 		return nil, badRequest("invalid URL: %v", err)
@@ -45,7 +45,7 @@ func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error)
 	if u.Opaque != "" || (u.Host == "" && !strings.HasPrefix(q.URL, "/")) {
 		return nil, badRequest("invalid URL %q: expected http://host/path or /path", q.URL)
 	}
-	r := &roost.Request{Method: q.Method, Scheme: u.Scheme, Host: u.Host, Target: rawPath(u)}
+	r := &core.Request{Method: q.Method, Scheme: u.Scheme, Host: u.Host, Target: rawPath(u)}
 	if q.Client == "" {
 		q.Client = DefaultClient
 	}
@@ -56,10 +56,10 @@ func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error)
 	if r.Method == "" {
 		r.Method = "GET"
 	}
-	if r.Scheme == "https" || lv.Settings.Protocol == roost.ServesTCP {
+	if r.Scheme == "https" || lv.Settings.Protocol == core.ServesTCP {
 		r.SNI = route.Hostname(r.Host)
 	}
-	if lv.Settings.Protocol == roost.ServesTCP {
+	if lv.Settings.Protocol == core.ServesTCP {
 		r.Method, r.Host, r.Target = "", r.SNI, ""
 		return r, nil
 	}
@@ -110,8 +110,8 @@ func rawPath(u *url.URL) string {
 }
 
 // findOrigin applies the listener's trusted proxies to a request whose peer is r.Client.
-func findOrigin(lv *roost.ListenerView, r *roost.Request, fields []string) (proxy.Origin, error) {
-	if lv.Settings.Protocol == roost.ServesTCP {
+func findOrigin(lv *core.ListenerView, r *core.Request, fields []string) (proxy.Origin, error) {
+	if lv.Settings.Protocol == core.ServesTCP {
 		return proxy.Origin{Client: r.Client}, nil
 	}
 	text := "GET / HTTP/1.0\r\n"

@@ -1,16 +1,16 @@
 package explain
 
 import (
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
 // Spread returns how many homes a key uses now, and why. For a hot key it also returns those homes.
-func Spread(p *roost.PoolView, k roost.KeyHash) (api.Spread, []roost.NodeRef) {
+func Spread(p *core.PoolView, k core.KeyHash) (api.Spread, []core.NodeRef) {
 	s, ex := pick.SpreadOf(p, k), p.Table.Exception(k)
 	switch {
-	case p.Table.Policy.Owner != roost.Shared:
+	case p.Table.Policy.Owner != core.Shared:
 		return api.Spread{Homes: 1, Reason: "owner", Text: "keys of this pool have one owner"}, nil
 	case ex != nil:
 		return api.Spread{Homes: len(ex.Homes), Reason: "pin", Text: "the key is pinned"}, nil

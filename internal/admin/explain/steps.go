@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -23,7 +23,7 @@ const newRequestID = "<random>"
 // proxy.Exchange.Accept, and records the results in a.
 type steps struct {
 	a     *api.Explanation
-	lv    *roost.ListenerView
+	lv    *core.ListenerView
 	facts route.Facts
 
 	hasOwnKey bool // the key comes from the request, not from on_missing_key
@@ -32,7 +32,7 @@ type steps struct {
 // refuse records that the balancer responds with an error of its own.
 func (s *steps) refuse(status uint16, code, cause string) {
 	s.a.Why = code
-	if s.lv.Settings.Protocol == roost.ServesTCP {
+	if s.lv.Settings.Protocol == core.ServesTCP {
 		s.a.Notes = append(s.a.Notes, cause+"; the connection is closed with code "+code)
 		return
 	}
@@ -41,7 +41,7 @@ func (s *steps) refuse(status uint16, code, cause string) {
 }
 
 // findRoute returns the request's route, or nil if the listener responds.
-func (s *steps) findRoute() *roost.Route {
+func (s *steps) findRoute() *core.Route {
 	if s.lv.Settings.RedirectPort == 0 || s.facts.Scheme == "https" {
 		rt := route.Match(s.lv, s.facts.Request)
 		if rt == nil {
@@ -60,9 +60,9 @@ func (s *steps) findRoute() *roost.Route {
 }
 
 // admit reports whether the route's allow list admits the client.
-func (s *steps) admit(rt *roost.Route) bool {
+func (s *steps) admit(rt *core.Route) bool {
 	r := *s.facts.Request
-	unrestricted := roost.ListenerView{Routes: []*roost.Route{{Match: rt.Match}}}
+	unrestricted := core.ListenerView{Routes: []*core.Route{{Match: rt.Match}}}
 	if route.Match(&unrestricted, &r) == nil {
 		s.a.Resembles = true
 		s.a.Notes = append(s.a.Notes, "the path does not match the route as it is written, but a node could read it as one that the route restricts")
@@ -78,7 +78,7 @@ func (s *steps) admit(rt *roost.Route) bool {
 }
 
 // reply reports whether the route responds itself.
-func (s *steps) reply(rt *roost.Route) bool {
+func (s *steps) reply(rt *core.Route) bool {
 	switch reply := rt.Reply; {
 	case reply == nil:
 		return false
@@ -93,7 +93,7 @@ func (s *steps) reply(rt *roost.Route) bool {
 }
 
 // rewrite reports whether the request has a target that may be sent to a node.
-func (s *steps) rewrite(rt *roost.Route) (ok bool) {
+func (s *steps) rewrite(rt *core.Route) (ok bool) {
 	if rt.Rewrite == nil {
 		return true
 	}
@@ -101,11 +101,11 @@ func (s *steps) rewrite(rt *roost.Route) (ok bool) {
 	return ok
 }
 
-func (s *steps) target(rt *roost.Route, t *roost.Template) (text string, ok bool) {
+func (s *steps) target(rt *core.Route, t *core.Template) (text string, ok bool) {
 	target, ok := route.AppendTarget(nil, t, &rt.Match, s.facts.Request, s.facts.Scheme)
 	switch {
 	case ok:
-	case s.facts.Request.Host == "" && slices.Contains(t.Ops, roost.KeyOp{From: roost.FromHost}):
+	case s.facts.Request.Host == "" && slices.Contains(t.Ops, core.KeyOp{From: core.FromHost}):
 		s.refuse(400, "path_unsafe", t.Text+" needs a host, but the URL has none")
 	default:
 		s.refuse(400, "path_unsafe", t.Text+" would have a dot segment or begin with two slashes")
@@ -115,8 +115,8 @@ func (s *steps) target(rt *roost.Route, t *roost.Template) (text string, ok bool
 
 // editResponse records the changes to the response, whether that comes from a node or not. rt may
 // be nil.
-func (s *steps) editResponse(rt *roost.Route) {
-	var ofRoute []roost.HeaderRule
+func (s *steps) editResponse(rt *core.Route) {
+	var ofRoute []core.HeaderRule
 	if rt != nil {
 		ofRoute = rt.Headers.Response
 	}
@@ -126,13 +126,13 @@ func (s *steps) editResponse(rt *roost.Route) {
 	}
 }
 
-func (s *steps) headerChanges(ofListener, ofRoute []roost.HeaderRule) (changes []api.HeaderChange) {
+func (s *steps) headerChanges(ofListener, ofRoute []core.HeaderRule) (changes []api.HeaderChange) {
 	for i, rule := range slices.Concat(ofListener, ofRoute) {
 		c := api.HeaderChange{From: "listener", Name: rule.Name}
 		if i >= len(ofListener) {
 			c.From = "route"
 		}
-		line := route.EditFields(nil, 0, []roost.HeaderRule{rule}, &s.facts)
+		line := route.EditFields(nil, 0, []core.HeaderRule{rule}, &s.facts)
 		_, value, written := strings.Cut(strings.TrimSuffix(string(line), "\r\n"), ": ")
 		switch {
 		case written && rule.Append:

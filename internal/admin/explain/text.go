@@ -7,8 +7,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -134,31 +134,31 @@ func writeHeaders(w io.Writer, label string, changes []api.HeaderChange) {
 // this release does not know is shown by its code.
 func describeWhy(why string) string {
 	switch why {
-	case roost.WhyHome.String():
+	case core.WhyHome.String():
 		return "it is the key's first home (preferred node)"
-	case roost.WhyNextHome.String():
+	case core.WhyNextHome.String():
 		return "the key's earlier homes are at their limit or unavailable"
-	case roost.WhyPin.String():
+	case core.WhyPin.String():
 		return "the key is pinned to it"
-	case roost.WhyHot.String():
+	case core.WhyHot.String():
 		return "the key is hot and is spread over several homes"
-	case roost.WhyRemembered.String():
+	case core.WhyRemembered.String():
 		return "it served the key's last request"
-	case roost.WhyLeastBusy.String():
+	case core.WhyLeastBusy.String():
 		return "the key is new, and it is the least busy candidate"
-	case roost.WhyMoved.String():
+	case core.WhyMoved.String():
 		return "the key's group was moved to it"
-	case roost.WhySuccessor.String():
+	case core.WhySuccessor.String():
 		return "none of the key's homes is available"
-	case roost.WhySpill.String():
+	case core.WhySpill.String():
 		return "all of the key's homes are at their limit (overflow)"
-	case roost.WhyLeast.String():
+	case core.WhyLeast.String():
 		return "all nodes are at their limit, and it is the least loaded"
-	case roost.WhyBalance.String():
+	case core.WhyBalance.String():
 		return "the request has no key and is balanced by load"
-	case roost.WhyRetry.String():
+	case core.WhyRetry.String():
 		return "an earlier attempt failed"
-	case roost.WhyPanic.String():
+	case core.WhyPanic.String():
 		return "no node is healthy, so unhealthy nodes are tried"
 	}
 	return "of reason " + why

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Handler is a slog.Handler.
@@ -26,7 +26,7 @@ type Handler struct {
 }
 
 // New returns a Handler that writes to w with the settings l. If w is nil, output is discarded.
-func New(w io.Writer, l roost.Log) *Handler {
+func New(w io.Writer, l core.Log) *Handler {
 	if w == nil {
 		w = io.Discard
 	}
@@ -36,7 +36,7 @@ func New(w io.Writer, l roost.Log) *Handler {
 }
 
 // Configure changes level and format.
-func (h *Handler) Configure(l roost.Log) {
+func (h *Handler) Configure(l core.Log) {
 	opts := &slog.HandlerOptions{}
 	var level slog.Level // defaults to info; package config has validated l.Level
 	if level.UnmarshalText([]byte(l.Level)) == nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // stubborn is a writer that takes nothing while it is shut.
@@ -24,7 +24,7 @@ func (s stubborn) Write(b []byte) (int, error) {
 func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) {
 	t.Parallel() // it waits for a limit
 	w := stubborn{make(chan struct{}), make(chan string, 10)}
-	h := New(w, roost.Log{})
+	h := New(w, core.Log{})
 	log := func(text string) {
 		h.Handle(t.Context(), record(text))
 	}

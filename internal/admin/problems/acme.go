@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -19,7 +19,7 @@ const (
 )
 
 func (f *finder) automaticCertificates() {
-	s, self := f.status.ACME, roost.Subject{Kind: KindBalancer}
+	s, self := f.status.ACME, core.Subject{Kind: KindBalancer}
 	if s == nil {
 		return
 	}
@@ -31,7 +31,7 @@ func (f *finder) automaticCertificates() {
 		f.warnf("acme_not_shared", member(id), "Automatic certificates are not shared with member %s, because the two have no common secret", id).
 			fix("Give all balancers the same acme.balancer_key, from 'roost keygen'.")
 	}
-	var unserved, failing, expired, throttled, overdue []*roost.AutoCertStatus
+	var unserved, failing, expired, throttled, overdue []*core.AutoCertStatus
 	for i := range s.Certificates {
 		c := &s.Certificates[i]
 		switch {
@@ -61,7 +61,7 @@ func (f *finder) automaticCertificates() {
 }
 
 // failingOrders reports names whose last order failed. Those without a valid certificate come first.
-func (f *finder) failingOrders(all []*roost.AutoCertStatus) {
+func (f *finder) failingOrders(all []*core.AutoCertStatus) {
 	for _, c := range all[:min(len(all), maxNamed)] {
 		what := fmt.Sprintf("No certificate can be obtained for %s", c.Name)
 		if c.IsValid(f.now) {
@@ -77,27 +77,27 @@ func (f *finder) failingOrders(all []*roost.AutoCertStatus) {
 	}
 	if len(all) > maxNamed {
 		rest := all[maxNamed:]
-		f.warnf("acme_failing", roost.Subject{Kind: KindBalancer}, "Certificate orders also fail for %s", nameList(rest)).
+		f.warnf("acme_failing", core.Subject{Kind: KindBalancer}, "Certificate orders also fail for %s", nameList(rest)).
 			errorIf(!rest[0].IsValid(f.now)).fix("Run 'roost certs' to see why.")
 	}
 }
 
 // expiredCertificates reports automatic certificates that have expired although no order has failed.
-func (f *finder) expiredCertificates(all []*roost.AutoCertStatus) {
+func (f *finder) expiredCertificates(all []*core.AutoCertStatus) {
 	const fix = "Run 'roost certs' on the leader to see why it has not been renewed."
 	for _, c := range all[:min(len(all), maxNamed)] {
 		f.errorf("certificate_expired", certificate(c), "The automatic certificate for %s has expired", c.Name).since(*c.NotAfter).fix(fix)
 	}
 	if len(all) > maxNamed {
-		f.errorf("certificate_expired", roost.Subject{Kind: KindBalancer}, "Automatic certificates have also expired for %s", nameList(all[maxNamed:])).fix(fix)
+		f.errorf("certificate_expired", core.Subject{Kind: KindBalancer}, "Automatic certificates have also expired for %s", nameList(all[maxNamed:])).fix(fix)
 	}
 }
 
-func certificate(c *roost.AutoCertStatus) roost.Subject {
-	return roost.Subject{Kind: api.KindCertificate, Name: c.Name}
+func certificate(c *core.AutoCertStatus) core.Subject {
+	return core.Subject{Kind: api.KindCertificate, Name: c.Name}
 }
 
-func nameList(all []*roost.AutoCertStatus) string {
+func nameList(all []*core.AutoCertStatus) string {
 	names := make([]string, len(all))
 	for i, c := range all {
 		names[i] = c.Name

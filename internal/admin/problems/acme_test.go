@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 )
 
-func findACME(all ...roost.AutoCertStatus) []roost.Problem {
+func findACME(all ...core.AutoCertStatus) []core.Problem {
 	s := healthy()
-	s.ACME = &roost.ACMEStatus{Certificates: all}
+	s.ACME = &core.ACMEStatus{Certificates: all}
 	return problems.Find(s, &problems.Traffic{}, testTime())
 }
 
@@ -20,17 +20,17 @@ func in(d time.Duration) *time.Time { return new(testTime().Add(d)) }
 
 func TestProblemsOfAnAutomaticCertificate(t *testing.T) {
 	for name, c := range map[string]struct {
-		status roost.AutoCertStatus
+		status core.AutoCertStatus
 		want   string
 	}{
-		"first order":     {roost.AutoCertStatus{}, ""},
-		"short lifetime":  {roost.AutoCertStatus{NotAfter: in(time.Hour), NextOrder: in(-time.Minute)}, ""},
-		"first fails":     {roost.AutoCertStatus{Error: "no"}, "error acme_failing"},
-		"renewal fails":   {roost.AutoCertStatus{NotAfter: in(time.Hour), Error: "no"}, "warn acme_failing"},
-		"failed too long": {roost.AutoCertStatus{NotAfter: in(-time.Hour), Error: "no"}, "error acme_failing"},
-		"expired":         {roost.AutoCertStatus{NotAfter: in(-time.Hour), NextOrder: in(-48 * time.Hour)}, "error certificate_expired, warn acme_waiting"},
-		"overdue":         {roost.AutoCertStatus{NotAfter: in(time.Hour), NextOrder: in(-time.Hour)}, "warn acme_waiting"},
-		"throttled":       {roost.AutoCertStatus{Throttled: true}, "warn acme_waiting"},
+		"first order":     {core.AutoCertStatus{}, ""},
+		"short lifetime":  {core.AutoCertStatus{NotAfter: in(time.Hour), NextOrder: in(-time.Minute)}, ""},
+		"first fails":     {core.AutoCertStatus{Error: "no"}, "error acme_failing"},
+		"renewal fails":   {core.AutoCertStatus{NotAfter: in(time.Hour), Error: "no"}, "warn acme_failing"},
+		"failed too long": {core.AutoCertStatus{NotAfter: in(-time.Hour), Error: "no"}, "error acme_failing"},
+		"expired":         {core.AutoCertStatus{NotAfter: in(-time.Hour), NextOrder: in(-48 * time.Hour)}, "error certificate_expired, warn acme_waiting"},
+		"overdue":         {core.AutoCertStatus{NotAfter: in(time.Hour), NextOrder: in(-time.Hour)}, "warn acme_waiting"},
+		"throttled":       {core.AutoCertStatus{Throttled: true}, "warn acme_waiting"},
 	} {
 		if got := summary(findACME(c.status)); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
@@ -39,9 +39,9 @@ func TestProblemsOfAnAutomaticCertificate(t *testing.T) {
 }
 
 func TestFailingOrdersAreBoundedAndUnservedNamesComeFirst(t *testing.T) {
-	var all []roost.AutoCertStatus
+	var all []core.AutoCertStatus
 	for i := range 10_000 {
-		all = append(all, roost.AutoCertStatus{Name: fmt.Sprintf("n%d.test", i), NotAfter: in(time.Hour), Error: "down for maintenance"})
+		all = append(all, core.AutoCertStatus{Name: fmt.Sprintf("n%d.test", i), NotAfter: in(time.Hour), Error: "down for maintenance"})
 	}
 	all[9999].NotAfter = nil
 	got := findACME(all...)

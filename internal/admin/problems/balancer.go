@@ -3,13 +3,13 @@ package problems
 import (
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
 func (f *finder) balancer() {
-	s, self := f.status, roost.Subject{Kind: KindBalancer}
+	s, self := f.status, core.Subject{Kind: KindBalancer}
 	switch {
 	case s.Draining:
 		f.warnf("shutting_down", self, "This balancer is shutting down").fix("Send clients to another balancer.")
@@ -33,18 +33,18 @@ func (f *finder) balancer() {
 	}
 	for _, r := range s.Render {
 		if r.Problem != "" {
-			f.warnf("render_failed", roost.Subject{Kind: KindRender, Name: r.Name}, "Render %s: %s", r.Name, r.Problem).since(r.Since).
+			f.warnf("render_failed", core.Subject{Kind: KindRender, Name: r.Name}, "Render %s: %s", r.Name, r.Problem).since(r.Since).
 				fix("Run 'roost render' to see the file, and check the program's own log.")
 		}
 	}
 	for _, l := range f.traffic.Lookups {
-		f.errorf("lookup_failing", roost.Subject{Kind: KindLookup, Name: l.Source}, "The look_up service is failing, so clients without a cached group are refused: %s",
+		f.errorf("lookup_failing", core.Subject{Kind: KindLookup, Name: l.Source}, "The look_up service is failing, so clients without a cached group are refused: %s",
 			PlainReason(l.Problem)).since(*l.SilentSince).fix("Restore the service at %s.", l.Source)
 	}
 }
 
 func (f *finder) cluster() {
-	s, self := &f.status.Members, roost.Subject{Kind: KindBalancer}
+	s, self := &f.status.Members, core.Subject{Kind: KindBalancer}
 	for _, from := range s.Seeds {
 		const fix = "Check this entry of gossip.join. The balancer keeps trying."
 		switch {
@@ -80,18 +80,18 @@ func (f *finder) cluster() {
 	}
 }
 
-func member(id roost.MemberID) roost.Subject {
-	return roost.Subject{Kind: api.KindMember, Name: string(id)}
+func member(id core.MemberID) core.Subject {
+	return core.Subject{Kind: api.KindMember, Name: string(id)}
 }
 
-func (f *finder) member(m *roost.MemberStatus) {
+func (f *finder) member(m *core.MemberStatus) {
 	subject := member(m.ID)
 	switch {
 	case !m.NameTaken:
 	case m.ID == f.status.Members.Self:
 		f.warnf("duplicate_name", subject, "The name %s is already used by another process%s, so this balancer cannot lead", m.ID, f.firstUser(m.ID)).
 			fix("Rename it with gossip.member.")
-	case strings.Contains(m.Roles, roost.Balancer.String()):
+	case strings.Contains(m.Roles, core.Balancer.String()):
 		f.warnf("duplicate_name", subject, "Member %s has a duplicate name, so it cannot lead", m.ID).fix("Rename it with gossip.member.")
 	default:
 		f.warnf("duplicate_name", subject, "Agent %s has a duplicate name", m.ID).fix("Rename it with --member.")
@@ -109,7 +109,7 @@ func (f *finder) member(m *roost.MemberStatus) {
 }
 
 // firstUser returns a phrase with the address of the process that had a name first, or "".
-func (f *finder) firstUser(name roost.MemberID) string {
+func (f *finder) firstUser(name core.MemberID) string {
 	for _, m := range f.status.Members.Members {
 		if m.ID != name && m.ID.Name() == name && !m.NameTaken {
 			return ", at " + m.Address

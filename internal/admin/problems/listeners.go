@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -31,7 +31,7 @@ func (f *finder) listeners() {
 			continue
 		}
 		seen[l.Name] = true
-		subject, recent := roost.Subject{Kind: api.KindListener, Name: l.Name}, f.traffic.Listeners[l.Name]
+		subject, recent := core.Subject{Kind: api.KindListener, Name: l.Name}, f.traffic.Listeners[l.Name]
 		if l.LastRefused != nil && f.now.Sub(*l.LastRefused) < refusalMemory {
 			f.warnf("connection_limit", subject, "Listener %s has refused %s; it has %s open, and its limit is %s", l.Name,
 				human.Count(l.Refused, "connection"), human.Thousands(l.Connections), human.Thousands(l.ConnectionLimit)).
@@ -49,7 +49,7 @@ func (f *finder) listeners() {
 }
 
 // refusals reports a listener's refusals with one error code.
-func (f *finder) refusals(listener roost.Subject, code string, n, requests uint64) {
+func (f *finder) refusals(listener core.Subject, code string, n, requests uint64) {
 	refused := "Listener " + listener.Name + " refused " + human.Count(n, "request") + " in the last minute"
 	switch {
 	case n == 0, reportedElsewhere(code):
@@ -87,7 +87,7 @@ func (f *finder) certificates() {
 			}
 			seen[c.File] = true
 			const fix = "Renew the file. Roost reloads it by itself."
-			subject, name := roost.Subject{Kind: api.KindCertificate, Name: c.File}, f.status.Listeners[i].Name
+			subject, name := core.Subject{Kind: api.KindCertificate, Name: c.File}, f.status.Listeners[i].Name
 			switch left := c.NotAfter.Sub(f.now); {
 			case left < 0:
 				f.errorf("certificate_expired", subject, "The certificate %s of listener %s has expired", c.File, name).since(c.NotAfter).fix(fix)
@@ -108,7 +108,7 @@ func (f *finder) certificates() {
 		case "ocsp":
 			what, effect = "the OCSP response", "none is stapled"
 		}
-		f.warnf("tls_file_unusable", roost.Subject{Kind: api.KindListener, Name: file.Listener}, "Listener %s cannot load %s in %s, so %s: %s",
+		f.warnf("tls_file_unusable", core.Subject{Kind: api.KindListener, Name: file.Listener}, "Listener %s cannot load %s in %s, so %s: %s",
 			file.Listener, what, file.File, effect, file.Reason).since(file.Since).fix("Correct the file. Roost reloads it by itself.")
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -23,17 +23,17 @@ const (
 
 // State returns a node's state as one of the api.State values. The admin state takes precedence
 // over health, since a drained node is expected to stop.
-func State(n *roost.NodeStatus) string {
+func State(n *core.NodeStatus) string {
 	switch {
-	case n.Duty == roost.DutyDraining.String(), n.Duty == roost.DutyDown.String() && n.Held == nil: // no hold: removed, but not yet idle
+	case n.Duty == core.DutyDraining.String(), n.Duty == core.DutyDown.String() && n.Held == nil: // no hold: removed, but not yet idle
 		return api.StateDraining
-	case n.Duty == roost.DutyDown.String():
+	case n.Duty == core.DutyDown.String():
 		return api.StateDown
-	case n.Verdict == roost.Ailing.String(), n.Via != "":
+	case n.Verdict == core.Ailing.String(), n.Via != "":
 		return api.StateDegraded
-	case n.Verdict == roost.Dead.String():
+	case n.Verdict == core.Dead.String():
 		return api.StateUnhealthy
-	case n.Verdict == roost.Unproven.String():
+	case n.Verdict == core.Unproven.String():
 		return api.StateChecking
 	}
 	return api.StateHealthy
@@ -41,7 +41,7 @@ func State(n *roost.NodeStatus) string {
 
 // Drained counts the nodes that an operator or a source keeps from taking new traffic. That is no
 // problem, but it is easily forgotten.
-func Drained(s *roost.Status) (n int) {
+func Drained(s *core.Status) (n int) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			if s.Pools[i].Nodes[j].Held != nil {
@@ -53,23 +53,23 @@ func Drained(s *roost.Status) (n int) {
 }
 
 // PoolFlag returns the --pool flag for a suggested command, or "" if there is only one pool.
-func PoolFlag(s *roost.Status, pool roost.PoolID) string {
+func PoolFlag(s *core.Status, pool core.PoolID) string {
 	if len(s.Pools) < 2 {
 		return ""
 	}
 	return " --pool " + string(pool)
 }
 
-func poolSubject(pool roost.PoolID, node roost.NodeID) roost.Subject {
-	return roost.Subject{Kind: api.KindPool, Name: string(pool), Node: node}
+func poolSubject(pool core.PoolID, node core.NodeID) core.Subject {
+	return core.Subject{Kind: api.KindPool, Name: string(pool), Node: node}
 }
 
 // Announced indexes the announced services that have nodes by their pools.
-func Announced(s *roost.Status) map[roost.PoolID]*roost.AnnouncedStatus {
-	announced := map[roost.PoolID]*roost.AnnouncedStatus{}
+func Announced(s *core.Status) map[core.PoolID]*core.AnnouncedStatus {
+	announced := map[core.PoolID]*core.AnnouncedStatus{}
 	for i := range s.Announced {
 		if a := &s.Announced[i]; len(a.Nodes) > 0 {
-			announced[roost.PoolID(a.ID)] = a
+			announced[core.PoolID(a.ID)] = a
 		}
 	}
 	return announced
@@ -95,8 +95,8 @@ func (f *finder) pools() {
 }
 
 // outage reports a pool in which no node can serve, and returns whether p is one.
-func (f *finder) outage(p *roost.PoolStatus) bool {
-	var failed *roost.NodeStatus // the last node that failed
+func (f *finder) outage(p *core.PoolStatus) bool {
+	var failed *core.NodeStatus // the last node that failed
 	var drained time.Time
 	for i := range p.Nodes {
 		switch n := &p.Nodes[i]; State(n) {
@@ -126,19 +126,19 @@ func (f *finder) outage(p *roost.PoolStatus) bool {
 	return true
 }
 
-func (f *finder) minority(p *roost.PoolStatus) {
+func (f *finder) minority(p *core.PoolStatus) {
 	if !p.Minority {
 		return
 	}
 	why := "it has neither a majority nor the lease"
-	if f.status.Members.Epoch == (roost.Epoch{}).String() {
+	if f.status.Members.Epoch == (core.Epoch{}).String() {
 		why = "it started without state, and has not reached another balancer yet"
 	}
 	f.errorf("strict_minority", poolSubject(p.ID, ""), "This balancer refuses clients of pool %s that have a key: owner is strict, and %s", p.ID, why).
 		fix("Run 'roost members', and restore the network or the other balancers.")
 }
 
-func (f *finder) poolTraffic(p *roost.PoolStatus) {
+func (f *finder) poolTraffic(p *core.PoolStatus) {
 	t, subject := f.traffic.Pools[p.ID], poolSubject(p.ID, "")
 	if t.Failed >= minFailures && t.Failed > ToleratedErrors*t.Requests {
 		where, fix := "", "Look for the status and the reason in the access log."
@@ -155,8 +155,8 @@ func (f *finder) poolTraffic(p *roost.PoolStatus) {
 	}
 }
 
-func (f *finder) nodes(p *roost.PoolStatus, announced bool) {
-	loads := map[roost.NodeID]roost.NodeLoad{}
+func (f *finder) nodes(p *core.PoolStatus, announced bool) {
+	loads := map[core.NodeID]core.NodeLoad{}
 	if p.Moves != nil {
 		for _, n := range p.Moves.Nodes {
 			loads[n.ID] = n
@@ -172,10 +172,10 @@ func (f *finder) nodes(p *roost.PoolStatus, announced bool) {
 		subject, node := poolSubject(p.ID, n.ID), "Node "+string(n.ID)+" in pool "+string(p.ID)
 		args := PoolFlag(f.status, p.ID) + " " + string(n.ID)
 		switch {
-		case load.Unhealthy == roost.UnhealthyServing:
+		case load.Unhealthy == core.UnhealthyServing:
 			f.warnf("node_full", subject, "%s fails its health checks but still serves %s, so it is probably full", node, human.Count(load.Open, "connection")).
 				since(n.Since).fix("It keeps its groups and gets no new ones. Raise its limits, or move them with 'roost nodes drain%s'.", args)
-		case load.Unhealthy == roost.UnhealthyInGrace && load.Groups > 0:
+		case load.Unhealthy == core.UnhealthyInGrace && load.Groups > 0:
 			f.warnf("groups_waiting", subject, "%s has failed, and its %s for it until moves.grace is over%s", node,
 				human.Plural(load.Groups, "group waits", "groups wait"), because(n.Reason)).since(n.Since).fix("Restart it, or move them now with 'roost nodes down%s'.", args)
 		case n.Via != "":
@@ -193,7 +193,7 @@ func (f *finder) nodes(p *roost.PoolStatus, announced bool) {
 	}
 }
 
-func (f *finder) sources(p *roost.PoolStatus) {
+func (f *finder) sources(p *core.PoolStatus) {
 	subject := poolSubject(p.ID, "")
 	for _, from := range p.Sources {
 		fix := "Check that source."
@@ -212,7 +212,7 @@ func (f *finder) sources(p *roost.PoolStatus) {
 	}
 }
 
-func (f *finder) groups(p *roost.PoolStatus) {
+func (f *finder) groups(p *core.PoolStatus) {
 	m := p.Moves
 	if m == nil {
 		return
@@ -227,9 +227,9 @@ func (f *finder) groups(p *roost.PoolStatus) {
 }
 
 // SplitGroups describes the groups that have connections at more than their owner.
-func SplitGroups(m *roost.MovesStatus) string {
+func SplitGroups(m *core.MovesStatus) string {
 	text := human.Count(m.SplitGroups, "split group") + ", with " + human.Count(m.Strays, "connection") + " still to move"
-	if m.SplitGroups >= roost.MaxSplit {
+	if m.SplitGroups >= core.MaxSplit {
 		text = "at least " + text
 	}
 	if m.Paused {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // Kinds of subject. The parts that the overview lists have the kinds of their items.
@@ -38,8 +38,8 @@ func Codes() []string {
 // Traffic holds the recent measurements that a status lacks. The zero value has none.
 type Traffic struct {
 	Listeners map[string]Listener
-	Pools     map[roost.PoolID]Pool
-	Lookups   []roost.SourceStatus // the look_up services that are failing
+	Pools     map[core.PoolID]Pool
+	Lookups   []core.SourceStatus // the look_up services that are failing
 }
 
 // Listener holds a listener's counts for the last minute.
@@ -52,16 +52,16 @@ type Listener struct {
 // Pool holds a pool's counts for the last ten seconds.
 type Pool struct {
 	Requests, Failed float64
-	FailingSince     time.Time    // zero if unknown
-	FailingNode      roost.NodeID // the node that has most of the errors, if there is one
+	FailingSince     time.Time   // zero if unknown
+	FailingNode      core.NodeID // the node that has most of the errors, if there is one
 
 	Repeated, Busy float64 // requests with a key seen before, and those of them whose home was busy
 }
 
 // Find returns the problems of a balancer, worst first. The result is never nil. Since is zero where
 // the input does not show when a problem began; see [Onsets].
-func Find(s *roost.Status, t *Traffic, now time.Time) []roost.Problem {
-	f := finder{status: s, traffic: t, now: now, found: []roost.Problem{}}
+func Find(s *core.Status, t *Traffic, now time.Time) []core.Problem {
+	f := finder{status: s, traffic: t, now: now, found: []core.Problem{}}
 	f.balancer()
 	f.cluster()
 	f.listeners()
@@ -72,7 +72,7 @@ func Find(s *roost.Status, t *Traffic, now time.Time) []roost.Problem {
 	f.services()
 	if len(f.found) > 1 {
 		codes := Codes()
-		slices.SortStableFunc(f.found, func(a, b roost.Problem) int {
+		slices.SortStableFunc(f.found, func(a, b core.Problem) int {
 			return cmp.Or(Compare(a.Severity, b.Severity), slices.Index(codes, a.Code)-slices.Index(codes, b.Code), b.Since.Compare(a.Since))
 		})
 	}
@@ -86,18 +86,18 @@ func Compare(a, b string) int {
 }
 
 type finder struct {
-	status  *roost.Status
+	status  *core.Status
 	traffic *Traffic
 	now     time.Time
-	found   []roost.Problem
+	found   []core.Problem
 }
 
 // draft is a problem that the finder has just added. It is valid until the next one is added.
-type draft roost.Problem
+type draft core.Problem
 
-func (f *finder) add(severity, code string, subject roost.Subject, text string) *draft {
+func (f *finder) add(severity, code string, subject core.Subject, text string) *draft {
 	text, rest, _ := strings.Cut(text, "\n")
-	p := roost.Problem{Code: code, Severity: severity, Subject: subject, Text: sentence(text)}
+	p := core.Problem{Code: code, Severity: severity, Subject: subject, Text: sentence(text)}
 	if rest != "" {
 		p.Details = strings.Split(strings.TrimSpace(rest), "\n")
 	}
@@ -105,11 +105,11 @@ func (f *finder) add(severity, code string, subject roost.Subject, text string) 
 	return (*draft)(&f.found[len(f.found)-1])
 }
 
-func (f *finder) errorf(code string, subject roost.Subject, format string, args ...any) *draft {
+func (f *finder) errorf(code string, subject core.Subject, format string, args ...any) *draft {
 	return f.add(api.LevelError, code, subject, fmt.Sprintf(format, args...))
 }
 
-func (f *finder) warnf(code string, subject roost.Subject, format string, args ...any) *draft {
+func (f *finder) warnf(code string, subject core.Subject, format string, args ...any) *draft {
 	return f.add(api.LevelWarn, code, subject, fmt.Sprintf(format, args...))
 }
 
@@ -153,11 +153,11 @@ type Onsets struct{ first map[identity]time.Time }
 
 type identity struct {
 	code    string
-	subject roost.Subject
+	subject core.Subject
 }
 
 // Date sets Since where it is zero, and forgets the problems that have ended.
-func (o *Onsets) Date(current []roost.Problem, now time.Time) {
+func (o *Onsets) Date(current []core.Problem, now time.Time) {
 	first := map[identity]time.Time{}
 	for i := range current {
 		if p := &current[i]; p.Since.IsZero() {

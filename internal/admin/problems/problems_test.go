@@ -9,30 +9,30 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 )
 
 func testTime() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
-func node(id roost.NodeID, verdict roost.Verdict) roost.NodeStatus {
-	return roost.NodeStatus{ID: id, Verdict: verdict.String(), Duty: roost.Up.String()}
+func node(id core.NodeID, verdict core.Verdict) core.NodeStatus {
+	return core.NodeStatus{ID: id, Verdict: verdict.String(), Duty: core.Up.String()}
 }
 
-func drained(id roost.NodeID, verdict roost.Verdict) roost.NodeStatus {
+func drained(id core.NodeID, verdict core.Verdict) core.NodeStatus {
 	n := node(id, verdict)
-	n.Duty = roost.DutyDraining.String()
+	n.Duty = core.DutyDraining.String()
 	return n
 }
 
 // healthy returns the status of a balancer with the listener web and the pool app.
-func healthy() *roost.Status {
-	return &roost.Status{Ready: true, Reload: roost.ReloadStatus{OK: true}, Listeners: []roost.ListenerStatus{{Name: "web"}},
-		Pools: []roost.PoolStatus{{ID: "app", Nodes: []roost.NodeStatus{node("n1", roost.Well)}}}}
+func healthy() *core.Status {
+	return &core.Status{Ready: true, Reload: core.ReloadStatus{OK: true}, Listeners: []core.ListenerStatus{{Name: "web"}},
+		Pools: []core.PoolStatus{{ID: "app", Nodes: []core.NodeStatus{node("n1", core.Well)}}}}
 }
 
 // summary lists the severity and code of each problem, and its node if it has one.
-func summary(all []roost.Problem) string {
+func summary(all []core.Problem) string {
 	var parts []string
 	for _, p := range all {
 		parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", p.Severity, p.Code, p.Subject.Node)))
@@ -88,7 +88,7 @@ func TestPoolThresholds(t *testing.T) {
 		{Repeated: 100, Busy: 10}:   "",
 		{Repeated: 100, Busy: 11}:   "warn homes_busy",
 	} {
-		traffic := &problems.Traffic{Pools: map[roost.PoolID]problems.Pool{"app": recent}}
+		traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": recent}}
 		if got := summary(problems.Find(healthy(), traffic, testTime())); got != want {
 			t.Errorf("%+v: got %q, want %q", recent, got, want)
 		}
@@ -116,8 +116,8 @@ func TestCertificateIsReportedOnceFrom14DaysBeforeExpiry(t *testing.T) {
 		14*24*time.Hour - time.Second: "warn certificate_expiring",
 		-time.Second:                  "error certificate_expired",
 	} {
-		s, certs := healthy(), []roost.CertStatus{{File: "web.pem", NotAfter: testTime().Add(left)}}
-		s.Listeners = []roost.ListenerStatus{{Name: "a", Certificates: certs}, {Name: "b", Certificates: certs}}
+		s, certs := healthy(), []core.CertStatus{{File: "web.pem", NotAfter: testTime().Add(left)}}
+		s.Listeners = []core.ListenerStatus{{Name: "a", Certificates: certs}, {Name: "b", Certificates: certs}}
 		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != want {
 			t.Errorf("%v left: got %q, want %q", left, got, want)
 		}
@@ -125,13 +125,13 @@ func TestCertificateIsReportedOnceFrom14DaysBeforeExpiry(t *testing.T) {
 }
 
 func TestOutageReplacesFailingRequests(t *testing.T) {
-	traffic := &problems.Traffic{Pools: map[roost.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
-	for want, nodes := range map[string][]roost.NodeStatus{
+	traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
+	for want, nodes := range map[string][]core.NodeStatus{
 		"error pool_empty":                               nil,
-		"error all_nodes_drained":                        {drained("n1", roost.Well), drained("n2", roost.Dead)},
-		"error no_healthy_node, warn node_unhealthy n2":  {drained("n1", roost.Well), node("n2", roost.Dead)},
-		"error requests_failing, warn node_unhealthy n2": {node("n1", roost.Well), node("n2", roost.Dead)},
-		"error requests_failing":                         {node("n1", roost.Unproven)},
+		"error all_nodes_drained":                        {drained("n1", core.Well), drained("n2", core.Dead)},
+		"error no_healthy_node, warn node_unhealthy n2":  {drained("n1", core.Well), node("n2", core.Dead)},
+		"error requests_failing, warn node_unhealthy n2": {node("n1", core.Well), node("n2", core.Dead)},
+		"error requests_failing":                         {node("n1", core.Unproven)},
 	} {
 		s := healthy()
 		s.Pools[0].Nodes = nodes
@@ -143,11 +143,11 @@ func TestOutageReplacesFailingRequests(t *testing.T) {
 
 func TestProblemsAreOrderedBySeverityThenCodeThenNewest(t *testing.T) {
 	s, now := healthy(), testTime()
-	older, newer := node("older", roost.Dead), node("newer", roost.Dead)
+	older, newer := node("older", core.Dead), node("newer", core.Dead)
 	older.Since, newer.Since = now.Add(-time.Hour), now.Add(-time.Minute)
-	s.Pools[0].Nodes = append(s.Pools[0].Nodes, node("ailing", roost.Ailing), older, newer)
+	s.Pools[0].Nodes = append(s.Pools[0].Nodes, node("ailing", core.Ailing), older, newer)
 	s.Reload.OK, s.Draining = false, true
-	traffic := &problems.Traffic{Pools: map[roost.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
+	traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
 	const want = "error requests_failing, warn shutting_down, warn node_unhealthy newer, warn node_unhealthy older, warn node_degraded ailing, warn reload_failed"
 	if got := summary(problems.Find(s, traffic, now)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -156,7 +156,7 @@ func TestProblemsAreOrderedBySeverityThenCodeThenNewest(t *testing.T) {
 
 func TestProgramOutputGoesIntoDetails(t *testing.T) {
 	s := healthy()
-	s.Services = []roost.ServiceStatus{{ID: "db", Problem: "exited with status 1:\nfirst\nsecond\n"}}
+	s.Services = []core.ServiceStatus{{ID: "db", Problem: "exited with status 1:\nfirst\nsecond\n"}}
 	p := problems.Find(s, &problems.Traffic{}, testTime())[0]
 	if p.Text != "Service db has a problem: exited with status 1." || !slices.Equal(p.Details, []string{"first", "second"}) {
 		t.Errorf("got %q with details %q", p.Text, p.Details)
@@ -175,9 +175,9 @@ func TestOnsetIsStableAndResetsAfterTheProblemEnds(t *testing.T) {
 		{},
 		{"b: 1 request": 5},
 	} {
-		var current []roost.Problem
+		var current []core.Problem
 		for text := range step {
-			current = append(current, roost.Problem{Code: "homes_busy", Subject: roost.Subject{Name: text[:1]}, Text: text})
+			current = append(current, core.Problem{Code: "homes_busy", Subject: core.Subject{Name: text[:1]}, Text: text})
 		}
 		onsets.Date(current, start.Add(time.Duration(second)*time.Second))
 		for _, p := range current {
@@ -190,7 +190,7 @@ func TestOnsetIsStableAndResetsAfterTheProblemEnds(t *testing.T) {
 
 func TestOnsetsKeepAKnownStart(t *testing.T) {
 	known := testTime().Add(-time.Hour)
-	current := []roost.Problem{{Code: "node_unhealthy", Since: known}}
+	current := []core.Problem{{Code: "node_unhealthy", Since: known}}
 	new(problems.Onsets).Date(current, testTime())
 	if !current[0].Since.Equal(known) {
 		t.Errorf("got %v, want %v", current[0].Since, known)

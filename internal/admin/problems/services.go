@@ -1,8 +1,8 @@
 package problems
 
 import (
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 func (f *finder) services() {
@@ -12,7 +12,7 @@ func (f *finder) services() {
 			if s.Refusing {
 				effect = "refuses clients"
 			}
-			f.warnf("service_failing", roost.Subject{Kind: api.KindService, Name: string(s.ID)}, "Service %s %s: %s", s.ID, effect, s.Problem).
+			f.warnf("service_failing", core.Subject{Kind: api.KindService, Name: string(s.ID)}, "Service %s %s: %s", s.ID, effect, s.Problem).
 				errorIf(s.Refusing).fix("Read its output with 'roost services logs %s'.", s.ID)
 		}
 	}
@@ -22,15 +22,15 @@ func (f *finder) services() {
 }
 
 // announced reports the problems of an announced service. Its subject is the pool of the same name.
-func (f *finder) announced(a *roost.AnnouncedStatus) {
-	pool := roost.PoolID(a.ID)
+func (f *finder) announced(a *core.AnnouncedStatus) {
+	pool := core.PoolID(a.ID)
 	if a.State == "down" {
 		f.errorf("announced_service_down", poolSubject(pool, ""), "Service %s has no node that is up, so its clients are refused", a.ID).
 			fix("Run 'roost services' to see its machines, and start the program there.")
 	}
 	for _, n := range a.Nodes {
 		if n.State == "down" {
-			f.warnf("announced_node_down", poolSubject(pool, roost.NodeID(n.Address)), "Service %s is down on %s%s", a.ID, n.From, because(n.Reason)).
+			f.warnf("announced_node_down", poolSubject(pool, core.NodeID(n.Address)), "Service %s is down on %s%s", a.ID, n.From, because(n.Reason)).
 				fix("Check the program at %s.", n.Address)
 		}
 	}

@@ -1,8 +1,8 @@
 package view
 
 import (
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -34,7 +34,7 @@ func (s *scene) automaticItems() (items []api.Item) {
 	return items
 }
 
-func (s *scene) automaticState(c *roost.AutoCertStatus) string {
+func (s *scene) automaticState(c *core.AutoCertStatus) string {
 	switch {
 	case c.IsValid(s.now):
 		return "expires in " + human.Age(c.NotAfter.Sub(s.now))
@@ -46,7 +46,7 @@ func (s *scene) automaticState(c *roost.AutoCertStatus) string {
 	return "not obtained yet"
 }
 
-func automaticDetail(c *roost.AutoCertStatus) string {
+func automaticDetail(c *core.AutoCertStatus) string {
 	if c.Issuer == "" {
 		return "automatic"
 	}

@@ -6,17 +6,17 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 func TestOverviewListsFewAutomaticCertificates(t *testing.T) {
 	inWorld(t, 1, 1, func(t *testing.T, w *world) {
-		w.status.ACME = &roost.ACMEStatus{}
+		w.status.ACME = &core.ACMEStatus{}
 		for i := range 10_000 {
-			w.status.ACME.Certificates = append(w.status.ACME.Certificates, roost.AutoCertStatus{Name: fmt.Sprintf("n%d.test", i), NotAfter: new(time.Now().Add(100 * time.Hour))})
+			w.status.ACME.Certificates = append(w.status.ACME.Certificates, core.AutoCertStatus{Name: fmt.Sprintf("n%d.test", i), NotAfter: new(time.Now().Add(100 * time.Hour))})
 		}
-		w.status.ACME.Certificates[5000] = roost.AutoCertStatus{Name: "bad.test", Error: "no such host"}
+		w.status.ACME.Certificates[5000] = core.AutoCertStatus{Name: "bad.test", Error: "no such host"}
 		w.pass(2)
 		var got []string
 		for _, i := range w.show(api.Screen{Overview: true}).Items {

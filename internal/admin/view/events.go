@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 )
 
 const (
@@ -73,14 +73,14 @@ func (s *scene) concerns(e *api.Event) bool {
 	}
 	// The supervisor's messages have no attributes. They begin with "shop: ", or "shop-2: " for an instance.
 	if name, _, ok := strings.Cut(e.Message, ": "); ok {
-		if findService(s.status.Services, roost.ServiceID(name)) == nil {
+		if findService(s.status.Services, core.ServiceID(name)) == nil {
 			name = instanceSuffix.ReplaceAllString(name, "")
 		}
 		if name == string(s.screen.Service) {
 			return true
 		}
 	}
-	var attrs struct{ Service roost.ServiceID }
+	var attrs struct{ Service core.ServiceID }
 	return json.Unmarshal(e.Attrs, &attrs) == nil && attrs.Service == s.screen.Service
 }
 
@@ -123,7 +123,7 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 func (s *scene) hideKey(text string) string {
 	before, _, _ := strings.Cut(text, `"`)
 	key, err := strconv.QuotedPrefix(text[len(before):])
-	if err != nil || s.showKeys == roost.ShowKeysAll || !strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ") {
+	if err != nil || s.showKeys == core.ShowKeysAll || !strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ") {
 		return text
 	}
 	return strings.NewReplacer("key "+key, "a key", key, "of a key").Replace(text)

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/warm"
 )
 
@@ -29,18 +29,18 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 	for seed := range uint64(10) {
 		inWorld(t, 2, 5, func(t *testing.T, w *world) {
 			r, got, changes := rand.New(rand.NewPCG(seed, 0)), new(api.View), 0
-			w.status.Listeners, w.status.Services = []roost.ListenerStatus{{Name: "web"}}, []roost.ServiceStatus{{ID: "shop", Address: ":81"}}
+			w.status.Listeners, w.status.Services = []core.ListenerStatus{{Name: "web"}}, []core.ServiceStatus{{ID: "shop", Address: ":81"}}
 			screen := []api.Screen{{Pool: "p0"}, {Pool: "p0"}, {Overview: true}, {Service: "shop"}}[seed%4]
 			next, _ := w.watchScreen(screen)
 			happen := []func(){
 				func() { w.request("web", "", r.Uint64N(100)+1, r.Uint64N(2)) },
 				func() { w.output, w.status.Services[0].Problem = w.output+"a line\n", strings.Repeat("!", r.IntN(2)) },
 				func() {
-					w.status.Pools[0].Moves = &roost.MovesStatus{Connections: 1 + r.IntN(9), Nodes: []roost.NodeLoad{{ID: "n1", Open: r.IntN(9), Share: 4, Groups: 2}}}
+					w.status.Pools[0].Moves = &core.MovesStatus{Connections: 1 + r.IntN(9), Nodes: []core.NodeLoad{{ID: "n1", Open: r.IntN(9), Share: 4, Groups: 2}}}
 				},
 				func() { w.stir(r, r.IntN(5)) },
 				func() { w.keys.report.Nodes[r.IntN(5)] = warm.NodeKeys{} },
-				func() { w.judge(r.IntN(2), r.IntN(5), roost.Verdict(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
+				func() { w.judge(r.IntN(2), r.IntN(5), core.Verdict(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
 				func() {
 					w.keys.counts.Home++
 					w.keys.counts.Busy += r.Float64()
@@ -50,7 +50,7 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 				func() { w.keys.report.Moves, w.keys.report.Busiest, w.events = nil, nil, nil },
 				func() { w.keys.report.Busiest = []warm.BusyKey{{Name: "k", Secret: r.IntN(2) == 0, Rate: r.Float64()}} },
 				func() { w.events = append(w.events, api.Event{Message: "listening"}) },
-				func() { w.status.Pools[0].Nodes[4].ID = roost.NodeID(fmt.Sprint("n", 4+r.IntN(2))) },
+				func() { w.status.Pools[0].Nodes[4].ID = core.NodeID(fmt.Sprint("n", 4+r.IntN(2))) },
 				func() { w.pass(r.IntN(3)) }, // the viewer falls behind
 			}
 			for range 150 {
@@ -78,7 +78,7 @@ func TestAViewerOfAThousandBusyNodesGetsAtMost50KBASecond(t *testing.T) {
 	inWorld(t, 1, 1000, func(t *testing.T, w *world) {
 		r := rand.New(rand.NewPCG(1, 2))
 		time.Sleep(time.Hour) // for a history of full length
-		w.move(warm.Failed, "n7", 3, slices.Repeat([]roost.NodeID{"n100"}, 300)...)
+		w.move(warm.Failed, "n7", 3, slices.Repeat([]core.NodeID{"n100"}, 300)...)
 		everything := func() {
 			for i := range 1000 {
 				w.stir(r, i)
@@ -142,7 +142,7 @@ func TestStreamFollowsFirstPoolUntilItIsRemoved(t *testing.T) {
 			t.Errorf("it goes on with %s", data)
 		}
 		_, err := w.Follow(t.Context(), api.Screen{Pool: "p0"})
-		if c, ok := errors.AsType[*roost.ChangeError](err); !ok || c.Code != roost.CodeNoPool {
+		if c, ok := errors.AsType[*core.ChangeError](err); !ok || c.Code != core.CodeNoPool {
 			t.Error(err)
 		}
 	})

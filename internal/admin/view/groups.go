@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
 const maxDrains = 8
 
-func groupCount(m *roost.MovesStatus) (n int) {
+func groupCount(m *core.MovesStatus) (n int) {
 	for _, node := range m.Nodes {
 		n += node.Groups
 	}
@@ -20,11 +20,11 @@ func groupCount(m *roost.MovesStatus) (n int) {
 
 // groups describes the long connections of a pool, and adds each node's part to v.Nodes. It returns
 // nil for a pool without moves, and for one that serves only requests.
-func (s *scene) groups(v *api.View, m *roost.MovesStatus) *api.Groups {
+func (s *scene) groups(v *api.View, m *core.MovesStatus) *api.Groups {
 	if m == nil || m.Connections == 0 && v.Totals.Connections == 0 && s.meter.total.served > 0 {
 		return nil
 	}
-	loads := map[roost.NodeID]roost.NodeLoad{}
+	loads := map[core.NodeID]core.NodeLoad{}
 	for _, n := range m.Nodes {
 		loads[n.ID] = n
 	}
@@ -50,8 +50,8 @@ func (s *scene) groups(v *api.View, m *roost.MovesStatus) *api.Groups {
 	return g
 }
 
-func balanceText(m *roost.MovesStatus) string {
-	var fullest roost.NodeLoad
+func balanceText(m *core.MovesStatus) string {
+	var fullest core.NodeLoad
 	for _, n := range m.Nodes {
 		if n.Share > 0 && (fullest.Share == 0 || n.Open*fullest.Share > fullest.Open*n.Share) {
 			fullest = n
@@ -63,7 +63,7 @@ func balanceText(m *roost.MovesStatus) string {
 	return fmt.Sprintf("The fullest node, %s, has %.0f %% of its share.", fullest.ID, 100*float64(fullest.Open)/float64(fullest.Share))
 }
 
-func progress(m *roost.MovesStatus) []api.Progress {
+func progress(m *core.MovesStatus) []api.Progress {
 	all := []api.Progress{}
 	for _, p := range m.Progress[:min(len(m.Progress), 1+maxDrains)] {
 		text := fmt.Sprintf("Draining %s: %s of %s left", p.Node, human.Thousands(p.Left), human.Count(p.Total, "connection"))

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/warm"
 )
 
@@ -15,7 +15,7 @@ func TestHeadlines(t *testing.T) {
 	kill := func(w *world, pool int, nodes ...int) {
 		for _, n := range nodes {
 			w.pass(1)
-			w.judge(pool, n, roost.Dead, "refused")
+			w.judge(pool, n, core.Dead, "refused")
 		}
 	}
 	fail := func(w *world) { serve(w); kill(w, 0, 1); w.move(warm.Failed, "n1", 617, "n0", "n2") }
@@ -25,7 +25,7 @@ func TestHeadlines(t *testing.T) {
 		do   func(*world)
 	}{
 		{"info: No requests yet." + healthy, func(*world) {}},
-		{"info: No requests yet. No node has failed.", func(w *world) { w.judge(0, 0, roost.Unproven, "") }},
+		{"info: No requests yet. No node has failed.", func(w *world) { w.judge(0, 0, core.Unproven, "") }},
 		{"info: No requests in the last ten seconds." + healthy, func(w *world) { serve(w); w.pass(5) }},
 		{"info: 9 connections open, none new in the last ten seconds." + healthy, func(w *world) { w.status.Pools[0].Nodes[0].Connections = 9 }},
 		{"info: Requests have no key, so they have no home; 'roost explain' shows why." + healthy, serve},
@@ -42,16 +42,16 @@ func TestHeadlines(t *testing.T) {
 		{"error: Pool p1 has no healthy node; the last to fail was n2: refused.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
 		{"warn: Node n2 in pool p0 is unhealthy: refused. 2 of 3 nodes have failed. 1,617 keys moved to n0; all others stayed.",
 			func(w *world) { fail(w); kill(w, 0, 2); w.move(warm.Failed, "n2", 1000, "n0") }},
-		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, roost.Ailing, "slow"); kill(w, 1, 0) }},
+		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Ailing, "slow"); kill(w, 1, 0) }},
 		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
-			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &roost.Held{Since: time.Now()}
+			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &core.Held{Since: time.Now()}
 			w.move(warm.Drained, "n0", 5, "n2")
 		}},
 		{"warn: Node n0 in pool p1 is unhealthy: refused.", func(w *world) { kill(w, 1, 0) }},
 		{"warn: The reload triggered by file failed, so the previous configuration is in use.",
 			func(w *world) {
-				w.status.Reload = roost.ReloadStatus{At: time.Now(), By: "file", Errors: []roost.Mistake{{Message: "no such setting"}}}
+				w.status.Reload = core.ReloadStatus{At: time.Now(), By: "file", Errors: []core.Mistake{{Message: "no such setting"}}}
 			}},
 		{"error: In pool p0, 60 % of the requests fail, most of them at n2.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
 		{"error: Pool p0 has no healthy node; the last to fail was n1: refused.", func(w *world) { kill(w, 0, 0, 2, 1) }},
@@ -80,7 +80,7 @@ func TestKeysAreMasked(t *testing.T) {
 		} {
 			for show, want := range byShowKeys {
 				key.Hash = 0x0123abcd << 32
-				w.keys.report.Busiest, w.settings.ShowKeys = []warm.BusyKey{key}, roost.ShowKeys(show)
+				w.keys.report.Busiest, w.settings.ShowKeys = []warm.BusyKey{key}, core.ShowKeys(show)
 				if got := w.look("").Keys[0]; got.Key != want || got.Masked != (want != key.Name) {
 					t.Errorf("%+v with %d: %+v", key, show, got)
 				}
@@ -118,7 +118,7 @@ func TestEventsAreFormattedAsOneLine(t *testing.T) {
 }
 
 func TestClusterViewNamesItsScopeAndBalancers(t *testing.T) {
-	scope, all := balancers(&roost.MembersStatus{Self: "lb1", Leader: "lb2", Members: []roost.MemberStatus{{ID: "a", Roles: "agent", Heard: true},
+	scope, all := balancers(&core.MembersStatus{Self: "lb1", Leader: "lb2", Members: []core.MemberStatus{{ID: "a", Roles: "agent", Heard: true},
 		{ID: "lb1", Roles: "balancer", Heard: true}, {ID: "lb2", Roles: "balancer", Heard: true}, {ID: "lb3"}}})
 	if got := fmt.Sprint(scope, all); got != "lb1 only, 1 of 3 balancers[{lb1 this balancer} {lb2 in sync, leader} {lb3 unreachable}]" {
 		t.Error(got)

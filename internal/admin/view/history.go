@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 const (
@@ -26,7 +26,7 @@ type step struct {
 	counted  bool   // whether lowest is set
 }
 
-func (h *history) add(uptime time.Duration, requests float64, cameHome *roost.CameHome) {
+func (h *history) add(uptime time.Duration, requests float64, cameHome *core.CameHome) {
 	now := int(uptime / historyStep)
 	if now-h.latest >= historySteps {
 		h.steps = nil
@@ -46,7 +46,7 @@ func (h *history) add(uptime time.Duration, requests float64, cameHome *roost.Ca
 	s.lower(cameHome)
 }
 
-func (s *step) lower(to *roost.CameHome) {
+func (s *step) lower(to *core.CameHome) {
 	if to == nil {
 		return
 	}

@@ -7,9 +7,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
+	"roost/internal/core"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
@@ -43,7 +43,7 @@ func (s *scene) busyKeys() []api.BusyKey {
 		k := &s.report.Busiest[i]
 		ex := s.pool.Table.Exception(k.Hash)
 		spread, _ := explain.Spread(s.pool, k.Hash)
-		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == roost.Pin,
+		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
 		keys[i].Key, keys[i].Masked = keyName(k, s.showKeys)
 		if k.Sampled {
@@ -55,13 +55,13 @@ func (s *scene) busyKeys() []api.BusyKey {
 
 // keyName returns the display name of a key. A masked key is shown as a prefix of the hash in
 // [api.Key].
-func keyName(k *warm.BusyKey, show roost.ShowKeys) (name string, masked bool) {
+func keyName(k *warm.BusyKey, show core.ShowKeys) (name string, masked bool) {
 	name = k.Name
 	for i := 1; k.Cut && i < utf8.UTFMax && !utf8.ValidString(name); i++ { // drop a truncated final character
 		name = name[:len(name)-1]
 	}
 	switch {
-	case show == roost.ShowKeysNone, show == roost.ShowKeysAuto && k.Secret, name == "", !utf8.ValidString(name):
+	case show == core.ShowKeysNone, show == core.ShowKeysAuto && k.Secret, name == "", !utf8.ValidString(name):
 		return fmt.Sprintf("#%08x", uint64(k.Hash)>>32), true
 	case k.Cut:
 		return name + "…", true
@@ -71,19 +71,19 @@ func keyName(k *warm.BusyKey, show roost.ShowKeys) (name string, masked bool) {
 
 // homes returns the key's homes that accept requests or, if there are none, the successor that
 // takes over.
-func homes(p *roost.PoolView, key roost.KeyHash) []roost.NodeID {
-	ids, most := []roost.NodeID{}, maxHomes
-	if p.Table.Policy.Owner != roost.Shared {
+func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
+	ids, most := []core.NodeID{}, maxHomes
+	if p.Table.Policy.Owner != core.Shared {
 		most = 1
 	}
 	for _, ref := range p.Table.Homes(p.Liveness, key, nil) {
-		if len(ids) < most && (p.Nodes[ref].Weight > 0 || p.Table.Policy.Owner != roost.Shared) { // in an exclusive pool, keys wait for their owner
+		if len(ids) < most && (p.Nodes[ref].Weight > 0 || p.Table.Policy.Owner != core.Shared) { // in an exclusive pool, keys wait for their owner
 			ids = append(ids, p.Nodes[ref].ID)
 		}
 	}
 	for walk := p.Table.Walk(key); len(ids) == 0; {
 		ref, _ := walk.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
@@ -126,7 +126,7 @@ func causeText(m *warm.Move) string {
 // movedText summarizes moves that have the same cause.
 func (s *scene) movedText(moves ...*warm.Move) string {
 	var keys float64
-	var takers []roost.NodeID
+	var takers []core.NodeID
 	for _, m := range moves {
 		for _, to := range m.To {
 			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice

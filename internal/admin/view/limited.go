@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/route"
@@ -54,11 +54,11 @@ func (s *scene) limited() (list []api.Limited) {
 	return list
 }
 
-func limitedName(r *rate.Refusal, show roost.ShowKeys) (name string, masked bool) {
+func limitedName(r *rate.Refusal, show core.ShowKeys) (name string, masked bool) {
 	switch {
 	case r.IsKey:
 		return keyName(&warm.BusyKey{Name: r.Key, Cut: r.Cut, Hash: r.Hash, Secret: route.ReadsSecrets(r.Route)}, show)
-	case show == roost.ShowKeysNone: // the address may be the route's key
+	case show == core.ShowKeysNone: // the address may be the route's key
 		return "(hidden)", true
 	}
 	return rate.NetworkText(r.Client), false

@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
 func TestLimitedKeysAndClientsAreListedForTenSeconds(t *testing.T) {
 	inWorld(t, 2, 3, func(t *testing.T, w *world) {
-		open := &roost.Route{Name: "api", PoolID: "p0"}
-		secret := &roost.Route{Name: "app", PoolID: "p1", Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCookie}}}}}
-		limit := roost.Rate{Count: 100, Per: time.Second}
+		open := &core.Route{Name: "api", PoolID: "p0"}
+		secret := &core.Route{Name: "app", PoolID: "p1", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie}}}}}
+		limit := core.Rate{Count: 100, Per: time.Second}
 		w.opts.Refusals = func(report func(rate.Refusal)) {
 			report(rate.Refusal{Bucket: 1, Route: open, Rate: limit, Count: 5, Client: netip.MustParsePrefix("192.0.2.7/32")})
 			report(rate.Refusal{Bucket: 2, Route: open, Rate: limit, Count: 700, IsKey: true, Key: "acme", Hash: 1 << 32})
@@ -32,14 +32,14 @@ func TestLimitedKeysAndClientsAreListedForTenSeconds(t *testing.T) {
 		if got, want := w.look("p0").Limited[0].Text, "Key acme is over 100/s on route api: 1,400 refused in the last 10 s."; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		for show, want := range map[roost.ShowKeys]string{roost.ShowKeysAuto: "[acme 192.0.2.7 #abcd1234]", roost.ShowKeysAll: "[acme 192.0.2.7 hush]",
-			roost.ShowKeysNone: "[#00000001 (hidden) #abcd1234]"} {
+		for show, want := range map[core.ShowKeys]string{core.ShowKeysAuto: "[acme 192.0.2.7 #abcd1234]", core.ShowKeysAll: "[acme 192.0.2.7 hush]",
+			core.ShowKeysNone: "[#00000001 (hidden) #abcd1234]"} {
 			w.settings.ShowKeys = show
 			if got := names(api.Screen{Overview: true}); got != want {
 				t.Errorf("show_keys %v: got %s, want %s", show, got, want)
 			}
 		}
-		w.settings.ShowKeys = roost.ShowKeysAuto
+		w.settings.ShowKeys = core.ShowKeysAuto
 		if got := names(api.Screen{Pool: "p1"}); got != "[#abcd1234]" {
 			t.Errorf("pool p1 lists %s", got)
 		}

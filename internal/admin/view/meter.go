@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/traffic/warm"
 )
 
@@ -15,7 +15,7 @@ const latencyEvery = 5
 
 // poolCounts holds the counters of a pool, or the difference between two readings.
 type poolCounts struct {
-	served, refused, failed float64 // as in [roost.Outcomes]
+	served, refused, failed float64 // as in [core.Outcomes]
 	responses, retries      float64 // summed over all current and former nodes
 	home, busy, gone, moved float64 // as in [warm.Counts]
 }
@@ -44,14 +44,14 @@ type poolMeter struct {
 	failingSince time.Time // since when the error rate has exceeded problems.ToleratedErrors; zero if it does not
 }
 
-func hasRequests(n roost.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
+func hasRequests(n core.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
 
 // read updates the totals. It may be called at any time.
-func (p *poolMeter) read(pool *roost.PoolView, o roost.Outcomes, keys warm.Counts) {
+func (p *poolMeter) read(pool *core.PoolView, o core.Outcomes, keys warm.Counts) {
 	t := &p.total
 	t.served, t.refused, t.failed, t.retries = float64(o.Served), float64(o.Refused), float64(o.Failed), float64(pool.Live.Retries.Load())
 	t.home, t.busy, t.gone, t.moved, p.sampled = keys.Home, keys.Busy, keys.Gone, keys.Moved, keys.Sampled
-	if !slices.EqualFunc(p.nodes, pool.Nodes, func(m *nodeMeter, n roost.NodeView) bool { return m == nil || m.live == n.Live }) {
+	if !slices.EqualFunc(p.nodes, pool.Nodes, func(m *nodeMeter, n core.NodeView) bool { return m == nil || m.live == n.Live }) {
 		p.rearrange(pool.Nodes)
 	}
 	for i, n := range pool.Nodes {
@@ -64,8 +64,8 @@ func (p *poolMeter) read(pool *roost.PoolView, o roost.Outcomes, keys warm.Count
 	}
 }
 
-func (p *poolMeter) rearrange(nodes []roost.NodeView) {
-	known := map[*roost.Live]*nodeMeter{}
+func (p *poolMeter) rearrange(nodes []core.NodeView) {
+	known := map[*core.Live]*nodeMeter{}
 	for _, n := range p.nodes {
 		if n != nil {
 			known[n.live] = n
@@ -106,7 +106,7 @@ func (p *poolMeter) recent() poolCounts { return p.total.since(p.window.start) }
 
 // failingNode returns the node that has most of the pool's recent errors, or "" if there is no such
 // node or no other node.
-func (p *poolMeter) failingNode(pool *roost.PoolView) roost.NodeID {
+func (p *poolMeter) failingNode(pool *core.PoolView) core.NodeID {
 	failed := p.recent().failed
 	if failed == 0 || len(p.nodes) < 2 {
 		return ""
@@ -120,7 +120,7 @@ func (p *poolMeter) failingNode(pool *roost.PoolView) roost.NodeID {
 }
 
 // cameHome returns the affinity statistics of the window, or nil if it has no counted requests.
-func (p *poolMeter) cameHome() *roost.CameHome {
+func (p *poolMeter) cameHome() *core.CameHome {
 	r := p.recent()
 	all := r.home + r.busy + r.gone + r.moved
 	if all == 0 {
@@ -131,7 +131,7 @@ func (p *poolMeter) cameHome() *roost.CameHome {
 		parts = 1e3
 	}
 	s := apportion(parts, r.home/all, r.busy/all, r.gone/all, r.moved/all)
-	return &roost.CameHome{Share: s[0], Busy: s[1], Gone: s[2], Moved: s[3], About: p.sampled}
+	return &core.CameHome{Share: s[0], Busy: s[1], Gone: s[2], Moved: s[3], About: p.sampled}
 }
 
 // nodeCounts holds a node's counters. Like latencies, they wrap around.
@@ -139,7 +139,7 @@ type nodeCounts struct{ requests, errors uint32 }
 
 // nodeMeter holds the recent statistics of a node.
 type nodeMeter struct {
-	live      *roost.Live
+	live      *core.Live
 	responses uint32 // responses already added to the pool's total
 	counts    window[nodeCounts]
 	latencies window[latencies]
@@ -182,8 +182,8 @@ func (n *nodeMeter) recent() (c nodeCounts, l latencies) {
 	return c, l
 }
 
-// latencies is a copy of the bucket counts of [roost.Latencies].
-type latencies [roost.LatencyBuckets]uint32
+// latencies is a copy of the bucket counts of [core.Latencies].
+type latencies [core.LatencyBuckets]uint32
 
 // quantile returns the q-quantile in milliseconds, or 0 if l is empty. It interpolates linearly
 // within a bucket.
@@ -194,7 +194,7 @@ func (l *latencies) quantile(q float64) float64 {
 	}
 	for i, n := range l {
 		if n > 0 && rank <= float64(n) {
-			from, to := float64(roost.LatencyFloor(i)), float64(roost.LatencyFloor(i+1))
+			from, to := float64(core.LatencyFloor(i)), float64(core.LatencyFloor(i+1))
 			return significant((from+(to-from)*rank/float64(n))/1e6, 2)
 		}
 		rank -= float64(n)

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 func TestTheFirstViewHasTheLastTenSeconds(t *testing.T) {
@@ -60,7 +60,7 @@ func TestDipExpiresFromTotalsAfterTenSecondsAndHistoryAfterAnHour(t *testing.T) 
 		w.pass(60, steady)
 		w.keys.counts.Gone += 10
 		w.pass(10, steady)
-		if w.Describe(&w.status); *w.status.Pools[0].CameHome != (roost.CameHome{Share: 0.9, Gone: 0.1}) {
+		if w.Describe(&w.status); *w.status.Pools[0].CameHome != (core.CameHome{Share: 0.9, Gone: 0.1}) {
 			t.Errorf("%+v", w.status.Pools[0].CameHome)
 		}
 		w.pass(1, steady)
@@ -84,7 +84,7 @@ func TestDipExpiresFromTotalsAfterTenSecondsAndHistoryAfterAnHour(t *testing.T) 
 
 func TestKeysAreACopy(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
-		w.keys.sample = map[roost.KeyHash]float64{7: 2}
+		w.keys.sample = map[core.KeyHash]float64{7: 2}
 		keys := w.Keys("p0")
 		if clear(w.keys.sample); maps.Collect(keys)[7] != 2 {
 			t.Error("they changed with the tracker's")
@@ -118,7 +118,7 @@ func TestMemory(t *testing.T) {
 			if t.Logf("%+v: %d KiB", c, used); used > c.limitKiB {
 				t.Fail()
 			}
-			w.current.Store(&roost.Snapshot{})
+			w.current.Store(&core.Snapshot{})
 			if w.pass(1); len(w.pools)+len(w.feeds) > 0 {
 				t.Error("pools that are gone are remembered")
 			}

@@ -18,9 +18,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/machine/idle"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
@@ -28,27 +28,27 @@ import (
 
 // Tracker is the subset of [warm.Tracker] that a Monitor uses.
 type Tracker interface {
-	Collect(s *roost.Snapshot, now int64) (wait time.Duration)
-	Counts(roost.PoolID) warm.Counts
-	Report(p *roost.PoolView, now int64) warm.Report
-	Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64]
+	Collect(s *core.Snapshot, now int64) (wait time.Duration)
+	Counts(core.PoolID) warm.Counts
+	Report(p *core.PoolView, now int64) warm.Report
+	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
 
 // Options holds the data sources of a Monitor. All fields except Refusals and Activity are required.
 type Options struct {
-	Snapshot *atomic.Pointer[roost.Snapshot]
-	Warm     Tracker             // only the Monitor may call these methods
-	Status   func() roost.Status // must call Describe
-	Settings func() roost.Admin
+	Snapshot *atomic.Pointer[core.Snapshot]
+	Warm     Tracker            // only the Monitor may call these methods
+	Status   func() core.Status // must call Describe
+	Settings func() core.Admin
 	Events   func(n int) []api.Event // returns the newest event first
 	Counters Counters
-	Activity *idle.Activity              // all requests must be noted in it
-	Lookups  func() []roost.SourceStatus // returns the look_up services that are failing
-	Refusals func(func(rate.Refusal))    // see [rate.Limiter.Refusals]; only the Monitor may call it
+	Activity *idle.Activity             // all requests must be noted in it
+	Lookups  func() []core.SourceStatus // returns the look_up services that are failing
+	Refusals func(func(rate.Refusal))   // see [rate.Limiter.Refusals]; only the Monitor may call it
 
 	// Services and ServiceLogs query the supervisor. They are called only for a service's screen.
-	Services    func(context.Context) ([]roost.ServiceStatus, error)
-	ServiceLogs func(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error
+	Services    func(context.Context) ([]core.ServiceStatus, error)
+	ServiceLogs func(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error
 }
 
 // Monitor keeps the recent statistics of all pools. It is safe for concurrent use.
@@ -57,7 +57,7 @@ type Monitor struct {
 
 	mu    sync.Mutex // guards opts.Warm and all below
 	clock clock
-	pools map[*roost.PoolLive]*poolMeter // only pools that have had requests
+	pools map[*core.PoolLive]*poolMeter // only pools that have had requests
 	feeds map[api.Screen]*feed
 
 	traffic  trafficMeter
@@ -68,7 +68,7 @@ type Monitor struct {
 // New returns a Monitor. The caller must then call Run.
 func New(o Options) *Monitor {
 	now := time.Now()
-	return &Monitor{opts: o, clock: newClock(now), pools: map[*roost.PoolLive]*poolMeter{}, feeds: map[api.Screen]*feed{}, traffic: trafficMeter{{at: now}}}
+	return &Monitor{opts: o, clock: newClock(now), pools: map[*core.PoolLive]*poolMeter{}, feeds: map[api.Screen]*feed{}, traffic: trafficMeter{{at: now}}}
 }
 
 // Run collects keys, samples counters and publishes to viewers until ctx is done.
@@ -145,22 +145,22 @@ func (m *Monitor) sample(now time.Time) (watched []api.Screen, slow bool) {
 			p.note(&m.clock, now)
 		}
 	}
-	maps.DeleteFunc(m.pools, func(_ *roost.PoolLive, p *poolMeter) bool { return p.noted != m.clock.tick })
+	maps.DeleteFunc(m.pools, func(_ *core.PoolLive, p *poolMeter) bool { return p.noted != m.clock.tick })
 	return slices.Collect(maps.Keys(m.feeds)), paused || m.clock.tick%trafficEvery == 0
 }
 
-func (m *Monitor) snapshot() *roost.Snapshot {
+func (m *Monitor) snapshot() *core.Snapshot {
 	if s := m.opts.Snapshot.Load(); s != nil {
 		return s
 	}
-	return &roost.Snapshot{}
+	return &core.Snapshot{}
 }
 
 // read updates and returns the meter of a pool. It returns nil if the pool never had a request.
-func (m *Monitor) read(pool *roost.PoolView) *poolMeter {
+func (m *Monitor) read(pool *core.PoolView) *poolMeter {
 	p, outcomes := m.pools[pool.Live], m.opts.Counters.Outcomes(pool.ID)
 	if p == nil {
-		if outcomes == (roost.Outcomes{}) && !slices.ContainsFunc(pool.Nodes, hasRequests) {
+		if outcomes == (core.Outcomes{}) && !slices.ContainsFunc(pool.Nodes, hasRequests) {
 			return nil
 		}
 		p = &poolMeter{}
@@ -172,9 +172,9 @@ func (m *Monitor) read(pool *roost.PoolView) *poolMeter {
 
 // facts holds the inputs of a view other than counters and keys.
 type facts struct {
-	status   roost.Status
+	status   core.Status
 	events   []api.Event
-	showKeys roost.ShowKeys
+	showKeys core.ShowKeys
 	services serviceFacts
 }
 
@@ -188,7 +188,7 @@ func (m *Monitor) gather(screens ...api.Screen) *facts {
 }
 
 // View returns the view of a screen. If its pool or service does not exist, the error is a
-// *roost.ChangeError.
+// *core.ChangeError.
 func (m *Monitor) View(screen api.Screen) (*api.View, error) {
 	f := m.gather(screen)
 	m.mu.Lock()
@@ -197,11 +197,11 @@ func (m *Monitor) View(screen api.Screen) (*api.View, error) {
 }
 
 func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
-	s := scene{facts: f, screen: screen, now: time.Now(), clock: &m.clock, refusals: &m.refusals, snapshot: m.snapshot(), pool: &roost.PoolView{}, meter: &poolMeter{}}
+	s := scene{facts: f, screen: screen, now: time.Now(), clock: &m.clock, refusals: &m.refusals, snapshot: m.snapshot(), pool: &core.PoolView{}, meter: &poolMeter{}}
 	switch {
 	case screen.Overview:
 		s.recent = m.traffic.last(windowTicks*time.Second, readTraffic(m.opts.Counters, f.status.Listeners, s.now))
-		s.meters = map[roost.PoolID]*poolMeter{}
+		s.meters = map[core.PoolID]*poolMeter{}
 		for i := range s.snapshot.Pools {
 			s.meters[s.snapshot.Pools[i].ID] = m.read(&s.snapshot.Pools[i])
 		}
@@ -224,8 +224,8 @@ func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
 
 // find returns the pool with the given ID. If id is empty, it returns the busiest pool, or an empty
 // PoolView if there are no pools.
-func (m *Monitor) find(id roost.PoolID) (*roost.PoolView, error) {
-	s, busiest, most := m.snapshot(), &roost.PoolView{}, []float64(nil)
+func (m *Monitor) find(id core.PoolID) (*core.PoolView, error) {
+	s, busiest, most := m.snapshot(), &core.PoolView{}, []float64(nil)
 	for i := range s.Pools {
 		switch pool := &s.Pools[i]; id {
 		case "":
@@ -241,13 +241,13 @@ func (m *Monitor) find(id roost.PoolID) (*roost.PoolView, error) {
 		}
 	}
 	if id != "" {
-		return nil, &roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", id)}
+		return nil, &core.ChangeError{Code: core.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", id)}
 	}
 	return busiest, nil
 }
 
 // Counts returns a pool's request counts since startup, by whether they came home.
-func (m *Monitor) Counts(pool roost.PoolID) warm.Counts {
+func (m *Monitor) Counts(pool core.PoolID) warm.Counts {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.opts.Warm.Counts(pool)
@@ -255,7 +255,7 @@ func (m *Monitor) Counts(pool roost.PoolID) warm.Counts {
 
 // Keys returns a copy of a pool's tracked keys, each with the number of keys that it represents in
 // the sample.
-func (m *Monitor) Keys(pool roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
+func (m *Monitor) Keys(pool core.PoolID) iter.Seq2[core.KeyHash, float64] {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.All(maps.Collect(m.opts.Warm.Keys(pool)))

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -40,7 +40,7 @@ func (s *scene) countedTraffic(requests, failed counterKind, name string) api.Tr
 }
 
 func (s *scene) listenerItems() (items []api.Item) {
-	services, places := map[string]*roost.ServiceStatus{}, map[string]int{}
+	services, places := map[string]*core.ServiceStatus{}, map[string]int{}
 	for i := range s.status.Services {
 		services[s.status.Services[i].Address] = &s.status.Services[i]
 	}
@@ -91,7 +91,7 @@ func (s *scene) routeItems() (items []api.Item) {
 	return items
 }
 
-func destination(r *roost.Route) string {
+func destination(r *core.Route) string {
 	switch {
 	case r.Reply == nil:
 		return string(r.PoolID)
@@ -101,7 +101,7 @@ func destination(r *roost.Route) string {
 	return fmt.Sprint("status ", r.Reply.Status)
 }
 
-func matchText(m *roost.Match) string {
+func matchText(m *core.Match) string {
 	text := m.Host + m.Text
 	if len(m.Paths) > 0 {
 		text += " and " + human.Count(len(m.Paths), "other path")
@@ -129,7 +129,7 @@ func (s *scene) poolItems() (items []api.Item) {
 	return sortedByName(items)
 }
 
-func (s *scene) poolItem(p *roost.PoolStatus) api.Item {
+func (s *scene) poolItem(p *core.PoolStatus) api.Item {
 	item := s.item(api.KindPool, string(p.ID), nodesText(p.Nodes), "")
 	item.Pool, item.Counted = p.ID, true
 	if m := s.meters[p.ID]; m != nil {
@@ -148,7 +148,7 @@ func (s *scene) poolItem(p *roost.PoolStatus) api.Item {
 	return item
 }
 
-func nodesText(nodes []roost.NodeStatus) string {
+func nodesText(nodes []core.NodeStatus) string {
 	states := map[string]int{}
 	for i := range nodes {
 		states[problems.State(&nodes[i])]++
@@ -191,7 +191,7 @@ func (s *scene) serviceItems() (items []api.Item) {
 	return sortedByName(items)
 }
 
-func agents(a *roost.AnnouncedStatus) string {
+func agents(a *core.AnnouncedStatus) string {
 	var names []string
 	for _, n := range a.Nodes {
 		names = append(names, string(n.From))

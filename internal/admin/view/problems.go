@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 )
 
 const (
@@ -16,11 +16,11 @@ const (
 )
 
 // Describe completes an otherwise finished status with each pool's CameHome, and with the problems.
-func (m *Monitor) Describe(s *roost.Status) {
-	t := problems.Traffic{Pools: map[roost.PoolID]problems.Pool{}, Lookups: m.opts.Lookups()}
+func (m *Monitor) Describe(s *core.Status) {
+	t := problems.Traffic{Pools: map[core.PoolID]problems.Pool{}, Lookups: m.opts.Lookups()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, snapshot, shares := time.Now(), m.snapshot(), map[roost.PoolID]*roost.CameHome{}
+	now, snapshot, shares := time.Now(), m.snapshot(), map[core.PoolID]*core.CameHome{}
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]
 		if p := m.read(pool); p != nil {
@@ -46,9 +46,9 @@ type standing struct {
 
 // standings holds the standing of each subject that has a problem. A node's problems count for its
 // pool.
-type standings map[roost.Subject]standing
+type standings map[core.Subject]standing
 
-func standingsOf(all []roost.Problem) standings {
+func standingsOf(all []core.Problem) standings {
 	s := standings{}
 	for _, p := range all { // worst first
 		p.Subject.Node = ""
@@ -58,23 +58,23 @@ func standingsOf(all []roost.Problem) standings {
 }
 
 func (s standings) of(kind, name string) standing {
-	return cmp.Or(s[roost.Subject{Kind: kind, Name: name}], standing{level: api.LevelInfo})
+	return cmp.Or(s[core.Subject{Kind: kind, Name: name}], standing{level: api.LevelInfo})
 }
 
 // isOwn reports whether p is a problem of the pool or service on this screen.
-func (s *scene) isOwn(p *roost.Problem) bool {
+func (s *scene) isOwn(p *core.Problem) bool {
 	return p.Subject.Kind == api.KindPool && p.Subject.Name == string(s.pool.ID) || p.Subject.Kind == api.KindService && p.Subject.Name == string(s.screen.Service)
 }
 
-func (s *scene) problems() []roost.Problem {
-	all := append([]roost.Problem{}, s.status.Problems...)
-	elsewhere := func(p *roost.Problem) int {
+func (s *scene) problems() []core.Problem {
+	all := append([]core.Problem{}, s.status.Problems...)
+	elsewhere := func(p *core.Problem) int {
 		if s.isOwn(p) {
 			return 0
 		}
 		return 1
 	}
-	slices.SortStableFunc(all, func(a, b roost.Problem) int {
+	slices.SortStableFunc(all, func(a, b core.Problem) int {
 		return cmp.Or(problems.Compare(a.Severity, b.Severity), elsewhere(&a)-elsewhere(&b))
 	})
 	all = all[:min(len(all), maxProblems)]

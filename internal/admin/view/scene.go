@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
@@ -21,19 +21,19 @@ type scene struct {
 	now      time.Time
 	clock    *clock
 	refusals *refusalMeter
-	snapshot *roost.Snapshot
+	snapshot *core.Snapshot
 
 	// For the screen of a pool. On other screens they are empty, but not nil.
-	pool   *roost.PoolView
+	pool   *core.PoolView
 	meter  *poolMeter
 	report warm.Report
 
 	// For the overview.
 	recent interval
-	meters map[roost.PoolID]*poolMeter
+	meters map[core.PoolID]*poolMeter
 
 	standings standings
-	announced map[roost.PoolID]*roost.AnnouncedStatus
+	announced map[core.PoolID]*core.AnnouncedStatus
 }
 
 func (s *scene) view() *api.View {
@@ -44,7 +44,7 @@ func (s *scene) view() *api.View {
 	if len(s.status.Pools) == 1 && len(s.status.Services) == 0 {
 		v.Start = api.ScreenPool
 	}
-	own := &roost.PoolStatus{}
+	own := &core.PoolStatus{}
 	for i := range s.status.Pools {
 		p := &s.status.Pools[i]
 		v.Pools[i] = api.ViewPool{ID: p.ID, Level: s.standings.of(api.KindPool, string(p.ID)).level}
@@ -79,7 +79,7 @@ func (s *scene) addAgents(v *api.View) {
 	if len(a.Domains) > 0 {
 		v.Origin = "Announced for " + human.FirstFew(a.Domains) + " by " + agents(a) + "."
 	}
-	byAddress := map[string]roost.AnnouncedNode{}
+	byAddress := map[string]core.AnnouncedNode{}
 	for _, n := range a.Nodes {
 		byAddress[n.Address] = n
 	}
@@ -89,11 +89,11 @@ func (s *scene) addAgents(v *api.View) {
 	}
 }
 
-func (s *scene) figures(p *roost.PoolStatus) ([]api.ViewNode, api.Totals) {
+func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 	seconds, recent := s.clock.seconds(s.now), s.meter.recent()
 	t := api.Totals{CameHome: s.meter.cameHome(), Keys: s.roundKeys(s.report.Keys), About: s.meter.sampled,
 		Rate: roundRate(recent.requests() / seconds), Errors: shareOf(recent.failed, recent.requests()), InFlight: p.InFlight, Queued: p.Waiting}
-	nodes, byID := make([]api.ViewNode, len(p.Nodes)), make(map[roost.NodeID]*api.Figures, len(p.Nodes))
+	nodes, byID := make([]api.ViewNode, len(p.Nodes)), make(map[core.NodeID]*api.Figures, len(p.Nodes))
 	for i := range p.Nodes {
 		nodes[i], byID[p.Nodes[i].ID] = viewNode(&p.Nodes[i]), &nodes[i].Figures
 		t.Connections += nodes[i].Connections
@@ -122,7 +122,7 @@ func (s *scene) figures(p *roost.PoolStatus) ([]api.ViewNode, api.Totals) {
 	return nodes, t
 }
 
-func viewNode(n *roost.NodeStatus) api.ViewNode {
+func viewNode(n *core.NodeStatus) api.ViewNode {
 	v := api.ViewNode{ID: n.ID, Address: n.Address, Zone: n.Zone, Weight: n.Weight, State: problems.State(n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
 		Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
 	if n.Held != nil {
@@ -134,12 +134,12 @@ func viewNode(n *roost.NodeStatus) api.ViewNode {
 	return v
 }
 
-func isAgent(m *roost.MemberStatus) bool {
-	return strings.Contains(m.Roles, roost.Agent.String()) && !strings.Contains(m.Roles, roost.Balancer.String())
+func isAgent(m *core.MemberStatus) bool {
+	return strings.Contains(m.Roles, core.Agent.String()) && !strings.Contains(m.Roles, core.Balancer.String())
 }
 
 // memberStates describes each member in a few words.
-func memberStates(s *roost.MembersStatus) []string {
+func memberStates(s *core.MembersStatus) []string {
 	_, otherTables, otherConfig := s.Apart()
 	states := make([]string, len(s.Members))
 	for i := range s.Members {
@@ -166,7 +166,7 @@ func memberStates(s *roost.MembersStatus) []string {
 	return states
 }
 
-func balancers(s *roost.MembersStatus) (scope string, all []api.ViewBalancer) {
+func balancers(s *core.MembersStatus) (scope string, all []api.ViewBalancer) {
 	for i, text := range memberStates(s) {
 		if m := &s.Members[i]; m.ID == s.Self || !isAgent(m) {
 			all = append(all, api.ViewBalancer{ID: m.ID, Text: text})

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
-func codes(all []roost.Problem) (found []string) {
+func codes(all []core.Problem) (found []string) {
 	for _, p := range all {
 		found = append(found, p.Code)
 	}
@@ -22,7 +22,7 @@ func codes(all []roost.Problem) (found []string) {
 
 func TestRefusalsAreAProblemForAMinute(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
-		w.status.Listeners = []roost.ListenerStatus{{Name: "web"}}
+		w.status.Listeners = []core.ListenerStatus{{Name: "web"}}
 		refuse := func(n uint64) {
 			w.request("web", "", n, 0)
 			w.refusals[[2]string{"web", "no_route"}] += n
@@ -45,7 +45,7 @@ func TestRefusalsAreAProblemForAMinute(t *testing.T) {
 func TestProblemsOfAViewAreBoundedAndHideKeys(t *testing.T) {
 	inWorld(t, 100, 2, func(t *testing.T, w *world) {
 		for i := range 99 {
-			w.judge(i, 0, roost.Dead, "refused")
+			w.judge(i, 0, core.Dead, "refused")
 		}
 		w.status.Pools[99].Notes = []string{`the pin of key "hush" lacks "n9"`}
 		v := w.look("p99")
@@ -60,16 +60,16 @@ func TestProblemsOfAViewAreBoundedAndHideKeys(t *testing.T) {
 
 func TestOverviewListsEveryPart(t *testing.T) {
 	inWorld(t, 2, 3, func(t *testing.T, w *world) {
-		w.current.Load().Listeners = []roost.ListenerView{{Name: "web", Routes: []*roost.Route{{Name: "api", PoolID: "p0",
-			Match: roost.Match{Host: "example.com", Text: "/v1/*", Fields: []roost.FieldMatch{{Name: "x-token", Exact: "hush"}}}}}}}
-		w.status.Listeners = []roost.ListenerStatus{{Name: "notes", Address: ":81"}, {Name: "web", Address: ":443", TLS: true, Connections: 7,
-			Certificates: []roost.CertStatus{{File: "web.pem", Names: []string{"example.com"}, NotAfter: time.Now().Add(100 * time.Hour)}}}}
-		w.status.Services = []roost.ServiceStatus{{ID: "notes", Address: ":81", State: "stopped", Refusing: true, Problem: "it exited"}}
-		w.status.Announced = []roost.AnnouncedStatus{{ID: "p1", State: "served", Domains: []string{"wiki.example.com"},
-			Nodes: []roost.AnnouncedNode{{Address: "10.0.100.100:8080", From: "web1", State: "up"}}}}
-		w.status.Members = roost.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true, Members: []roost.MemberStatus{
+		w.current.Load().Listeners = []core.ListenerView{{Name: "web", Routes: []*core.Route{{Name: "api", PoolID: "p0",
+			Match: core.Match{Host: "example.com", Text: "/v1/*", Fields: []core.FieldMatch{{Name: "x-token", Exact: "hush"}}}}}}}
+		w.status.Listeners = []core.ListenerStatus{{Name: "notes", Address: ":81"}, {Name: "web", Address: ":443", TLS: true, Connections: 7,
+			Certificates: []core.CertStatus{{File: "web.pem", Names: []string{"example.com"}, NotAfter: time.Now().Add(100 * time.Hour)}}}}
+		w.status.Services = []core.ServiceStatus{{ID: "notes", Address: ":81", State: "stopped", Refusing: true, Problem: "it exited"}}
+		w.status.Announced = []core.AnnouncedStatus{{ID: "p1", State: "served", Domains: []string{"wiki.example.com"},
+			Nodes: []core.AnnouncedNode{{Address: "10.0.100.100:8080", From: "web1", State: "up"}}}}
+		w.status.Members = core.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true, Members: []core.MemberStatus{
 			{ID: "lb1", Roles: "balancer", Address: "a:1", Heard: true}, {ID: "web1", Roles: "agent", Address: "b:1"}}}
-		w.judge(0, 1, roost.Dead, "refused")
+		w.judge(0, 1, core.Dead, "refused")
 		w.pass(20, func() { w.request("web", "api", 200, 1); w.serve(0, 0, 200, 1, time.Millisecond) })
 		v := w.show(api.Screen{Overview: true})
 		var got []string
@@ -101,11 +101,11 @@ func TestOverviewListsEveryPart(t *testing.T) {
 
 func TestAViewerOfAThousandBusyPoolsGetsAtMost50KBASecond(t *testing.T) {
 	inWorld(t, 1000, 2, func(t *testing.T, w *world) {
-		web := roost.ListenerView{Name: "web"}
+		web := core.ListenerView{Name: "web"}
 		for _, p := range w.status.Pools {
-			web.Routes = append(web.Routes, &roost.Route{Name: string(p.ID), PoolID: p.ID, Match: roost.Match{Host: string(p.ID) + ".example.com"}})
+			web.Routes = append(web.Routes, &core.Route{Name: string(p.ID), PoolID: p.ID, Match: core.Match{Host: string(p.ID) + ".example.com"}})
 		}
-		w.current.Load().Listeners = []roost.ListenerView{web}
+		w.current.Load().Listeners = []core.ListenerView{web}
 		load := uint64(100)
 		everything := func() {
 			load += 50
@@ -129,7 +129,7 @@ func TestAViewerOfAThousandBusyPoolsGetsAtMost50KBASecond(t *testing.T) {
 
 func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 	inWorld(t, 0, 1, func(t *testing.T, w *world) {
-		w.status.Services = []roost.ServiceStatus{{ID: "shop", State: "frozen", Instances: 1, Woken: new(time.Now()), WokenBy: "10.0.0.7", WakeSeconds: 0.24}}
+		w.status.Services = []core.ServiceStatus{{ID: "shop", State: "frozen", Instances: 1, Woken: new(time.Now()), WokenBy: "10.0.0.7", WakeSeconds: 0.24}}
 		w.output = strings.Repeat("old\n", 200) + "\x1b[32mready\x1b[0m\r\n10 %\r100 %\n\xff"
 		w.events = []api.Event{{Message: "woke", Attrs: []byte(`{"service":"shop"}`)}, {Message: "woke", Attrs: []byte(`{"service":"other"}`)},
 			{Message: "shop: exited"}, {Message: "shop-2: exited"}, {Message: "shopping: exited"}}
@@ -143,7 +143,7 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 			t.Errorf("for a read-only login: %+v", s)
 		}
 		_, err := w.Follow(t.Context(), api.Screen{Service: "none"})
-		if c, ok := errors.AsType[*roost.ChangeError](err); !ok || c.Code != roost.CodeNoService {
+		if c, ok := errors.AsType[*core.ChangeError](err); !ok || c.Code != core.CodeNoService {
 			t.Errorf("an unknown service: %v", err)
 		}
 	})
@@ -151,7 +151,7 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 
 func TestRefusingServiceIsDatedByItsProblem(t *testing.T) {
 	inWorld(t, 0, 1, func(t *testing.T, w *world) {
-		w.status.Services = []roost.ServiceStatus{{ID: "shop", State: "stopped", Refusing: true, Problem: "exited with status 1"}}
+		w.status.Services = []core.ServiceStatus{{ID: "shop", State: "stopped", Refusing: true, Problem: "exited with status 1"}}
 		began := w.described().Problems[0].Since
 		w.pass(5)
 		w.status.Services[0].Since = time.Now()
@@ -163,10 +163,10 @@ func TestRefusingServiceIsDatedByItsProblem(t *testing.T) {
 
 func TestDevicePoolShowsGroups(t *testing.T) {
 	inWorld(t, 1, 2, func(t *testing.T, w *world) {
-		w.status.Pools[0].Moves = &roost.MovesStatus{Connections: 200,
-			Nodes:    []roost.NodeLoad{{ID: "n0", Open: 126, Share: 100, Groups: 2}, {ID: "n1", Open: 74, Share: 100, Groups: 9}},
-			Largest:  []roost.GroupLoad{{Keys: []string{"acme"}, Node: "n0", Connections: 120}, {Keys: []string{"a", "b"}, Node: "n1", Connections: 9}, {Slot: 7, Node: "n0", Connections: 6}},
-			Progress: []roost.MoveProgress{{Left: 26, Total: 104}, {Node: "n1", Left: 74, Total: 74}}}
+		w.status.Pools[0].Moves = &core.MovesStatus{Connections: 200,
+			Nodes:    []core.NodeLoad{{ID: "n0", Open: 126, Share: 100, Groups: 2}, {ID: "n1", Open: 74, Share: 100, Groups: 9}},
+			Largest:  []core.GroupLoad{{Keys: []string{"acme"}, Node: "n0", Connections: 120}, {Keys: []string{"a", "b"}, Node: "n1", Connections: 9}, {Slot: 7, Node: "n0", Connections: 6}},
+			Progress: []core.MoveProgress{{Left: 26, Total: 104}, {Node: "n1", Left: 74, Total: 74}}}
 		v := w.look("p0")
 		const want = "{200 11 0 0 The fullest node, n0, has 126 % of its share. [{acme false n0 120 false} {a + b true n1 9 false} {slot 7 true n0 6 false}] " +
 			"[{Rebalancing: 26 of 104 connections left to move 0.75} {Draining n1: 74 of 74 connections left 0}]}"
@@ -203,7 +203,7 @@ func TestEventsOmitTheStartAndLogins(t *testing.T) {
 
 func TestChartScales(t *testing.T) {
 	for _, c := range []struct{ share, rate, floor, ceiling float64 }{{0.96, 0, 0.5, 1}, {0.5, 130, 0.5, 200}, {0.49, 500, 0, 500}, {1, 5001, 0.5, 10000}} {
-		h := new(history).view(0, &api.Totals{CameHome: &roost.CameHome{Share: c.share}, Rate: c.rate})
+		h := new(history).view(0, &api.Totals{CameHome: &core.CameHome{Share: c.share}, Rate: c.rate})
 		if h.CameHomeFloor != c.floor || h.RateCeiling != c.ceiling {
 			t.Errorf("%+v: %+v", c, h)
 		}

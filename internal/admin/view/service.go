@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -25,8 +25,8 @@ var terminalCodes = regexp.MustCompile("\x1b\\[[0-9;]*[A-Za-z]")
 
 // serviceFacts holds the data of a local service that only the supervisor has.
 type serviceFacts struct {
-	details []roost.ServiceStatus // of all services; nil if the supervisor did not respond
-	output  map[roost.ServiceID]output
+	details []core.ServiceStatus // of all services; nil if the supervisor did not respond
+	output  map[core.ServiceID]output
 }
 
 type output struct {
@@ -45,7 +45,7 @@ func (m *Monitor) askSupervisor(screens []api.Screen) (f serviceFacts) {
 	if all, err := m.opts.Services(ctx); err == nil {
 		f.details = all
 	}
-	f.output = map[roost.ServiceID]output{}
+	f.output = map[core.ServiceID]output{}
 	for _, s := range screens {
 		if !s.HideOutput {
 			var text bytes.Buffer
@@ -65,21 +65,21 @@ func outputLines(text string) (lines []string) {
 	return lines[max(0, len(lines)-maxOutputLines):]
 }
 
-func findService(all []roost.ServiceStatus, id roost.ServiceID) *roost.ServiceStatus {
-	if i := slices.IndexFunc(all, func(s roost.ServiceStatus) bool { return s.ID == id }); i >= 0 {
+func findService(all []core.ServiceStatus, id core.ServiceID) *core.ServiceStatus {
+	if i := slices.IndexFunc(all, func(s core.ServiceStatus) bool { return s.ID == id }); i >= 0 {
 		return &all[i]
 	}
 	return nil
 }
 
-func checkService(all []roost.ServiceStatus, id roost.ServiceID) error {
+func checkService(all []core.ServiceStatus, id core.ServiceID) error {
 	if findService(all, id) == nil {
-		return &roost.ChangeError{Code: roost.CodeNoService, Text: fmt.Sprintf("there is no service %q", id)}
+		return &core.ChangeError{Code: core.CodeNoService, Text: fmt.Sprintf("there is no service %q", id)}
 	}
 	return nil
 }
 
-func serviceState(s *roost.ServiceStatus) string {
+func serviceState(s *core.ServiceStatus) string {
 	if s.Refusing {
 		return "refusing clients"
 	}
@@ -113,7 +113,7 @@ func (s *scene) service() *api.ViewService {
 	return v
 }
 
-func (s *scene) serviceFacts(status *roost.ServiceStatus) []api.Fact {
+func (s *scene) serviceFacts(status *core.ServiceStatus) []api.Fact {
 	wake := "never; the first connection starts it"
 	if status.Woken != nil {
 		wake = strings.TrimSpace(s.ago(*status.Woken))

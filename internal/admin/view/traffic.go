@@ -4,13 +4,13 @@ import (
 	"maps"
 	"time"
 
-	"roost"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 )
 
 // Counters provides the totals since startup. Counts that are zero may be omitted.
 type Counters interface {
-	Outcomes(roost.PoolID) roost.Outcomes
+	Outcomes(core.PoolID) core.Outcomes
 	// EachRoute reports the finished requests of each route on each listener, and how many got a
 	// 5xx status. route is "" for requests that matched none.
 	EachRoute(func(listener, route string, requests, failed uint64))
@@ -45,7 +45,7 @@ type reading struct {
 	totals map[counter]uint64
 }
 
-func readTraffic(c Counters, listeners []roost.ListenerStatus, now time.Time) reading {
+func readTraffic(c Counters, listeners []core.ListenerStatus, now time.Time) reading {
 	r := reading{now, map[counter]uint64{}}
 	add := func(kind counterKind, name, code string, n uint64) {
 		if n > 0 {
@@ -104,7 +104,7 @@ func (in interval) count(kind counterKind, name string) uint64 {
 
 func (in interval) seconds() float64 { return max(in.to.at.Sub(in.from.at).Seconds(), 1) }
 
-func (in interval) listeners(all []roost.ListenerStatus) map[string]problems.Listener {
+func (in interval) listeners(all []core.ListenerStatus) map[string]problems.Listener {
 	listeners := map[string]problems.Listener{}
 	for i := range all {
 		name := all[i].Name

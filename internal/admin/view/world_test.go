@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/traffic/warm"
 )
@@ -20,18 +20,18 @@ import (
 type world struct {
 	*Monitor
 	t        *testing.T
-	current  atomic.Pointer[roost.Snapshot]
-	status   roost.Status
-	settings roost.Admin
+	current  atomic.Pointer[core.Snapshot]
+	status   core.Status
+	settings core.Admin
 	events   []api.Event
-	outcomes map[roost.PoolID]*roost.Outcomes
+	outcomes map[core.PoolID]*core.Outcomes
 	keys     tracker
 	routes   map[[2]string][2]uint64 // requests and failures, by listener and route
 	refusals map[[2]string]uint64    // by listener and code
 	output   string                  // of every service
 }
 
-func (w *world) Outcomes(id roost.PoolID) roost.Outcomes { return *w.outcomes[id] }
+func (w *world) Outcomes(id core.PoolID) core.Outcomes { return *w.outcomes[id] }
 
 func (w *world) EachRoute(f func(listener, route string, requests, failed uint64)) {
 	for at, n := range w.routes {
@@ -45,7 +45,7 @@ func (w *world) EachRefusal(f func(listener, code string, n uint64)) {
 	}
 }
 
-func (w *world) described() roost.Status {
+func (w *world) described() core.Status {
 	s := w.status
 	w.Describe(&s)
 	return s
@@ -59,41 +59,41 @@ func (w *world) request(listener, route string, requests, failed uint64) {
 type tracker struct {
 	counts  warm.Counts
 	report  warm.Report
-	sample  map[roost.KeyHash]float64
+	sample  map[core.KeyHash]float64
 	reports int
 }
 
-func (*tracker) Collect(*roost.Snapshot, int64) time.Duration          { return time.Second }
-func (k *tracker) Counts(roost.PoolID) warm.Counts                     { return k.counts }
-func (k *tracker) Report(*roost.PoolView, int64) warm.Report           { k.reports++; return k.report }
-func (k *tracker) Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64] { return maps.All(k.sample) }
+func (*tracker) Collect(*core.Snapshot, int64) time.Duration         { return time.Second }
+func (k *tracker) Counts(core.PoolID) warm.Counts                    { return k.counts }
+func (k *tracker) Report(*core.PoolView, int64) warm.Report          { k.reports++; return k.report }
+func (k *tracker) Keys(core.PoolID) iter.Seq2[core.KeyHash, float64] { return maps.All(k.sample) }
 
 // inWorld runs a test in virtual time, with pools p0, p1… of healthy nodes n0, n1… The homes of every key are the first two.
 func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 	clocktest.Run(t, func(t *testing.T) {
-		w := &world{t: t, outcomes: map[roost.PoolID]*roost.Outcomes{}, status: roost.Status{Ready: true, Reload: roost.ReloadStatus{OK: true}},
+		w := &world{t: t, outcomes: map[core.PoolID]*core.Outcomes{}, status: core.Status{Ready: true, Reload: core.ReloadStatus{OK: true}},
 			routes: map[[2]string][2]uint64{}, refusals: map[[2]string]uint64{}}
-		s, table := &roost.Snapshot{}, &roost.Table{SlotBits: 1, Pages: []*roost.Page{{}}, Policy: roost.Policy{Homes: 2}, Stride: []uint32{1}}
-		table.Pages[0].Rows[0] = roost.Row{0, 1, 2, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode}
+		s, table := &core.Snapshot{}, &core.Table{SlotBits: 1, Pages: []*core.Page{{}}, Policy: core.Policy{Homes: 2}, Stride: []uint32{1}}
+		table.Pages[0].Rows[0] = core.Row{0, 1, 2, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
 		for i := range nodes {
-			table.Roster = append(table.Roster, roost.RosterNode{ID: roost.NodeID(fmt.Sprint("n", i)), Share: roost.WeightOne})
+			table.Roster = append(table.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("n", i)), Share: core.WeightOne})
 		}
 		for i := range pools {
-			id := roost.PoolID(fmt.Sprint("p", i))
-			pool, status := roost.PoolView{ID: id, Table: table, Live: new(roost.PoolLive)}, roost.PoolStatus{ID: id}
+			id := core.PoolID(fmt.Sprint("p", i))
+			pool, status := core.PoolView{ID: id, Table: table, Live: new(core.PoolLive)}, core.PoolStatus{ID: id}
 			for _, n := range table.Roster {
-				pool.Nodes = append(pool.Nodes, roost.NodeView{ID: n.ID, Weight: n.Share, Live: new(roost.Live)})
-				status.Nodes = append(status.Nodes, roost.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Verdict: "well", Duty: "up", Since: time.Now().UTC()})
+				pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, Weight: n.Share, Live: new(core.Live)})
+				status.Nodes = append(status.Nodes, core.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Verdict: "well", Duty: "up", Since: time.Now().UTC()})
 			}
-			s.Pools, w.status.Pools, w.outcomes[id] = append(s.Pools, pool), append(w.status.Pools, status), new(roost.Outcomes)
+			s.Pools, w.status.Pools, w.outcomes[id] = append(s.Pools, pool), append(w.status.Pools, status), new(core.Outcomes)
 		}
 		w.current.Store(s)
 		w.keys.report.Nodes = make([]warm.NodeKeys, nodes)
 		w.Monitor = New(Options{Snapshot: &w.current, Warm: &w.keys, Status: w.described,
-			Settings: func() roost.Admin { return w.settings }, Events: func(int) []api.Event { return w.events },
-			Counters: w, Lookups: func() []roost.SourceStatus { return nil },
-			Services: func(context.Context) ([]roost.ServiceStatus, error) { return w.status.Services, nil },
-			ServiceLogs: func(_ context.Context, _ roost.ServiceID, _ int, _ bool, to io.Writer) error {
+			Settings: func() core.Admin { return w.settings }, Events: func(int) []api.Event { return w.events },
+			Counters: w, Lookups: func() []core.SourceStatus { return nil },
+			Services: func(context.Context) ([]core.ServiceStatus, error) { return w.status.Services, nil },
+			ServiceLogs: func(_ context.Context, _ core.ServiceID, _ int, _ bool, to io.Writer) error {
 				_, err := io.WriteString(to, w.output)
 				return err
 			}})
@@ -112,7 +112,7 @@ func (w *world) pass(seconds int, each ...func()) {
 	}
 }
 
-func (w *world) pool(i int) *roost.PoolView { return &w.current.Load().Pools[i] }
+func (w *world) pool(i int) *core.PoolView { return &w.current.Load().Pools[i] }
 
 func (w *world) serve(pool, node int, requests, errors uint64, took time.Duration) {
 	live, o := w.pool(pool).Nodes[node].Live, w.outcomes[w.pool(pool).ID]
@@ -124,13 +124,13 @@ func (w *world) serve(pool, node int, requests, errors uint64, took time.Duratio
 	o.Served, o.Failed = o.Served+requests, o.Failed+errors
 }
 
-func (w *world) judge(pool, node int, verdict roost.Verdict, reason string) {
+func (w *world) judge(pool, node int, verdict core.Verdict, reason string) {
 	n := &w.status.Pools[pool].Nodes[node]
 	n.Verdict, n.Reason, n.Since = verdict.String(), reason, time.Now().UTC()
 }
 
 // move adds a move in which each of to takes so many keys.
-func (w *world) move(cause warm.Cause, node roost.NodeID, each float64, to ...roost.NodeID) {
+func (w *world) move(cause warm.Cause, node core.NodeID, each float64, to ...core.NodeID) {
 	m := warm.Move{First: time.Now().UnixNano(), Last: time.Now().UnixNano(), Cause: cause, Node: node, Keys: each * float64(len(to))}
 	for _, id := range to {
 		m.To = append(m.To, warm.Share{Node: id, Keys: each})
@@ -139,7 +139,7 @@ func (w *world) move(cause warm.Cause, node roost.NodeID, each float64, to ...ro
 	w.keys.report.Moves = append([]warm.Move{m}, w.keys.report.Moves...)
 }
 
-func (w *world) look(pool roost.PoolID) *api.View { return w.show(api.Screen{Pool: pool}) }
+func (w *world) look(pool core.PoolID) *api.View { return w.show(api.Screen{Pool: pool}) }
 
 func (w *world) show(screen api.Screen) *api.View {
 	w.t.Helper()
@@ -151,7 +151,7 @@ func (w *world) show(screen api.Screen) *api.View {
 }
 
 // watch returns a viewer. next waits unless a second has passed.
-func (w *world) watch(pool roost.PoolID) (next func() (string, []byte, bool), stop func()) {
+func (w *world) watch(pool core.PoolID) (next func() (string, []byte, bool), stop func()) {
 	return w.watchScreen(api.Screen{Pool: pool})
 }
 

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cli/demo"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/serve"
 )
 
@@ -34,7 +34,7 @@ func balanceWith(ctx context.Context, nodes []demo.Node, listening func(string),
 		cfg.Pools[0].Settings.NoSpread = true
 		cfg.Pools[0].Intent.Policy.WalkFloor = 1000 // more than the demo has clients
 	}
-	return serve.Run(ctx, cfg, serve.Options{Listening: func(ls []roost.ListenerStatus) { listening(ls[0].Address) }})
+	return serve.Run(ctx, cfg, serve.Options{Listening: func(ls []core.ListenerStatus) { listening(ls[0].Address) }})
 }
 
 func TestHotFunctionIsSpread(t *testing.T) {

@@ -4,17 +4,17 @@ import (
 	"context"
 	"net/http"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // Named returns the view of the pool with that name or, failing that, of the local service. An
 // empty name selects the busiest pool.
 func Named(ctx context.Context, c *client.Client, name string) (*api.View, error) {
-	v, err := c.View(ctx, api.Screen{Pool: roost.PoolID(name)})
+	v, err := c.View(ctx, api.Screen{Pool: core.PoolID(name)})
 	if name != "" && status(err) == http.StatusNotFound {
-		if v, err := c.View(ctx, api.Screen{Service: roost.ServiceID(name)}); err == nil && v.Service != nil {
+		if v, err := c.View(ctx, api.Screen{Service: core.ServiceID(name)}); err == nil && v.Service != nil {
 			return v, nil
 		}
 	}

@@ -3,8 +3,8 @@ package top
 import (
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -18,7 +18,7 @@ func latency(ms float64) string {
 	return human.LatencyFromMillis(ms)
 }
 
-func names(ids []roost.NodeID, between string) string {
+func names(ids []core.NodeID, between string) string {
 	texts := make([]string, len(ids))
 	for i, id := range ids {
 		texts[i] = string(id)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gdamore/tcell/v2"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 var rewrite = flag.Bool("update", false, "rewrite the golden frames")
@@ -23,16 +23,16 @@ var rewrite = flag.Bool("update", false, "rewrite the golden frames")
 // sample is a pool in which node-02 has failed.
 func sample(nodes int) *api.View {
 	now := time.Date(2026, 3, 4, 10, 41, 7, 0, time.UTC)
-	id := func(i int) roost.NodeID { return roost.NodeID(fmt.Sprintf("node-%02d", i%nodes+1)) }
-	failure := roost.Problem{Code: "node_unhealthy", Severity: api.LevelWarn, Subject: roost.Subject{Kind: api.KindPool, Name: "functions", Node: id(1)},
+	id := func(i int) core.NodeID { return core.NodeID(fmt.Sprintf("node-%02d", i%nodes+1)) }
+	failure := core.Problem{Code: "node_unhealthy", Severity: api.LevelWarn, Subject: core.Subject{Kind: api.KindPool, Name: "functions", Node: id(1)},
 		Since: now.Add(-7 * time.Second), Text: "Node node-02 in pool functions is unhealthy: connection refused.", Fix: "Check the program at 10.0.0.12:8080."}
 	v := &api.View{
 		Screen: api.ScreenPool, Start: api.ScreenOverview, Time: now, Cluster: "production", Scope: "lb1 only, 1 of 2 balancers", Pool: "functions",
 		Pools:    []api.ViewPool{{ID: "functions", Level: api.LevelWarn}, {ID: "rooms", Level: api.LevelInfo}},
 		Headline: api.Headline{Level: api.LevelWarn, Short: failure.Text, Text: failure.Text + " 84 keys moved to 2 other nodes; all others stayed."},
-		Problems: []roost.Problem{failure}, ProblemCount: 1,
+		Problems: []core.Problem{failure}, ProblemCount: 1,
 		History: api.History{StepSeconds: 30, CameHomeFloor: 0.5, RateCeiling: 8000},
-		Totals: api.Totals{CameHome: &roost.CameHome{Share: 0.909, Busy: 0.009, Gone: 0.082, About: nodes > 100},
+		Totals: api.Totals{CameHome: &core.CameHome{Share: 0.909, Busy: 0.009, Gone: 0.082, About: nodes > 100},
 			Keys: 85 * nodes, About: nodes > 100, Rate: 7555, Errors: 0.0001, P50: 2.4, P99: 168, InFlight: 139},
 		Moves: []api.Move{{Time: now, Text: "node-02 failed: 84 keys moved to 2 other nodes", Keys: 84,
 			From: []api.MovedKeys{{Node: id(1), Keys: 84}}, To: []api.MovedKeys{{Node: id(2), Keys: 50}, {Node: id(0), Keys: 34}}}},
@@ -51,7 +51,7 @@ func sample(nodes int) *api.View {
 	failed := &v.Nodes[1]
 	failed.State, failed.Reason, failed.Since, failed.Figures = api.StateUnhealthy, "connection refused", now.Add(-7*time.Second), api.Figures{Left: 84}
 	for i, key := range []string{"acme/billing", "acme/report", "東京/検索", "\x1b[2J\u202eevil", "#3fa9c1", "hooli/search"} {
-		v.Keys = append(v.Keys, api.BusyKey{Key: key, Masked: i == 4, Pinned: i == 0, Homes: []roost.NodeID{id(i + 2), id(i + 3)}, Rate: 310 / float64(i+1), Busy: 0.04 / float64(i+1)})
+		v.Keys = append(v.Keys, api.BusyKey{Key: key, Masked: i == 4, Pinned: i == 0, Homes: []core.NodeID{id(i + 2), id(i + 3)}, Rate: 310 / float64(i+1), Busy: 0.04 / float64(i+1)})
 	}
 	v.Keys[1].Spread = api.Spread{Homes: 5, Hot: true, Reason: "in_flight", Text: "the key has many requests in flight"}
 	return v
@@ -149,7 +149,7 @@ func TestGoldenFrames(t *testing.T) {
 
 func TestPrintHasEveryNodeAndNoControls(t *testing.T) {
 	v := sample(1000)
-	v.Nodes[7].ID = roost.NodeID(strings.Repeat("long", 15))
+	v.Nodes[7].ID = core.NodeID(strings.Repeat("long", 15))
 	var b strings.Builder
 	if err := Print(&b, v); err != nil {
 		t.Fatal(err)
@@ -184,13 +184,13 @@ func FuzzScreen(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, stranger, keys string, width, height, screen uint8) {
-		v, id := sample(30), roost.NodeID(stranger)
-		v.Cluster, v.Scope, v.Origin, v.Pool = stranger, stranger, stranger, roost.PoolID(stranger)
+		v, id := sample(30), core.NodeID(stranger)
+		v.Cluster, v.Scope, v.Origin, v.Pool = stranger, stranger, stranger, core.PoolID(stranger)
 		v.Headline = api.Headline{Text: stranger, Short: stranger}
-		p := roost.Problem{Code: stranger, Severity: api.LevelError, Subject: roost.Subject{Kind: stranger, Name: stranger}, Text: stranger, Fix: stranger, Details: []string{stranger}}
-		v.Problems, v.ProblemCount = []roost.Problem{p, p}, 2
+		p := core.Problem{Code: stranger, Severity: api.LevelError, Subject: core.Subject{Kind: stranger, Name: stranger}, Text: stranger, Fix: stranger, Details: []string{stranger}}
+		v.Problems, v.ProblemCount = []core.Problem{p, p}, 2
 		v.Nodes[1] = api.ViewNode{ID: id, Address: stranger, Zone: stranger, State: stranger, Reason: stranger, Agent: stranger}
-		v.Keys[0] = api.BusyKey{Key: stranger, Homes: []roost.NodeID{id, id}}
+		v.Keys[0] = api.BusyKey{Key: stranger, Homes: []core.NodeID{id, id}}
 		v.Moves[0].Text, v.Moves[0].To[0].Node, v.Events[0].Text, v.Balancers[0].Text = stranger, id, stranger, stranger
 		if stranger == "" {
 			v = &api.View{}
@@ -200,7 +200,7 @@ func FuzzScreen(f *testing.F) {
 		case 1:
 			v.Screen, v.Items = api.ScreenOverview, slices.Repeat([]api.Item{{Kind: stranger, Name: stranger, State: stranger, Detail: stranger, Problems: 3}}, n)
 		case 2:
-			v.Service = &api.ViewService{ID: roost.ServiceID(stranger), State: stranger, NoOutput: stranger,
+			v.Service = &api.ViewService{ID: core.ServiceID(stranger), State: stranger, NoOutput: stranger,
 				Facts: slices.Repeat([]api.Fact{{Name: stranger, Text: stranger}}, n), Output: slices.Repeat([]string{stranger}, n)}
 		case 3:
 			v.Groups = &api.Groups{Balance: stranger, Largest: slices.Repeat([]api.Group{{Name: stranger, Node: id}}, n),

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -161,7 +161,7 @@ func (s *state) actOnSelection(key rune) call {
 	switch {
 	case !s.inKeys && s.node.listed:
 		s.node.chosen = true
-		return s.actOnNode(roost.NodeID(s.node.id), key)
+		return s.actOnNode(core.NodeID(s.node.id), key)
 	case !s.inKeys || !s.key.listed:
 		s.say(plain.of("Nothing is selected. Use ↑ and ↓, or / to find."))
 	case s.listedKeys()[s.key.row].Masked:
@@ -172,7 +172,7 @@ func (s *state) actOnSelection(key rune) call {
 	return nil
 }
 
-func (s *state) actOnNode(id roost.NodeID, key rune) call {
+func (s *state) actOnNode(id core.NodeID, key rune) call {
 	switch {
 	case key == keyEnter || key == 'e':
 		s.dialog = nodePage(id)

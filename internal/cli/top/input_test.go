@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // balancer makes a change only if no other was made since its preview.
@@ -51,7 +51,7 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key == "refused":
 		refuse(http.StatusNotFound, "no such thing")
 	case r.Method == http.MethodGet:
-		answer = api.Key{Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Homes: []roost.NodeID{"node-03"}, Next: []roost.NodeID{"node-02", "node-01"},
+		answer = api.Key{Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Homes: []core.NodeID{"node-03"}, Next: []core.NodeID{"node-02", "node-01"},
 			Spread: api.Spread{Homes: 1, Reason: "pin", Text: "the key is pinned"}}
 	case r.URL.Query().Has("dry_run"):
 		answer = api.Changed{Preview: &api.Preview{ETag: etag, Lines: []string{"115 keys (11.5 %) get a new home. Their next request is cold.",

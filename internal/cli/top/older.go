@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -45,8 +45,8 @@ func anyRelease(c *client.Client) source {
 type olderBalancer struct {
 	client   *client.Client
 	fetched  time.Time
-	pools    []roost.PoolStatus
-	problems []roost.Problem
+	pools    []core.PoolStatus
+	problems []core.Problem
 }
 
 func (b *olderBalancer) addProblems(ctx context.Context, v *api.View) {
@@ -81,7 +81,7 @@ func (b *olderBalancer) overview(pool *api.View) *api.View {
 			items[p.Subject.Name] = item
 		}
 	}
-	nodes := map[roost.PoolID]string{}
+	nodes := map[core.PoolID]string{}
 	for i := range b.pools {
 		nodes[b.pools[i].ID] = human.Count(len(b.pools[i].Nodes), "node")
 	}

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // olderRelease serves views without screens and problems, and a status in which pool rooms has no
@@ -30,7 +30,7 @@ func olderRelease(t *testing.T, strict bool) *client.Client {
 			w.WriteHeader(http.StatusUnprocessableEntity)
 			json.NewEncoder(w).Encode(api.Problem{Detail: "unknown query parameter"})
 		case strings.HasSuffix(r.URL.Path, "/status"):
-			json.NewEncoder(w).Encode(roost.Status{Ready: true, Pools: []roost.PoolStatus{{ID: "rooms"}}})
+			json.NewEncoder(w).Encode(core.Status{Ready: true, Pools: []core.PoolStatus{{ID: "rooms"}}})
 		case strings.HasSuffix(r.URL.Path, "/stream"):
 			w.Header().Set("Content-Type", "text/event-stream")
 			fmt.Fprintf(w, "event: view\ndata: %s\n\n", view)

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -128,11 +128,11 @@ func (s *state) itemDetails(item api.Item, width int) []line {
 		lines = append(lines, join(plain.of(human.Rate(item.Rate)+" requests/s, errors "), errorShare(item.Errors, item.Rate),
 			when(item.Connections > 0, plain.of(", "+human.Count(item.Connections, "connection")))))
 	}
-	subject := roost.Subject{Kind: item.Kind, Name: item.Name}
+	subject := core.Subject{Kind: item.Kind, Name: item.Name}
 	if item.Pool != "" { // routes and announced services have the problems of their pools
-		subject = roost.Subject{Kind: api.KindPool, Name: string(item.Pool)}
+		subject = core.Subject{Kind: api.KindPool, Name: string(item.Pool)}
 	}
-	own := slices.DeleteFunc(slices.Clone(s.view.Problems), func(p roost.Problem) bool { return p.Subject.Kind != subject.Kind || p.Subject.Name != subject.Name })
+	own := slices.DeleteFunc(slices.Clone(s.view.Problems), func(p core.Problem) bool { return p.Subject.Kind != subject.Kind || p.Subject.Name != subject.Name })
 	lines = stack(unlimited, wrapAll(lines, width), s.describe(own, width))
 	if n := item.Problems - len(own); n > 0 {
 		lines = slices.Concat(lines, []line{nil}, warn.of(human.Plural(n, "problem is", "problems are")+" not shown here; 'roost status -o json' lists all.").wrap(width))

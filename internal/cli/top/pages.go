@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -18,7 +18,7 @@ func errorPage(title string, err error) *page {
 	return &page{title: title, content: fixed(warn.of(err.Error()))}
 }
 
-func nodePage(id roost.NodeID) *page {
+func nodePage(id core.NodeID) *page {
 	return &page{
 		title:   "Node " + string(id),
 		content: func(s *state) []line { return s.nodeDetails(id) },
@@ -31,7 +31,7 @@ func nodeHints() []line { return []line{hint("d", "drain"), hint("u", "undrain")
 
 func keyHints() []line { return []line{hint("p", "pin"), hint("u", "unpin")} }
 
-func (s *state) nodeDetails(id roost.NodeID) []line {
+func (s *state) nodeDetails(id core.NodeID) []line {
 	n := s.findNode(id)
 	if n == nil {
 		return []line{plain.of("It is no longer in the pool.")}

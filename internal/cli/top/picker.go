@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -135,17 +135,17 @@ func (s *state) finder() *picker {
 		}}
 }
 
-func (s *state) keyPicker(to roost.NodeID) *picker {
+func (s *state) keyPicker(to core.NodeID) *picker {
 	return &picker{title: "Pin which key to " + string(to) + "?", verb: "preview", choices: s.keyChoices(), anyKey: true,
-		chosen: func(s *state, c []choice) call { return s.ask(pin(s.view.Pool, c[0].name, []roost.NodeID{to})) }}
+		chosen: func(s *state, c []choice) call { return s.ask(pin(s.view.Pool, c[0].name, []core.NodeID{to})) }}
 }
 
 func (s *state) nodePicker(key string) *picker {
 	return &picker{title: "Pin " + short(key) + " to which node?", verb: "preview", choices: s.nodeChoices(), several: true,
 		chosen: func(s *state, chosen []choice) call {
-			var ids []roost.NodeID
+			var ids []core.NodeID
 			for _, c := range chosen {
-				ids = append(ids, roost.NodeID(c.name))
+				ids = append(ids, core.NodeID(c.name))
 			}
 			return s.ask(pin(s.view.Pool, key, ids))
 		}}

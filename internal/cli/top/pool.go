@@ -3,8 +3,8 @@ package top
 import (
 	"slices"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -107,7 +107,7 @@ func (s *state) selection() []line {
 		return nil
 	}
 	lines := []line{join(dim.of(" NODE  "), bold.of(s.node.id))}
-	for _, l := range s.nodeDetails(roost.NodeID(s.node.id)) {
+	for _, l := range s.nodeDetails(core.NodeID(s.node.id)) {
 		lines = append(lines, join(gap(3), l))
 	}
 	return lines

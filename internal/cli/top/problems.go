@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -34,7 +34,7 @@ func (s *state) banner() []line {
 		}
 	}
 	shown := min(len(all), 1+rows-len(lines))
-	withFix := func(l line, p roost.Problem) line {
+	withFix := func(l line, p core.Problem) line {
 		return join(l, joinFitting(s.width-l.width(), dim.of("  → "+p.Fix)))
 	}
 	lines[len(lines)-1] = withFix(lines[len(lines)-1], all[0])
@@ -63,12 +63,12 @@ func sentence(level, text string, width int) []line {
 }
 
 // advice renders what to do about p, aligned with its sentence.
-func advice(p roost.Problem, width int) []line {
+func advice(p core.Problem, width int) []line {
 	return when(p.Fix != "", hanging(join(gap(len(marker(p.Severity))+1), accent.of("→ ")), plain.of(p.Fix), width))
 }
 
 // describe renders problems in full: each with its details, what to do, its code and its age.
-func (s *state) describe(all []roost.Problem, width int) (lines []line) {
+func (s *state) describe(all []core.Problem, width int) (lines []line) {
 	for i, p := range all {
 		margin := gap(len(marker(p.Severity)) + 1)
 		lines = slices.Concat(lines, when(i > 0, []line{nil}), sentence(p.Severity, p.Text, width))

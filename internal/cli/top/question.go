@@ -5,9 +5,9 @@ import (
 	"errors"
 	"net/http"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/core"
 )
 
 // A change goes through ask, preview, confirmation by the user, and apply. If the preview is stale
@@ -24,26 +24,26 @@ type change struct {
 	send              func(context.Context, *client.Client) (*api.Changed, error)
 }
 
-func drain(pool roost.PoolID, id roost.NodeID) change {
+func drain(pool core.PoolID, id core.NodeID) change {
 	return change{"drain", "Drain " + string(id) + "?", string(id) + " is draining. u undoes that.",
 		func(ctx context.Context, c *client.Client) (*api.Changed, error) {
 			return c.Drain(ctx, pool, id, api.Hold{})
 		}}
 }
 
-func undrain(pool roost.PoolID, id roost.NodeID) change {
+func undrain(pool core.PoolID, id core.NodeID) change {
 	return change{"undrain", "Undrain " + string(id) + "?", string(id) + " is undrained.",
 		func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.Undrain(ctx, pool, id) }}
 }
 
-func pin(pool roost.PoolID, key string, ids []roost.NodeID) change {
+func pin(pool core.PoolID, key string, ids []core.NodeID) change {
 	return change{"pin", "Pin " + short(key) + " to " + names(ids, ", ") + "?", short(key) + " is pinned to " + names(ids, ", ") + ".",
 		func(ctx context.Context, c *client.Client) (*api.Changed, error) {
 			return c.SetPin(ctx, pool, api.Pin{Key: key, Nodes: ids})
 		}}
 }
 
-func unpin(pool roost.PoolID, key string) change {
+func unpin(pool core.PoolID, key string) change {
 	return change{"unpin", "Unpin " + short(key) + "?", short(key) + " is unpinned.",
 		func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.RemovePin(ctx, pool, key) }}
 }

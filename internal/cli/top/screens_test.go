@@ -7,18 +7,18 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // troubled returns the parts that all screens share, for a balancer with three problems.
 func troubled(screen string) *api.View {
 	pool := sample(3)
-	all := []roost.Problem{
-		{Code: "service_failing", Severity: api.LevelError, Subject: roost.Subject{Kind: api.KindService, Name: "notes"}, Since: pool.Time.Add(-time.Minute),
+	all := []core.Problem{
+		{Code: "service_failing", Severity: api.LevelError, Subject: core.Subject{Kind: api.KindService, Name: "notes"}, Since: pool.Time.Add(-time.Minute),
 			Text: "Service notes refuses clients: it exited with status 1 before it was ready, 3 times in a row.", Fix: "Read its output with 'roost services logs notes'."},
 		pool.Problems[0],
-		{Code: "certificate_expiring", Severity: api.LevelWarn, Subject: roost.Subject{Kind: api.KindCertificate, Name: "/etc/roost/shop.pem"},
+		{Code: "certificate_expiring", Severity: api.LevelWarn, Subject: core.Subject{Kind: api.KindCertificate, Name: "/etc/roost/shop.pem"},
 			Text: "The certificate /etc/roost/shop.pem expires in 3 days.", Fix: "Renew it.", Details: []string{"for shop.example.com"}},
 	}
 	return &api.View{Screen: screen, Start: api.ScreenOverview, Time: pool.Time, Pools: pool.Pools, Events: pool.Events,
@@ -42,7 +42,7 @@ func sampleOverview(more int) *api.View {
 	}
 	for i := range more {
 		name := fmt.Sprintf("tenant-%d", i+1)
-		v.Items = append(v.Items, api.Item{Kind: api.KindPool, Name: name, State: "2 nodes healthy", Pool: roost.PoolID(name), Counted: true, Traffic: api.Traffic{Rate: float64(i * 7 % 90)}})
+		v.Items = append(v.Items, api.Item{Kind: api.KindPool, Name: name, State: "2 nodes healthy", Pool: core.PoolID(name), Counted: true, Traffic: api.Traffic{Rate: float64(i * 7 % 90)}})
 	}
 	return v
 }
@@ -51,13 +51,13 @@ func sampleOverview(more int) *api.View {
 func sampleDevices() *api.View {
 	v := troubled(api.ScreenPool)
 	v.Pool, v.Totals.Rate = "fleet", 12
-	v.Problems, v.ProblemCount = []roost.Problem{{Code: "groups_split", Severity: api.LevelWarn, Subject: roost.Subject{Kind: api.KindPool, Name: "fleet"},
+	v.Problems, v.ProblemCount = []core.Problem{{Code: "groups_split", Severity: api.LevelWarn, Subject: core.Subject{Kind: api.KindPool, Name: "fleet"},
 		Text: "Pool fleet has 1 split group, with 40 connections still to move.", Fix: "This ends by itself."}}, 1
 	v.Headline = api.Headline{Level: api.LevelWarn, Text: v.Problems[0].Text}
 	v.History = api.History{StepSeconds: 30, Rate: []float64{40, 3, 2, 2, 3, 2, 1, 2, 3, 2, 30, 12}, RateCeiling: 50}
 	for i, f := range []api.Figures{{Open: 450, Share: 400, Groups: 5}, {Open: 330, Share: 400, Groups: 4}, {Open: 120, Groups: 1}, {Open: 300, Share: 400, Groups: 4}} {
 		f.Connections = int64(f.Open)
-		v.Nodes = append(v.Nodes, api.ViewNode{ID: roost.NodeID(fmt.Sprint("b", i+1)), Address: fmt.Sprintf("10.0.1.%d:1883", i+1), Weight: 1, State: api.StateHealthy, Figures: f})
+		v.Nodes = append(v.Nodes, api.ViewNode{ID: core.NodeID(fmt.Sprint("b", i+1)), Address: fmt.Sprintf("10.0.1.%d:1883", i+1), Weight: 1, State: api.StateHealthy, Figures: f})
 	}
 	v.Nodes[2].State = api.StateDraining
 	v.Groups = &api.Groups{Connections: 1200, Count: 14, Split: 1, Strays: 40, Balance: "The fullest node, b1, has 112 % of its share.",
@@ -151,7 +151,7 @@ func TestEveryScreenListsAllProblems(t *testing.T) {
 	for _, v := range []*api.View{sampleOverview(0), sample(3), sampleDevices(), sampleService()} {
 		long := all[0]
 		long.Text = strings.Repeat("A very long sentence, ", 20) + "\x1b ends."
-		v.Problems, v.ProblemCount = append([]roost.Problem{long}, all[1:]...), 60
+		v.Problems, v.ProblemCount = append([]core.Problem{long}, all[1:]...), 60
 		v.Headline = api.Headline{Level: long.Severity, Text: long.Text, Short: "Short."}
 		s, out := showing(v, 80, 40), printed(t, v)
 		shows(t, s, "60 problems")

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 )
 
 // state holds all inputs of a frame. Its methods do no I/O and read no clock.
@@ -151,7 +151,7 @@ func (s *state) listedKeys() (keys []api.BusyKey) {
 		return s.view.Keys
 	}
 	for _, g := range s.view.Groups.Largest {
-		keys = append(keys, api.BusyKey{Key: g.Name, Masked: g.Masked, Homes: []roost.NodeID{g.Node}})
+		keys = append(keys, api.BusyKey{Key: g.Name, Masked: g.Masked, Homes: []core.NodeID{g.Node}})
 	}
 	return keys
 }
@@ -167,7 +167,7 @@ func (s *state) keyIDs() (ids []string) {
 	return ids
 }
 
-func (s *state) findNode(id roost.NodeID) *api.ViewNode {
+func (s *state) findNode(id core.NodeID) *api.ViewNode {
 	if i := slices.IndexFunc(s.view.Nodes, func(n api.ViewNode) bool { return n.ID == id }); i >= 0 {
 		return &s.view.Nodes[i]
 	}

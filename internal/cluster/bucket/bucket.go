@@ -26,7 +26,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -42,7 +42,7 @@ const (
 
 // Object is one object in a bucket. It is safe for concurrent use and keeps no connection open.
 type Object struct {
-	at      roost.BucketObject
+	at      core.BucketObject
 	options minio.Options
 	client  atomic.Pointer[minio.Core]
 	// anyRegion is a client that looks up the bucket's region. It replaces client if the region
@@ -55,7 +55,7 @@ type Object struct {
 
 // New returns an Object without sending a request. Credentials come from the environment, from
 // ~/.aws, or from the role of the pod, container or machine.
-func New(at roost.BucketObject) (*Object, error) {
+func New(at core.BucketObject) (*Object, error) {
 	endpoint, err := url.Parse(cmp.Or(at.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || len(endpoint.Path) > 1 {
 		return nil, fmt.Errorf("%s: the endpoint ($AWS_ENDPOINT_URL_S3 or $AWS_ENDPOINT_URL) must have the form https://host:port", at)

@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/bucket"
 	"roost/internal/cluster/bucket/buckettest"
+	"roost/internal/core"
 )
 
-func open(t *testing.T, at roost.BucketObject) *bucket.Object {
+func open(t *testing.T, at core.BucketObject) *bucket.Object {
 	t.Helper()
 	o, err := bucket.New(at)
 	if err != nil {
@@ -91,12 +91,12 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	s := buckettest.New(t)
 	s.Put("large", make([]byte, bucket.MaxSize+1))
 	for _, c := range []struct {
-		at     roost.BucketObject
+		at     core.BucketObject
 		faults buckettest.Faults
 		want   string
 	}{
 		{s.At("large"), buckettest.Faults{}, "larger than"},
-		{roost.BucketObject{Bucket: "other", Key: "k"}, buckettest.Faults{}, "bucket does not exist"},
+		{core.BucketObject{Bucket: "other", Key: "k"}, buckettest.Faults{}, "bucket does not exist"},
 		{s.At("k"), buckettest.Faults{Away: true}, "read s3://my-bucket/k"},
 		{s.At("k"), buckettest.Faults{ReadOnly: true}, "s3:PutObject"},
 		{s.At("k"), buckettest.Faults{FailWrites: 1}, "write s3://my-bucket/k: status 500"},
@@ -140,7 +140,7 @@ func TestCredentialsComeFromEnvironmentFileOrRole(t *testing.T) {
 		{"AWS_ACCESS_KEY_ID", "env", "Credential=env/"},
 	} {
 		t.Setenv(step[0], step[1])
-		got, err := open(t, roost.BucketObject{Bucket: "abc", Key: "k", Region: "eu-west-3", Endpoint: mock.URL}).Read(t.Context())
+		got, err := open(t, core.BucketObject{Bucket: "abc", Key: "k", Region: "eu-west-3", Endpoint: mock.URL}).Read(t.Context())
 		if !strings.Contains(fmt.Sprint(string(got), err), step[2]) {
 			t.Errorf("%q: %s, %v", step, got, err)
 		}
@@ -175,7 +175,7 @@ func TestRegionAndRoleComeFromAWSSettings(t *testing.T) {
 	t.Setenv("AWS_REGION", "eu-north-1")
 	for profile, want := range map[string]string{"lb": "Credential=assumed/[0-9]+/eu-north-1/s3/", "loose": "profile loose has a role_arn"} {
 		t.Setenv("AWS_PROFILE", profile)
-		got, err := open(t, roost.BucketObject{Bucket: "abc", Key: "k", Endpoint: mock.URL}).Read(t.Context())
+		got, err := open(t, core.BucketObject{Bucket: "abc", Key: "k", Endpoint: mock.URL}).Read(t.Context())
 		if !regexp.MustCompile(want).MatchString(fmt.Sprint(string(got), err)) {
 			t.Errorf("profile %s: %s, %v", profile, got, err)
 		}

@@ -21,8 +21,8 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"roost"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/core"
 )
 
 const (
@@ -34,7 +34,7 @@ const (
 )
 
 // newClient returns a client for the authority. The caller must close its idle connections.
-func (m *Manager) newClient(conf *roost.ACME) *acme.Client {
+func (m *Manager) newClient(conf *core.ACME) *acme.Client {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}
 	if conf.CA != "" {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
@@ -105,7 +105,7 @@ func (m *Manager) authorize(ctx context.Context, client *acme.Client, account ac
 		return err
 	}
 	// Continue even if a peer has failed, because the authority may not reach that one either.
-	m.eachPeer(func(peer roost.MemberID) error { return m.exchange(ctx, peer, renewal.Message{Challenge: c}) })
+	m.eachPeer(func(peer core.MemberID) error { return m.exchange(ctx, peer, renewal.Message{Challenge: c}) })
 	if _, err = client.InitiateChallenge(ctx, account, authz.Challenges[i]); err == nil {
 		_, err = client.PollAuthorization(ctx, account, authz)
 	}
@@ -155,7 +155,7 @@ func newKey() (key *ecdsa.PrivateKey, pkcs8 []byte, err error) {
 }
 
 // openAccount returns the cluster's account, and registers it if there is none.
-func (m *Manager) openAccount(ctx context.Context, client *acme.Client, conf *roost.ACME) (acme.Account, error) {
+func (m *Manager) openAccount(ctx context.Context, client *acme.Client, conf *core.ACME) (acme.Account, error) {
 	m.registering.Lock()
 	defer m.registering.Unlock()
 	if account, ok := m.currentAccount(conf.Directory); ok {

@@ -19,8 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/core"
 )
 
 // Options configures a Manager.
@@ -30,12 +30,12 @@ type Options struct {
 	Version string // of Roost
 	Log     *slog.Logger
 	// StoreSecret is the secret of the shared store, or nil. It stands in for a missing
-	// roost.ACME.BalancerKey.
+	// core.ACME.BalancerKey.
 	StoreSecret func() []byte
 
-	Leads func() bool             // reports whether this balancer may order
-	Peers func() []roost.MemberID // the other reachable balancers
-	Ask   func(context.Context, roost.MemberID, []byte) ([]byte, error)
+	Leads func() bool            // reports whether this balancer may order
+	Peers func() []core.MemberID // the other reachable balancers
+	Ask   func(context.Context, core.MemberID, []byte) ([]byte, error)
 
 	Signer  func(crypto.Signer) crypto.Signer // wraps the private keys that handshakes use; may be nil
 	Changed func()                            // called when a certificate or the account has changed; may be nil
@@ -46,7 +46,7 @@ type Options struct {
 
 // Settings is the part of a configuration that a Manager follows. See SettingsOf.
 type Settings struct {
-	ACME       *roost.ACME // nil turns the manager off
+	ACME       *core.ACME // nil turns the manager off
 	Wants      map[string]renewal.Want
 	Challenges []string // the types that the listeners can answer, best first
 }
@@ -75,14 +75,14 @@ type Manager struct {
 	mustSync       bool // peers may have records that this balancer lacks
 	membersChanged time.Time
 	throttled      bool
-	notShared      map[roost.MemberID]bool
+	notShared      map[core.MemberID]bool
 	saveError      string
-	status         *roost.ACMEStatus // nil if it is out of date
+	status         *core.ACMEStatus // nil if it is out of date
 }
 
 // New returns a Manager without any names.
 func New(o Options) *Manager {
-	m := &Manager{o: o, notShared: map[roost.MemberID]bool{}}
+	m := &Manager{o: o, notShared: map[core.MemberID]bool{}}
 	m.wake.orders, m.wake.peers, m.wake.info = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	return m
 }
@@ -160,7 +160,7 @@ func (m *Manager) Renew(ctx context.Context, name string) error {
 	r := m.records[name]
 	m.mu.Unlock()
 	if !wanted {
-		return &roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("%q is not a name with an automatic certificate; see 'roost certs'", name)}
+		return &core.ChangeError{Code: core.CodeBadChange, Text: fmt.Sprintf("%q is not a name with an automatic certificate; see 'roost certs'", name)}
 	}
 	if r != nil {
 		m.publish(ctx, r.Hurry(time.Now()))
@@ -169,7 +169,7 @@ func (m *Manager) Renew(ctx context.Context, name string) error {
 }
 
 // Status returns nil if the manager is off. The result must not be modified.
-func (m *Manager) Status() *roost.ACMEStatus {
+func (m *Manager) Status() *core.ACMEStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.status != nil || m.settings.ACME == nil {
@@ -181,13 +181,13 @@ func (m *Manager) Status() *roost.ACMEStatus {
 		}
 		return &t
 	}
-	s := &roost.ACMEStatus{Directory: m.settings.ACME.Directory, NotShared: slices.Sorted(maps.Keys(m.notShared)), SaveError: m.saveError,
-		Certificates: make([]roost.AutoCertStatus, 0, len(m.settings.Wants))}
+	s := &core.ACMEStatus{Directory: m.settings.ACME.Directory, NotShared: slices.Sorted(maps.Keys(m.notShared)), SaveError: m.saveError,
+		Certificates: make([]core.AutoCertStatus, 0, len(m.settings.Wants))}
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(m.settings.Wants)) {
 		r := m.records[name]
 		due := r.Due(s.Directory)
-		c := roost.AutoCertStatus{Name: name, Service: m.settings.Wants[name].Service, NextOrder: optional(due), Throttled: m.throttled && due.Before(now)}
+		c := core.AutoCertStatus{Name: name, Service: m.settings.Wants[name].Service, NextOrder: optional(due), Throttled: m.throttled && due.Before(now)}
 		if r != nil {
 			c.Issuer, c.NotAfter, c.Error, c.FailingSince = r.Issuer, optional(r.NotAfter), r.Error, optional(r.FailingSince)
 			c.Obtained = optional(r.Obtained)

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/core"
 )
 
 const name = "shop.test"
@@ -35,7 +35,7 @@ type balancer struct {
 }
 
 func settingsFor(a *acmetest.Authority, key string, names ...string) Settings {
-	s := Settings{ACME: &roost.ACME{Directory: a.Directory, CA: a.CA, MaxOrders: 90, BalancerKey: roost.Secret(key)},
+	s := Settings{ACME: &core.ACME{Directory: a.Directory, CA: a.CA, MaxOrders: 90, BalancerKey: core.Secret(key)},
 		Wants: map[string]renewal.Want{}, Challenges: []string{httpChallenge}}
 	for _, name := range names {
 		s.Wants[name] = renewal.Want{Name: name}
@@ -46,13 +46,13 @@ func settingsFor(a *acmetest.Authority, key string, names ...string) Settings {
 func newBalancer(t testing.TB, dir string, s Settings) *balancer {
 	b := &balancer{}
 	b.Manager = New(Options{Dir: dir, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), StoreSecret: func() []byte { return nil }, Leads: b.leads.Load,
-		Peers: func() []roost.MemberID {
+		Peers: func() []core.MemberID {
 			if b.peer.Load() == nil {
 				return nil
 			}
-			return []roost.MemberID{"peer"}
+			return []core.MemberID{"peer"}
 		},
-		Ask: func(ctx context.Context, _ roost.MemberID, q []byte) ([]byte, error) {
+		Ask: func(ctx context.Context, _ core.MemberID, q []byte) ([]byte, error) {
 			return b.peer.Load().Answer(ctx, q)
 		}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -228,13 +228,13 @@ func TestNothingIsOrderedWithoutAPlaceToSaveIt(t *testing.T) {
 }
 
 func TestNamesAndChallengesFollowTheListeners(t *testing.T) {
-	route := func(pool roost.PoolRef, hosts ...string) *roost.Route {
-		return &roost.Route{Pool: pool, PoolID: "app", Match: roost.Match{Host: hosts[0], Hosts: hosts[1:]}}
+	route := func(pool core.PoolRef, hosts ...string) *core.Route {
+		return &core.Route{Pool: pool, PoolID: "app", Match: core.Match{Host: hosts[0], Hosts: hosts[1:]}}
 	}
-	cfg := &roost.Config{Pools: []roost.Pool{{}, {Announced: true}}, Listeners: []roost.Listener{
-		{TLS: &roost.TLS{ACME: &roost.ACME{Names: []string{"listed.test"}}},
-			Routes: []*roost.Route{route(1, "app.test", "both.test"), route(0, "both.test", "*.test", "10.0.0.1"), route(0, "")}},
-		{Address: ":80", Routes: []*roost.Route{route(0, "plain.test")}}}}
+	cfg := &core.Config{Pools: []core.Pool{{}, {Announced: true}}, Listeners: []core.Listener{
+		{TLS: &core.TLS{ACME: &core.ACME{Names: []string{"listed.test"}}},
+			Routes: []*core.Route{route(1, "app.test", "both.test"), route(0, "both.test", "*.test", "10.0.0.1"), route(0, "")}},
+		{Address: ":80", Routes: []*core.Route{route(0, "plain.test")}}}}
 	const want = "map[app.test:{app.test app} both.test:{both.test } listed.test:{listed.test }] [http-01 tls-alpn-01]"
 	if s := SettingsOf(cfg); fmt.Sprint(s.Wants, " ", s.Challenges) != want {
 		t.Errorf("%+v", s)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
@@ -17,12 +17,12 @@ const (
 
 // SettingsOf finds the names of a configuration that need an automatic certificate: those of the
 // listeners with acme, unless one of the listener's certificate files covers them.
-func SettingsOf(cfg *roost.Config) Settings {
+func SettingsOf(cfg *core.Config) Settings {
 	var s Settings
 	var http, alpn, httpOn80 bool
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		if l.TLS == nil && l.Service == "" && l.Settings.Protocol == roost.ServesHTTP {
+		if l.TLS == nil && l.Service == "" && l.Settings.Protocol == core.ServesHTTP {
 			http, httpOn80 = true, httpOn80 || strings.HasSuffix(l.Address, ":80")
 		}
 		if l.TLS == nil || l.TLS.ACME == nil {
@@ -51,13 +51,13 @@ func SettingsOf(cfg *roost.Config) Settings {
 	return s
 }
 
-func (s *Settings) addNames(cfg *roost.Config, l *roost.Listener) {
+func (s *Settings) addNames(cfg *core.Config, l *core.Listener) {
 	var covered []string
 	for _, f := range l.TLS.Certificates {
 		text, _ := os.ReadFile(f.Cert) // the listener reports unreadable files
 		covered = append(covered, pki.LeafNames(text)...)
 	}
-	add := func(name string, service roost.ServiceID) {
+	add := func(name string, service core.ServiceID) {
 		_, known := s.Wants[name]
 		if (!known || service == "") && renewal.IsName(name) && !slices.ContainsFunc(covered, func(c string) bool { return pki.Covers(c, name) }) {
 			s.Wants[name] = renewal.Want{Name: name, Service: service}
@@ -67,9 +67,9 @@ func (s *Settings) addNames(cfg *roost.Config, l *roost.Listener) {
 		add(name, "")
 	}
 	for _, r := range l.Routes {
-		var service roost.ServiceID
+		var service core.ServiceID
 		if r.Reply == nil && cfg.Pools[r.Pool].Announced {
-			service = roost.ServiceID(r.PoolID)
+			service = core.ServiceID(r.PoolID)
 		}
 		for i := range r.Match.HostCount() {
 			add(r.Match.HostAt(i), service)

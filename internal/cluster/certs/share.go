@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
-	"roost"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/core"
 )
 
 // Answer handles a request from another member.
@@ -82,7 +82,7 @@ func (m *Manager) takeAccount(a *renewal.Account) {
 }
 
 // exchange sends a message to one peer, and takes over the contents of its response.
-func (m *Manager) exchange(ctx context.Context, peer roost.MemberID, out renewal.Message) error {
+func (m *Manager) exchange(ctx context.Context, peer core.MemberID, out renewal.Message) error {
 	m.mu.Lock()
 	sealer := m.sealer
 	out.Account = m.account
@@ -114,10 +114,10 @@ func (m *Manager) exchange(ctx context.Context, peer roost.MemberID, out renewal
 }
 
 // eachPeer calls f for all peers concurrently, and reports whether all calls succeeded.
-func (m *Manager) eachPeer(f func(roost.MemberID) error) (ok bool) {
+func (m *Manager) eachPeer(f func(core.MemberID) error) (ok bool) {
 	peers := m.o.Peers()
 	m.mu.Lock()
-	maps.DeleteFunc(m.notShared, func(id roost.MemberID, _ bool) bool { return !slices.Contains(peers, id) })
+	maps.DeleteFunc(m.notShared, func(id core.MemberID, _ bool) bool { return !slices.Contains(peers, id) })
 	m.status = nil
 	m.mu.Unlock()
 	errs := make([]error, len(peers))
@@ -137,12 +137,12 @@ func (m *Manager) eachPeer(f func(roost.MemberID) error) (ok bool) {
 func (m *Manager) publish(ctx context.Context, r *renewal.Record) {
 	m.take(r)
 	out := renewal.Message{Records: [][]byte{r.Encode()}}
-	m.eachPeer(func(peer roost.MemberID) error { return m.exchange(ctx, peer, out) })
+	m.eachPeer(func(peer core.MemberID) error { return m.exchange(ctx, peer, out) })
 }
 
 // fetch asks all peers for newer records of the given names, and reports whether all responded.
 func (m *Manager) fetch(ctx context.Context, names []string) (ok bool) {
-	return m.eachPeer(func(peer roost.MemberID) error {
+	return m.eachPeer(func(peer core.MemberID) error {
 		for rest := names; ; {
 			want, count := map[string]renewal.Version{}, min(len(rest), renewal.MaxWant)
 			m.mu.Lock()

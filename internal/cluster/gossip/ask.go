@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -47,18 +47,18 @@ const (
 )
 
 type pendingAsk struct {
-	to     roost.Incarnation
+	to     core.Incarnation
 	answer chan answer
 }
 
 // Ask sends a request to one member and waits for the response. The error is ErrUnknown,
 // ErrRefused, ErrTooLarge, ErrNoMember, the error of ctx, or a connection error. A request that got
 // no response may still have taken effect.
-func (c *Cluster) Ask(ctx context.Context, to roost.MemberID, body []byte) ([]byte, error) {
+func (c *Cluster) Ask(ctx context.Context, to core.MemberID, body []byte) ([]byte, error) {
 	return c.ask(ctx, to, toProcess, body)
 }
 
-func (c *Cluster) ask(ctx context.Context, to roost.MemberID, what purpose, body []byte) ([]byte, error) {
+func (c *Cluster) ask(ctx context.Context, to core.MemberID, what purpose, body []byte) ([]byte, error) {
 	if len(body) > MaxAsk {
 		return nil, fmt.Errorf("request to %s: %w: the limit is %d bytes, got %d", to, ErrTooLarge, MaxAsk, len(body))
 	}
@@ -104,13 +104,13 @@ func (c *Cluster) ask(ctx context.Context, to roost.MemberID, what purpose, body
 
 // askAll sends a request to all other reachable members concurrently and returns the errors of
 // those that failed.
-func (c *Cluster) askAll(ctx context.Context, what purpose, body []byte) map[roost.MemberID]error {
+func (c *Cluster) askAll(ctx context.Context, what purpose, body []byte) map[core.MemberID]error {
 	c.mu.Lock()
 	current := c.current()
 	c.mu.Unlock()
 	delete(current, c.self.member.ID)
 	type result struct {
-		of  roost.MemberID
+		of  core.MemberID
 		err error
 	}
 	results := make(chan result, len(current))
@@ -120,7 +120,7 @@ func (c *Cluster) askAll(ctx context.Context, what purpose, body []byte) map[roo
 			results <- result{id, err}
 		}()
 	}
-	failed := map[roost.MemberID]error{}
+	failed := map[core.MemberID]error{}
 	for range current {
 		if r := <-results; r.err != nil {
 			failed[r.of] = r.err
@@ -195,7 +195,7 @@ type earlyQuestion struct {
 
 // queueEarly queues the held requests of an incarnation that has become reachable. Called with mu
 // held.
-func (c *Cluster) queueEarly(incarnation roost.Incarnation) {
+func (c *Cluster) queueEarly(incarnation core.Incarnation) {
 	c.earlyQuestions = slices.DeleteFunc(c.earlyQuestions, func(e earlyQuestion) bool {
 		if e.from == incarnation {
 			c.queue(e.question)
@@ -265,7 +265,7 @@ func (c *Cluster) reply(ctx context.Context, q question) {
 	c.mu.Unlock()
 }
 
-func (c *Cluster) handleQuestion(ctx context.Context, from roost.MemberID, q question) ([]byte, error) {
+func (c *Cluster) handleQuestion(ctx context.Context, from core.MemberID, q question) ([]byte, error) {
 	switch q.purpose {
 	case toProcess:
 		if c.opts.Answer == nil {
@@ -275,7 +275,7 @@ func (c *Cluster) handleQuestion(ctx context.Context, from roost.MemberID, q que
 	case toAddKey, toUseKey, toRemoveKey:
 		return nil, c.rekey(q.purpose, q.body)
 	case toForget:
-		return nil, c.forget(roost.MemberID(q.body))
+		return nil, c.forget(core.MemberID(q.body))
 	}
 	return nil, errors.New("this member does not support the request type; it may be an older version")
 }
@@ -333,14 +333,14 @@ func (c *Cluster) goodbyeTo(list *memberlist.Memberlist, p *peer) bool {
 
 // Forget removes a permanently departed member from this and all other members, which stop retrying
 // its address. It fails for a member that is still reachable; stop that member first.
-func (c *Cluster) Forget(ctx context.Context, id roost.MemberID) (missed map[roost.MemberID]error, err error) {
+func (c *Cluster) Forget(ctx context.Context, id core.MemberID) (missed map[core.MemberID]error, err error) {
 	if err := c.forget(id); err != nil {
 		return nil, err
 	}
 	return c.askAll(ctx, toForget, []byte(id)), nil
 }
 
-func (c *Cluster) forget(id roost.MemberID) error {
+func (c *Cluster) forget(id core.MemberID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current()[id].peer != nil {

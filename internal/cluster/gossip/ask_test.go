@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
+	"roost/internal/core"
 )
 
 // answering makes a member answer: what it was asked, after its own name.
 func answering(o *gossip.Options) {
 	seeds("10.0.0.1:7946")(o)
 	id := string(o.Self.ID)
-	o.Answer = func(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error) {
+	o.Answer = func(ctx context.Context, from core.MemberID, question []byte) ([]byte, error) {
 		switch string(question) {
 		case "no":
 			return nil, errors.New("not today")
@@ -50,7 +50,7 @@ func TestAMemberAnswersQuestions(t *testing.T) {
 		defer cancel()
 		for _, c := range []struct {
 			ctx      context.Context
-			to       roost.MemberID
+			to       core.MemberID
 			question string
 			want     error
 			text     string
@@ -86,7 +86,7 @@ func TestANewMemberIsAnsweredSoonAndOnce(t *testing.T) {
 			for i := range count {
 				all = append(all, start(t, n, fmt.Sprintf("m%02d", i+1), fmt.Sprintf("10.0.0.%d", i+1), func(o *gossip.Options) {
 					seeds("10.0.0.1:7946")(o)
-					o.Answer = func(context.Context, roost.MemberID, []byte) ([]byte, error) { answers.Add(1); return nil, nil }
+					o.Answer = func(context.Context, core.MemberID, []byte) ([]byte, error) { answers.Add(1); return nil, nil }
 				}))
 			}
 			eventually(t, 10*time.Second, "all members", func() bool { return hear(all, count) })
@@ -100,7 +100,7 @@ func TestANewMemberIsAnsweredSoonAndOnce(t *testing.T) {
 						asked[id] = true
 						go func() {
 							began := time.Now()
-							if _, err := c.Ask(t.Context(), roost.MemberID(id), nil); err != nil {
+							if _, err := c.Ask(t.Context(), core.MemberID(id), nil); err != nil {
 								t.Error(err)
 							}
 							took <- time.Since(began)
@@ -136,7 +136,7 @@ func TestQuestionsAreAnsweredTogetherWithinLimits(t *testing.T) {
 		a := start(t, n, "a", "10.0.0.1", answering)
 		b := start(t, n, "b", "10.0.0.2", func(o *gossip.Options) {
 			answering(o)
-			o.Answer = func(context.Context, roost.MemberID, []byte) ([]byte, error) {
+			o.Answer = func(context.Context, core.MemberID, []byte) ([]byte, error) {
 				most.Store(max(most.Load(), now.Add(1)))
 				defer now.Add(-1)
 				time.Sleep(10 * time.Millisecond)
@@ -172,7 +172,7 @@ func TestKeyRotationLosesNoMember(t *testing.T) {
 		if _, err := all[0].RemoveKey(t.Context(), key); err == nil {
 			t.Error("the key in use was removed")
 		}
-		for _, step := range []func(context.Context, []byte) (map[roost.MemberID]error, error){all[0].UseKey, all[1].AddKey} {
+		for _, step := range []func(context.Context, []byte) (map[core.MemberID]error, error){all[0].UseKey, all[1].AddKey} {
 			if missed, err := step(t.Context(), next); err != nil || len(missed) > 0 {
 				t.Fatal(missed, err)
 			}

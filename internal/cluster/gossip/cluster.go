@@ -28,16 +28,16 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Options configures a member. All callbacks except Answer, Seeds and FindSeeds are called
 // sequentially from one goroutine. A slow callback delays the others, but only updates that were
 // superseded in the meantime are lost.
 type Options struct {
-	Self    roost.Member // ID, Incarnation, Roles and Version; New sets Addr
-	Cluster string       // cluster name; members of other clusters are rejected
-	Bind    string       // host:port for packets and streams; port 0 picks a free port
+	Self    core.Member // ID, Incarnation, Roles and Version; New sets Addr
+	Cluster string      // cluster name; members of other clusters are rejected
+	Bind    string      // host:port for packets and streams; port 0 picks a free port
 	// Advertise is the IP address, with optional port, at which other members reach this one. If
 	// empty, the address of Bind is used or, if that is a wildcard, the system's outbound source
 	// address.
@@ -61,20 +61,20 @@ type Options struct {
 
 	// Members receives all reachable members, including this one, sorted by ID. It is called for a
 	// new member before Told is.
-	Members func([]roost.Member)
+	Members func([]core.Member)
 	// Told receives the latest version of another member's topic; a nil body withdraws the topic.
 	// Topics stay in effect when their member becomes unreachable, and after it restarts until it
 	// sends new ones. They are delivered again when the member returns.
-	Told func(from roost.Member, topic string, body []byte)
+	Told func(from core.Member, topic string, body []byte)
 	// Datagram receives messages that other balancers sent with Broadcast. If it is nil, they are
 	// dropped.
-	Datagram func(from roost.Incarnation, topic string, body []byte)
+	Datagram func(from core.Incarnation, topic string, body []byte)
 	// Answer handles requests sent with Ask and may be called concurrently. The text of an error is
 	// returned to the sender. If Answer is nil, requests are rejected.
-	Answer func(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error)
+	Answer func(ctx context.Context, from core.MemberID, question []byte) ([]byte, error)
 	// Stream receives a stream that another member opened with Open, and must close it. Run waits
 	// for the calling goroutine before it returns. If Stream is nil, streams are rejected.
-	Stream func(from roost.MemberID, conn net.Conn)
+	Stream func(from core.MemberID, conn net.Conn)
 	// Rekeyed receives the keys after any member has changed them, so that they can be saved for
 	// the next start.
 	Rekeyed func(keys [][]byte)
@@ -114,7 +114,7 @@ type Cluster struct {
 	// call memberlist while holding mu.
 	mu             sync.Mutex
 	list           *memberlist.Memberlist // nil unless Run is running
-	peers          map[roost.Incarnation]*peer
+	peers          map[core.Incarnation]*peer
 	topics         topicStore
 	unreported     map[key]struct{}    // topics not yet passed to Told
 	unsent         map[string]struct{} // own topics that changed and were not yet sent
@@ -138,7 +138,7 @@ func New(o Options) (*Cluster, error) {
 		opts: o, log: o.Log, self: nodeMeta{member: o.Self, started: time.Now().UnixNano()},
 		questions: make(chan question, maxQuestions), wakeNotifier: make(chan struct{}, 1), wakeSender: make(chan struct{}, 1),
 		wakeJoiner: make(chan struct{}, 1), wakeSeeker: make(chan struct{}, 1),
-		peers: map[roost.Incarnation]*peer{}, unreported: map[key]struct{}{}, unsent: map[string]struct{}{}, contacts: contacts{},
+		peers: map[core.Incarnation]*peer{}, unreported: map[key]struct{}{}, unsent: map[string]struct{}{}, contacts: contacts{},
 		pendingAsks: map[uint64]pendingAsk{},
 		created:     time.Now(), outgoing: make(chan datagram, maxDatagrams), incoming: make(chan datagram, maxDatagrams),
 	}
@@ -208,7 +208,7 @@ func advertised(o *Options, bound net.Addr) (netip.AddrPort, error) {
 }
 
 // Self returns this member, including the address at which others reach it.
-func (c *Cluster) Self() roost.Member { return c.self.member }
+func (c *Cluster) Self() core.Member { return c.self.member }
 
 // Run joins the cluster and stays a member until ctx is done. It then announces that it is leaving
 // and waits for its goroutines. A few of memberlist's goroutines may exit up to a second later.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -32,7 +32,7 @@ type member struct {
 	done chan struct{}
 
 	mu      sync.Mutex
-	members []roost.Member
+	members []core.Member
 	calls   int               // of Members
 	told    map[string]string // "member topic" to what it says
 	at      map[string]time.Time
@@ -44,15 +44,15 @@ func start(t testing.TB, n *gossiptest.Network, id, ip string, change func(*goss
 	t.Helper()
 	m := &member{ip: ip, told: map[string]string{}, at: map[string]time.Time{}, done: make(chan struct{})}
 	o := gossip.Options{
-		Self:    roost.Member{ID: roost.MemberID(id), Roles: roost.Balancer, Version: "1.2.3"},
+		Self:    core.Member{ID: core.MemberID(id), Roles: core.Balancer, Version: "1.2.3"},
 		Cluster: "test", Bind: "127.0.0.1:0", Keys: [][]byte{key},
-		Members: func(all []roost.Member) {
+		Members: func(all []core.Member) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.members = all
 			m.calls++
 		},
-		Told: func(from roost.Member, topic string, body []byte) {
+		Told: func(from core.Member, topic string, body []byte) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.tells++

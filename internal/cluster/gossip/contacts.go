@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 type contacts map[string]*contact
 
 type contact struct {
-	id       roost.MemberID // empty for a seed at which no member has been seen yet
+	id       core.MemberID // empty for a seed at which no member has been seen yet
 	heard    bool
 	since    time.Time // when the address became reachable or unreachable
 	next     time.Time // time of the next attempt
@@ -48,7 +48,7 @@ func (cs contacts) learn(now time.Time, addresses ...string) {
 }
 
 // met records that a member is reachable at an address, and drops the member's earlier addresses.
-func (cs contacts) met(now time.Time, address string, id roost.MemberID) {
+func (cs contacts) met(now time.Time, address string, id core.MemberID) {
 	maps.DeleteFunc(cs, func(a string, c *contact) bool { return c.id == id && !c.heard && a != address })
 	cs[address] = &contact{id: id, heard: true, since: now}
 	cs.bound()
@@ -157,6 +157,6 @@ func (cs contacts) bound() {
 	}
 }
 
-func (cs contacts) forget(id roost.MemberID) {
+func (cs contacts) forget(id core.MemberID) {
 	maps.DeleteFunc(cs, func(_ string, c *contact) bool { return c.id == id && !c.heard })
 }

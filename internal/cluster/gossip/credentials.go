@@ -15,7 +15,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Streams between members use mutual TLS 1.3. The certificate key is derived from the cluster key,
@@ -71,7 +71,7 @@ func signingKey(key []byte, label string) (ed25519.PrivateKey, error) {
 
 // selfSigned creates a member's certificate. Because clocks differ, it never expires (RFC 5280,
 // 4.1.2.5); it becomes invalid when its key is removed.
-func selfSigned(id roost.MemberID, key ed25519.PrivateKey) (tls.Certificate, error) {
+func selfSigned(id core.MemberID, key ed25519.PrivateKey) (tls.Certificate, error) {
 	draft := x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: string(id)},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
 	der, err := x509.CreateCertificate(rand.Reader, &draft, &draft, key.Public(), key)
@@ -80,7 +80,7 @@ func selfSigned(id roost.MemberID, key ed25519.PrivateKey) (tls.Certificate, err
 
 // verifyMember verifies the peer's certificate and returns the member that it names. As in gossip,
 // any key in the keyring is accepted.
-func (c *Cluster) verifyMember(state *tls.ConnectionState) (roost.MemberID, error) {
+func (c *Cluster) verifyMember(state *tls.ConnectionState) (core.MemberID, error) {
 	if len(state.PeerCertificates) != 1 || state.NegotiatedProtocol != protocol {
 		return "", errCertificate
 	}
@@ -93,12 +93,12 @@ func (c *Cluster) verifyMember(state *tls.ConnectionState) (roost.MemberID, erro
 	if !ok || !slices.ContainsFunc(p.public, func(known ed25519.PublicKey) bool { return known.Equal(public) }) {
 		return "", errCertificate
 	}
-	return roost.MemberID(shown.Subject.CommonName), nil
+	return core.MemberID(shown.Subject.CommonName), nil
 }
 
 // tlsConfig returns the TLS configuration for a stream. to is the expected peer, or empty on the
 // accepting side.
-func (c *Cluster) tlsConfig(to roost.MemberID) (*tls.Config, error) {
+func (c *Cluster) tlsConfig(to core.MemberID) (*tls.Config, error) {
 	p, err := c.credentials()
 	if err != nil {
 		return nil, fmt.Errorf("make a certificate: %w", err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 // datagram is a message for one incarnation of a balancer. Its times are relative to the start of a
 // process, so clocks need not be synchronized.
 type datagram struct {
-	from, to roost.Incarnation
+	from, to core.Incarnation
 	sent     time.Duration // increases with each datagram, so that replays are ignored
 	// echo is the send time on the receiver's clock, minus the transit time of the receiver's last
 	// datagram. The receiver computes the round-trip time from it, as in NTP. It is zero if no

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
+	"roost/internal/core"
 )
 
 // broadcasters starts members that count their datagrams. The last ones are agents.
@@ -22,9 +22,9 @@ func broadcasters(t *testing.T, n *gossiptest.Network, balancers, agents int) (a
 		names = append(names, fmt.Sprintf("m%02d", i+1))
 		all = append(all, start(t, n, names[i], fmt.Sprintf("10.0.0.%d", i+1), func(o *gossip.Options) {
 			seeds("10.0.0.1:7946")(o)
-			o.Datagram = func(roost.Incarnation, string, []byte) { received[i].Add(1) }
+			o.Datagram = func(core.Incarnation, string, []byte) { received[i].Add(1) }
 			if i >= balancers {
-				o.Self.Roles = roost.Agent
+				o.Self.Roles = core.Agent
 			}
 		}))
 	}

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
+	"roost/internal/core"
 )
 
 func ips(all []*member) (ips []string) {
@@ -240,7 +240,7 @@ func TestAgentRejoinsSoonAfterBalancerRestart(t *testing.T) {
 		n := gossiptest.New(16, gossiptest.Link{Delay: lan.Delay})
 		lb := start(t, n, "lb", "10.0.0.1", nil)
 		agent := start(t, n, "agent", "10.0.0.2", func(o *gossip.Options) {
-			o.Self.Roles = roost.Agent
+			o.Self.Roles = core.Agent
 			seeds("10.0.0.1:7946")(o)
 		})
 		eventually(t, 5*time.Second, "two members", agree([]*member{lb, agent}, "agent lb"))
@@ -271,7 +271,7 @@ func TestTheFirstOfTwoProcessesKeepsTheirName(t *testing.T) {
 		if after := calls(); after != before+1 {
 			t.Errorf("the list of members changed %d times", after-before)
 		}
-		taken := func(m *member) (names []roost.MemberID) {
+		taken := func(m *member) (names []core.MemberID) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			for _, x := range m.members {
@@ -282,11 +282,11 @@ func TestTheFirstOfTwoProcessesKeepsTheirName(t *testing.T) {
 			return names
 		}
 		for _, m := range append(all, twin) {
-			want := roost.MemberID(second)
+			want := core.MemberID(second)
 			if m == twin {
 				want = "m03"
 			}
-			if s, got := m.Stats(), taken(m); s.Duplicates != 1 || !slices.Equal(got, []roost.MemberID{want}) {
+			if s, got := m.Stats(), taken(m); s.Duplicates != 1 || !slices.Equal(got, []core.MemberID{want}) {
 				t.Errorf("%s at %s sees %d duplicates, and that %v have a name that was taken", m.Self().ID, m.ip, s.Duplicates, got)
 			}
 		}
@@ -336,7 +336,7 @@ func TestLastUpdateIsDeliveredBeforeLeaveEvent(t *testing.T) {
 		var a *member
 		a = start(t, n, "a", "10.0.0.1", func(o *gossip.Options) {
 			told := o.Told
-			o.Told = func(from roost.Member, topic string, body []byte) {
+			o.Told = func(from core.Member, topic string, body []byte) {
 				time.Sleep(20 * time.Millisecond)
 				told(from, topic, body)
 				if topic == "state" {
@@ -372,7 +372,7 @@ func TestMemberReportsWhetherLeaveWasAcknowledged(t *testing.T) {
 				others := group(t, n, count-1)
 				log, text := record()
 				last := start(t, n, "last", "10.0.1.1", func(o *gossip.Options) {
-					o.Log, o.Self.Roles = log, roost.Agent
+					o.Log, o.Self.Roles = log, core.Agent
 					seeds("10.0.0.1:7946")(o)
 				})
 				eventually(t, 10*time.Second, "all members", func() bool { return hear(append(others, last), count) })
@@ -418,7 +418,7 @@ func TestAnAgentTakesNoBalancersName(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(7, gossiptest.Link{Delay: lan.Delay})
 		agent := start(t, n, "m01", "10.0.0.9", func(o *gossip.Options) {
-			o.Self.Roles = roost.Agent
+			o.Self.Roles = core.Agent
 			seeds("10.0.0.1:7946")(o)
 		})
 		time.Sleep(time.Second)
@@ -428,7 +428,7 @@ func TestAnAgentTakesNoBalancersName(t *testing.T) {
 		for _, m := range append(all, agent) {
 			m.mu.Lock()
 			for _, x := range m.members {
-				if x.NameTaken != (x.Roles == roost.Agent) {
+				if x.NameTaken != (x.Roles == core.Agent) {
 					t.Errorf("%s at %s: %+v", m.Self().ID, m.ip, x)
 				}
 			}

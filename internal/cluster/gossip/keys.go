@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxKeys is the maximum size of the keyring. It is small because an undecryptable packet is tried
@@ -22,13 +22,13 @@ func (c *Cluster) Keys() [][]byte { return slices.Clone(c.keys.GetKeys()) }
 //
 // To rotate keys, call AddKey and UseKey with the new key, then RemoveKey with the old one. An
 // operator must give the new key to any member that was unreachable throughout.
-func (c *Cluster) AddKey(ctx context.Context, key []byte) (missed map[roost.MemberID]error, err error) {
+func (c *Cluster) AddKey(ctx context.Context, key []byte) (missed map[core.MemberID]error, err error) {
 	return c.rekeyAll(ctx, toAddKey, key)
 }
 
 // UseKey makes all members encrypt with key. It first adds the key everywhere, and does not switch
 // if that fails on any member.
-func (c *Cluster) UseKey(ctx context.Context, key []byte) (missed map[roost.MemberID]error, err error) {
+func (c *Cluster) UseKey(ctx context.Context, key []byte) (missed map[core.MemberID]error, err error) {
 	if missed, err := c.AddKey(ctx, key); err != nil || len(missed) > 0 {
 		return missed, err
 	}
@@ -37,7 +37,7 @@ func (c *Cluster) UseKey(ctx context.Context, key []byte) (missed map[roost.Memb
 
 // RemoveKey removes a key from all members. A member that still encrypts with it is rejected from
 // then on.
-func (c *Cluster) RemoveKey(ctx context.Context, key []byte) (missed map[roost.MemberID]error, err error) {
+func (c *Cluster) RemoveKey(ctx context.Context, key []byte) (missed map[core.MemberID]error, err error) {
 	return c.rekeyAll(ctx, toRemoveKey, key)
 }
 
@@ -64,7 +64,7 @@ func (c *Cluster) ReplaceKeys(choose func(keys [][]byte, changes uint64) [][]byt
 	return err
 }
 
-func (c *Cluster) rekeyAll(ctx context.Context, what purpose, key []byte) (map[roost.MemberID]error, error) {
+func (c *Cluster) rekeyAll(ctx context.Context, what purpose, key []byte) (map[core.MemberID]error, error) {
 	if err := c.rekey(what, key); err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -125,8 +125,8 @@ func explain(err error) error {
 }
 
 // logChange logs the members that joined, restarted, left or became unreachable.
-func (c *Cluster) logChange(before, now []roost.Member) {
-	was := map[roost.MemberID]roost.Member{}
+func (c *Cluster) logChange(before, now []core.Member) {
+	was := map[core.MemberID]core.Member{}
 	for _, m := range before {
 		was[m.ID] = m
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Kinds of message carried inside memberlist's user messages. A message is one kind byte followed
@@ -29,7 +29,7 @@ type entry struct {
 }
 
 type key struct {
-	member roost.Incarnation
+	member core.Incarnation
 	topic  string
 }
 
@@ -64,7 +64,7 @@ func readEntries(b []byte, f func(entry)) error {
 
 // question is a request from one incarnation to another.
 type question struct {
-	from, to roost.Incarnation
+	from, to core.Incarnation
 	number   uint64
 	purpose  purpose
 	body     []byte
@@ -94,7 +94,7 @@ func readQuestion(b []byte) (q question, err error) {
 }
 
 type answer struct {
-	from    roost.Incarnation
+	from    core.Incarnation
 	number  uint64 // number of the request
 	refused bool   // body holds the error text
 	body    []byte
@@ -160,7 +160,7 @@ func (r *reader) number() uint64 {
 
 func (r *reader) text() []byte { return r.bytes(r.number()) }
 
-func (r *reader) incarnation() (l roost.Incarnation) {
+func (r *reader) incarnation() (l core.Incarnation) {
 	copy(l[:], r.bytes(uint64(len(l))))
 	return l
 }

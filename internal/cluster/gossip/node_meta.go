@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -27,8 +27,8 @@ const (
 // nodeMeta identifies one incarnation of a member, from the start of its process to the end.
 // memberlist's metadata holds nothing else.
 type nodeMeta struct {
-	member  roost.Member // without Addr, which memberlist supplies
-	started int64        // start time in nanoseconds on the member's clock; the later incarnation wins
+	member  core.Member // without Addr, which memberlist supplies
+	started int64       // start time in nanoseconds on the member's clock; the later incarnation wins
 }
 
 // nodeName returns the node name used in memberlist. It is unique to the incarnation, so a
@@ -54,7 +54,7 @@ func (c nodeMeta) check() error {
 		return fmt.Errorf("a member's name must not contain spaces, control characters or @: %q", c.member.ID)
 	case len(c.member.Version) > maxVersion:
 		return fmt.Errorf("a version must have at most %d bytes, not %d", maxVersion, len(c.member.Version))
-	case c.member.Incarnation == roost.Incarnation{}:
+	case c.member.Incarnation == core.Incarnation{}:
 		return errors.New("a member needs an incarnation")
 	}
 	return nil
@@ -74,13 +74,13 @@ func readNodeMeta(b []byte) (c nodeMeta, err error) {
 	r := reader{rest: b}
 	r.bytes(1)
 	if roles := r.bytes(1); len(roles) == 1 {
-		c.member.Roles = roost.Roles(roles[0])
+		c.member.Roles = core.Roles(roles[0])
 	}
 	c.member.Incarnation = r.incarnation()
 	if at := r.bytes(8); len(at) == 8 {
 		c.started = int64(binary.BigEndian.Uint64(at))
 	}
-	c.member.ID = roost.MemberID(r.text())
+	c.member.ID = core.MemberID(r.text())
 	c.member.Version = string(r.text())
 	if r.short {
 		return nodeMeta{}, errShort

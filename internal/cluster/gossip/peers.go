@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -126,10 +126,10 @@ func (c *Cluster) probeDuplicates(p *peer, now time.Time) {
 
 // peerOf returns the peer for an incarnation, creating it if necessary. It returns nil if maxPeers
 // is reached. Called with mu held.
-func (c *Cluster) peerOf(incarnation roost.Incarnation) *peer {
+func (c *Cluster) peerOf(incarnation core.Incarnation) *peer {
 	p := c.peers[incarnation]
 	if p == nil && len(c.peers) < maxPeers {
-		p = &peer{nodeMeta: nodeMeta{member: roost.Member{Incarnation: incarnation}}, since: time.Now()}
+		p = &peer{nodeMeta: nodeMeta{member: core.Member{Incarnation: incarnation}}, since: time.Now()}
 		c.peers[incarnation] = p
 	}
 	if p == nil {
@@ -210,12 +210,12 @@ func (p *peer) compareStart(q *peer) int {
 
 // isAgent reports whether p lacks the balancer role. Agents neither lead nor vote, so a balancer
 // wins a name conflict with an agent.
-func (p *peer) isAgent() bool { return p.member.Roles&roost.Balancer == 0 }
+func (p *peer) isAgent() bool { return p.member.Roles&core.Balancer == 0 }
 
 // namedPeer is a peer together with the name under which it is reported.
 type namedPeer struct {
 	*peer
-	as roost.Member
+	as core.Member
 }
 
 // current returns the current members, including this process, by name. A name belongs to the
@@ -224,15 +224,15 @@ type namedPeer struct {
 // name until a ping fails; the name then passes to the later process, which is taken to be a
 // restart at another address. This process always lists itself under its own name. Called with mu
 // held.
-func (c *Cluster) current() map[roost.MemberID]namedPeer {
+func (c *Cluster) current() map[core.MemberID]namedPeer {
 	self := &peer{nodeMeta: c.self, confirmed: true}
-	named := map[roost.MemberID][]*peer{c.self.member.ID: {self}}
+	named := map[core.MemberID][]*peer{c.self.member.ID: {self}}
 	for _, p := range c.peers {
 		if p.heard && p.verified && !p.left && (p.confirmed || p.member.ID != c.self.member.ID) {
 			named[p.member.ID] = append(named[p.member.ID], p)
 		}
 	}
-	now := map[roost.MemberID]namedPeer{}
+	now := map[core.MemberID]namedPeer{}
 	for id, all := range named {
 		last := slices.MaxFunc(all, func(a, b *peer) int { return a.compareStart(b) })
 		all = slices.DeleteFunc(all, func(p *peer) bool { return p != last && !p.confirmed && p.unconfirmed })
@@ -285,12 +285,12 @@ func (c *Cluster) isHeardAt(address string) bool {
 	return false
 }
 
-func sorted(current map[roost.MemberID]namedPeer) []roost.Member {
-	all := make([]roost.Member, 0, len(current))
+func sorted(current map[core.MemberID]namedPeer) []core.Member {
+	all := make([]core.Member, 0, len(current))
 	for _, k := range current {
 		all = append(all, k.as)
 	}
-	slices.SortFunc(all, func(a, b roost.Member) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(all, func(a, b core.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return all
 }
 

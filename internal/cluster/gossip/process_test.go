@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 )
 
 // child is the environment variable that makes this test's binary a member: its name, a seed, and roles.
@@ -24,11 +24,11 @@ const child = "ROOST_TEST_MEMBER"
 
 func TestMain(m *testing.M) {
 	var name, seed string
-	var roles roost.Roles
+	var roles core.Roles
 	if n, _ := fmt.Sscan(os.Getenv(child), &name, &seed, &roles); n != 3 {
 		os.Exit(m.Run())
 	}
-	o := gossip.Options{Self: roost.Member{ID: roost.MemberID(name), Roles: roles}, Cluster: "test", Bind: "127.0.0.1:0", Keys: [][]byte{key}}
+	o := gossip.Options{Self: core.Member{ID: core.MemberID(name), Roles: roles}, Cluster: "test", Bind: "127.0.0.1:0", Keys: [][]byte{key}}
 	rand.Read(o.Self.Incarnation[:])
 	seeds(seed)(&o)
 	c, err := gossip.New(o)
@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 }
 
 // process starts another process as a member, which ends with the test at the latest.
-func process(t testing.TB, name, seed string, roles roost.Roles) *exec.Cmd {
+func process(t testing.TB, name, seed string, roles core.Roles) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d", child, name, seed, roles))
@@ -79,7 +79,7 @@ func TestRealProcessesJoinDetectFailuresAndExchangeTopics(t *testing.T) {
 	a := start(t, nil, "a", "", nil)
 	b := start(t, nil, "b", "", seeds(a.Self().Addr))
 	all := []*member{a, b}
-	c := process(t, "c", a.Self().Addr, roost.Balancer)
+	c := process(t, "c", a.Self().Addr, core.Balancer)
 	t.Logf("three are heard after %v", eventually(t, time.Minute, "a b c", agree(all, "a b c")))
 
 	large := strings.Repeat("x", 1<<20)
@@ -110,7 +110,7 @@ func TestRealProcessesJoinDetectFailuresAndExchangeTopics(t *testing.T) {
 // BenchmarkIdle says what a member costs that has nothing to do, among three: the part of a CPU, and memory of its own. It
 // takes 20 s for each role, whatever b.N.
 func BenchmarkIdle(b *testing.B) {
-	for _, roles := range []roost.Roles{roost.Balancer, roost.Agent} {
+	for _, roles := range []core.Roles{core.Balancer, core.Agent} {
 		b.Run(roles.String(), func(b *testing.B) {
 			if _, err := os.Stat("/proc/self/schedstat"); err != nil {
 				b.Skip("needs Linux's schedstat: ", err)

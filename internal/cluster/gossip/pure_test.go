@@ -14,10 +14,10 @@ import (
 	"github.com/hashicorp/memberlist"
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
-func life(n int) roost.Incarnation { return roost.Incarnation{byte(n), 1} }
+func life(n int) core.Incarnation { return core.Incarnation{byte(n), 1} }
 
 // Whatever order entries come in, and however often, boards end alike; and each knows by a digest what another lacks.
 func TestTopicStoresConvergeInAnyOrder(t *testing.T) {
@@ -140,7 +140,7 @@ func TestContactsAreRetriedIndefinitelyWithBackoff(t *testing.T) {
 
 // alone is a member that hears nobody.
 func alone(t *testing.T) *Cluster {
-	c, err := New(Options{Self: roost.Member{ID: "me", Incarnation: life(1)}, Cluster: "c", Bind: "127.0.0.1:0",
+	c, err := New(Options{Self: core.Member{ID: "me", Incarnation: life(1)}, Cluster: "c", Bind: "127.0.0.1:0",
 		Keys: [][]byte{make([]byte, 16)}, Network: nowhere})
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func alone(t *testing.T) *Cluster {
 
 // other is a life of another member, always at the same address.
 func other(n int) *memberlist.Node {
-	k := nodeMeta{roost.Member{ID: "other", Incarnation: life(n)}, int64(n)}
+	k := nodeMeta{core.Member{ID: "other", Incarnation: life(n)}, int64(n)}
 	return &memberlist.Node{Addr: net.IPv4(10, 0, 0, 2), Port: 7946, Meta: k.encode()}
 }
 
@@ -195,7 +195,7 @@ func TestRequestsFromUnknownMembersAreQueued(t *testing.T) {
 func TestTopicsOfUnknownMembersExpire(t *testing.T) {
 	c := alone(t)
 	for i := range maxGone + 10 {
-		e := entry{key{roost.Incarnation{2, byte(i), byte(i >> 8)}, "topic"}, 1, []byte("body")}
+		e := entry{key{core.Incarnation{2, byte(i), byte(i >> 8)}, "topic"}, 1, []byte("body")}
 		c.receiveTopics(e.append(nil), false)
 	}
 	c.cleanUp(time.Now().Add(2 * keepTopics))
@@ -205,7 +205,7 @@ func TestTopicsOfUnknownMembersExpire(t *testing.T) {
 }
 
 func TestNodeMetaFitsMemberlistAndIsValidated(t *testing.T) {
-	c := nodeMeta{roost.Member{ID: roost.MemberID(strings.Repeat("i", maxID)), Incarnation: life(1), Roles: roost.Balancer | roost.Agent,
+	c := nodeMeta{core.Member{ID: core.MemberID(strings.Repeat("i", maxID)), Incarnation: life(1), Roles: core.Balancer | core.Agent,
 		Version: strings.Repeat("v", maxVersion)}, 12345}
 	b := c.encode()
 	if len(b) > 512 {
@@ -214,7 +214,7 @@ func TestNodeMetaFitsMemberlistAndIsValidated(t *testing.T) {
 	if got, err := readNodeMeta(append(b, "of a newer version"...)); err != nil || got != c {
 		t.Errorf("%+v, %v", got, err)
 	}
-	for _, id := range []roost.MemberID{"", "a b", "a@b", "a\n", roost.MemberID(strings.Repeat("i", maxID+1)), "\xff"} {
+	for _, id := range []core.MemberID{"", "a b", "a@b", "a\n", core.MemberID(strings.Repeat("i", maxID+1)), "\xff"} {
 		c.member.ID = id
 		if _, err := readNodeMeta(c.encode()); err == nil {
 			t.Errorf("%q is taken", id)
@@ -227,7 +227,7 @@ func FuzzMessage(f *testing.F) {
 	f.Add(entry{key{life(1), "topic"}, 300, []byte("body")}.append(entry{key{life(2), ""}, 1, nil}.append(nil)))
 	f.Add(question{life(1), life(2), 300, toProcess, []byte("body")}.encode()[1:])
 	f.Add(answer{life(1), 300, true, []byte("body")}.encode()[1:])
-	f.Add(nodeMeta{roost.Member{ID: "lb1", Incarnation: life(1), Version: "1.0"}, 1}.encode())
+	f.Add(nodeMeta{core.Member{ID: "lb1", Incarnation: life(1), Version: "1.0"}, 1}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var all []entry
 		size := 0
@@ -269,7 +269,7 @@ func FuzzMessage(f *testing.F) {
 
 // FuzzMember gives any message to a member, as from somebody with the key.
 func FuzzMember(f *testing.F) {
-	me := nodeMeta{member: roost.Member{ID: "me", Incarnation: life(1)}}
+	me := nodeMeta{member: core.Member{ID: "me", Incarnation: life(1)}}
 	f.Add(append([]byte{kindRumor}, entry{key{life(2), "topic"}, 1, []byte("body")}.append(nil)...))
 	f.Add(question{life(2), life(1), 1, toAddKey, []byte("body")}.encode())
 	f.Add(answer{life(2), 1, false, []byte("body")}.encode())
@@ -277,11 +277,11 @@ func FuzzMember(f *testing.F) {
 	f.Add(append([]byte{kindBye}, me.member.Incarnation[:]...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := New(Options{Self: me.member, Cluster: "c", Bind: "127.0.0.1:0", Keys: [][]byte{make([]byte, 16)}, Network: nowhere,
-			Datagram: func(roost.Incarnation, string, []byte) {}})
+			Datagram: func(core.Incarnation, string, []byte) {}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.peers[life(2)] = &peer{nodeMeta: nodeMeta{member: roost.Member{ID: "other", Incarnation: life(2), Roles: roost.Balancer}}, heard: true, verified: true}
+		c.peers[life(2)] = &peer{nodeMeta: nodeMeta{member: core.Member{ID: "other", Incarnation: life(2), Roles: core.Balancer}}, heard: true, verified: true}
 		c.Tell("mine", []byte("x"))
 		d := delegate{c}
 		d.NotifyMsg(b)

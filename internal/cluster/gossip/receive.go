@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // receiveTopics stores topics received from other members. If pass is set, the entries are rumors,
@@ -80,7 +80,7 @@ func (d delegate) MergeRemoteState(state []byte, _ bool) {
 // notifyLoop delivers updates to the Members, Told, Datagram and Rekeyed callbacks.
 func (c *Cluster) notifyLoop(ctx context.Context) {
 	type news struct {
-		from roost.Member
+		from core.Member
 		entry
 	}
 	tell := func(all []news) {
@@ -93,8 +93,8 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 			}
 		}
 	}
-	var before []roost.Member
-	spoke := map[roost.MemberID]roost.Incarnation{} // by name, the incarnation last reported
+	var before []core.Member
+	spoke := map[core.MemberID]core.Incarnation{} // by name, the incarnation last reported
 	first := true
 	for {
 		select {
@@ -108,7 +108,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		var all, last []news // last holds topics of members that have just departed
 		c.mu.Lock()
 		current := c.current()
-		as := map[roost.Incarnation]roost.Member{}
+		as := map[core.Incarnation]core.Member{}
 		for id, k := range current {
 			incarnation := k.member.Incarnation
 			if incarnation == c.self.member.Incarnation {
@@ -148,7 +148,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 				}
 			}
 		}
-		maps.DeleteFunc(spoke, func(id roost.MemberID, _ roost.Incarnation) bool { return current[id].peer == nil })
+		maps.DeleteFunc(spoke, func(id core.MemberID, _ core.Incarnation) bool { return current[id].peer == nil })
 		keys := c.rekeyed
 		c.rekeyed = false
 		c.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Stats holds figures for metrics and debugging. Its counters never decrease.
@@ -25,7 +25,7 @@ type Stats struct {
 
 // PeerStats describes another process in the cluster.
 type PeerStats struct {
-	Member   roost.Member
+	Member   core.Member
 	Since    time.Time     // when the peer became reachable
 	Answered time.Time     // its last response to our pings; other members ping it too
 	RTT      time.Duration // round-trip time of that ping

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 // Open opens an authenticated, encrypted stream to another member. The caller must close it. The
 // stream has no time limit and may outlive Run. The error is ErrUnknown, ErrNoMember, the error of
 // ctx, or a connection error.
-func (c *Cluster) Open(ctx context.Context, to roost.MemberID) (net.Conn, error) {
+func (c *Cluster) Open(ctx context.Context, to core.MemberID) (net.Conn, error) {
 	c.mu.Lock()
 	p, runs := c.current()[to], c.list != nil
 	c.mu.Unlock()
@@ -40,7 +40,7 @@ func (c *Cluster) Open(ctx context.Context, to roost.MemberID) (net.Conn, error)
 	return c.open(ctx, p.member.ID, p.member.Addr)
 }
 
-func (c *Cluster) open(ctx context.Context, to roost.MemberID, address string) (net.Conn, error) {
+func (c *Cluster) open(ctx context.Context, to core.MemberID, address string) (net.Conn, error) {
 	conf, err := c.tlsConfig(to)
 	if err != nil {
 		return nil, err

@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
+	"roost/internal/core"
 )
 
 // opened is a stream that somebody opened to a member.
 type opened struct {
-	from roost.MemberID
+	from core.MemberID
 	net.Conn
 }
 
@@ -27,7 +27,7 @@ type opened struct {
 func taking(streams chan opened) func(*gossip.Options) {
 	return func(o *gossip.Options) {
 		seeds("10.0.0.1:7946")(o)
-		o.Stream = func(from roost.MemberID, conn net.Conn) { streams <- opened{from, conn} }
+		o.Stream = func(from core.MemberID, conn net.Conn) { streams <- opened{from, conn} }
 	}
 }
 

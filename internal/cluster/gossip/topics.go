@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -29,7 +29,7 @@ var ErrTooLarge = errors.New("too large")
 // topicStore holds the latest entry for each topic of each incarnation. The highest version wins,
 // so put is commutative and idempotent.
 type topicStore struct {
-	members map[roost.Incarnation]*memberTopics
+	members map[core.Incarnation]*memberTopics
 	size    int // total size of all bodies
 }
 
@@ -62,7 +62,7 @@ func (b *topicStore) put(e entry) (news bool, err error) {
 		return false, fmt.Errorf("%w: the topics of all members exceed %d bytes", ErrTooLarge, maxAllTopics)
 	}
 	if b.members == nil {
-		b.members = map[roost.Incarnation]*memberTopics{}
+		b.members = map[core.Incarnation]*memberTopics{}
 	}
 	b.members[e.member] = of
 	of.topics[e.topic] = e
@@ -81,14 +81,14 @@ func (b *topicStore) get(k key) (entry, bool) {
 }
 
 // names returns the sorted topic names of one incarnation.
-func (b *topicStore) names(incarnation roost.Incarnation) []string {
+func (b *topicStore) names(incarnation core.Incarnation) []string {
 	if of := b.members[incarnation]; of != nil {
 		return slices.Sorted(maps.Keys(of.topics))
 	}
 	return nil
 }
 
-func (b *topicStore) drop(incarnation roost.Incarnation) {
+func (b *topicStore) drop(incarnation core.Incarnation) {
 	if of := b.members[incarnation]; of != nil {
 		b.size -= of.size
 		delete(b.members, incarnation)
@@ -109,7 +109,7 @@ func (b *topicStore) digest(to []byte) []byte {
 
 // missing returns the topics of an incarnation that are outdated or absent in there, the digest of
 // another store.
-func (b *topicStore) missing(there map[key]uint64, incarnation roost.Incarnation) (keys []key) {
+func (b *topicStore) missing(there map[key]uint64, incarnation core.Incarnation) (keys []key) {
 	for _, topic := range b.names(incarnation) {
 		k := key{incarnation, topic}
 		if e, _ := b.get(k); e.version > there[k] {

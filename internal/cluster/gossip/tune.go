@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // label returns the cleartext prefix of every message. The encryption authenticates it.
@@ -66,7 +66,7 @@ func (c *Cluster) config() *memberlist.Config {
 	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicion, 3
 	conf.GossipInterval = gossipEvery
 	conf.PushPullInterval = compareEvery
-	if c.self.member.Roles == roost.Agent {
+	if c.self.member.Roles == core.Agent {
 		conf.ProbeInterval, conf.GossipInterval = agentSlowdown*probeEvery, agentSlowdown*gossipEvery
 	}
 	d := delegate{c}

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
 	"roost/internal/plan/replica"
@@ -55,7 +55,7 @@ func (p *Peers) waitAtStart(ctx context.Context, done func() bool) {
 }
 
 func (p *Peers) hasLatest() bool {
-	var inForce roost.Epoch
+	var inForce core.Epoch
 	if m := p.o.Tables.InForce(); m != nil {
 		inForce = m.Epoch
 	}
@@ -71,7 +71,7 @@ func (p *Peers) hasLatest() bool {
 
 // Fetch schedules a fetch of the tables in effect on another balancer. It never blocks, provided
 // that only the control loop calls it.
-func (p *Peers) Fetch(from roost.MemberID) {
+func (p *Peers) Fetch(from core.MemberID) {
 	select {
 	case <-p.fetches: // discard a fetch that has not started yet
 	default:
@@ -92,8 +92,8 @@ func (p *Peers) fetchTables(ctx context.Context) {
 	}
 }
 
-func (p *Peers) fetchFrom(ctx context.Context, from roost.MemberID) error {
-	have := map[roost.PoolID]roost.Digest{}
+func (p *Peers) fetchFrom(ctx context.Context, from core.MemberID) error {
+	have := map[core.PoolID]core.Digest{}
 	if m := p.o.Tables.InForce(); m != nil {
 		have = m.Tables
 	}
@@ -109,7 +109,7 @@ func (p *Peers) fetchFrom(ctx context.Context, from roost.MemberID) error {
 	if len(missing) != len(a.Tables) {
 		return fmt.Errorf("peer sent %d tables, expected %d", len(a.Tables), len(missing))
 	}
-	var tables []*roost.Table
+	var tables []*core.Table
 	for i, sent := range a.Tables {
 		t, err := p.decode(sent, have[missing[i]])
 		if err != nil {
@@ -122,7 +122,7 @@ func (p *Peers) fetchFrom(ctx context.Context, from roost.MemberID) error {
 
 // decode decodes a table that was sent either in full or as a delta against the local table with
 // digest have.
-func (p *Peers) decode(sent wire.EncodedTable, have roost.Digest) (*roost.Table, error) {
+func (p *Peers) decode(sent wire.EncodedTable, have core.Digest) (*core.Table, error) {
 	if !sent.Delta {
 		return place.Decode(sent.Bytes)
 	}
@@ -134,7 +134,7 @@ func (p *Peers) decode(sent wire.EncodedTable, have roost.Digest) (*roost.Table,
 }
 
 // missingPools returns the sorted IDs of the pools in m whose tables are not in have.
-func missingPools(m *roost.Manifest, have map[roost.PoolID]roost.Digest) (ids []roost.PoolID) {
+func missingPools(m *core.Manifest, have map[core.PoolID]core.Digest) (ids []core.PoolID) {
 	for _, id := range slices.Sorted(maps.Keys(m.Tables)) {
 		if have[id] != m.Tables[id] {
 			ids = append(ids, id)
@@ -148,8 +148,8 @@ var ErrUnusable = errors.New("unusable edits")
 
 // compareEdits records the digest of another balancer's edits, and triggers a fetch if it differs
 // from ours.
-func (p *Peers) compareEdits(from roost.Member, d roost.Digest) {
-	if p.o.Merge == nil || from.Roles&roost.Balancer == 0 {
+func (p *Peers) compareEdits(from core.Member, d core.Digest) {
+	if p.o.Merge == nil || from.Roles&core.Balancer == 0 {
 		return
 	}
 	p.mu.Lock()
@@ -169,11 +169,11 @@ func (p *Peers) wakeFetch() {
 }
 
 // differing returns the balancers whose edits differ from ours, with the digests of their edits.
-func (p *Peers) differing() map[roost.MemberID]roost.Digest {
+func (p *Peers) differing() map[core.MemberID]core.Digest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	differing := maps.Clone(p.edits)
-	maps.DeleteFunc(differing, func(_ roost.MemberID, d roost.Digest) bool { return d == p.ownEdits })
+	maps.DeleteFunc(differing, func(_ core.MemberID, d core.Digest) bool { return d == p.ownEdits })
 	return differing
 }
 
@@ -223,7 +223,7 @@ func (p *Peers) fetchEdits(ctx context.Context) {
 	}
 }
 
-func (p *Peers) mergeFrom(ctx context.Context, id roost.MemberID) error {
+func (p *Peers) mergeFrom(ctx context.Context, id core.MemberID) error {
 	body, err := p.ask(ctx, id, wire.Question{Edits: true})
 	if err != nil {
 		return err
@@ -235,14 +235,14 @@ func (p *Peers) mergeFrom(ctx context.Context, id roost.MemberID) error {
 	return p.o.Merge(ctx, theirs)
 }
 
-func (p *Peers) ask(ctx context.Context, whom roost.MemberID, q wire.Question) ([]byte, error) {
+func (p *Peers) ask(ctx context.Context, whom core.MemberID, q wire.Question) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return p.Cluster().Ask(ctx, whom, q.Encode())
 }
 
 // answer handles a request from another member.
-func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error) {
+func (p *Peers) answer(ctx context.Context, from core.MemberID, question []byte) ([]byte, error) {
 	q, err := wire.DecodeQuestion(question)
 	switch {
 	case err != nil:
@@ -270,10 +270,10 @@ func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte
 }
 
 // announcedBy returns the parts of the services that come from one agent.
-func announcedBy(agent roost.MemberID, all []roost.AnnouncedStatus) (own []roost.AnnouncedStatus) {
+func announcedBy(agent core.MemberID, all []core.AnnouncedStatus) (own []core.AnnouncedStatus) {
 	for _, s := range all {
-		s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n roost.AnnouncedNode) bool { return n.From != agent })
-		s.LeftOut = slices.DeleteFunc(slices.Clone(s.LeftOut), func(l roost.LeftOut) bool { return l.From != agent })
+		s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n core.AnnouncedNode) bool { return n.From != agent })
+		s.LeftOut = slices.DeleteFunc(slices.Clone(s.LeftOut), func(l core.LeftOut) bool { return l.From != agent })
 		if len(s.Nodes)+len(s.LeftOut) > 0 {
 			own = append(own, s)
 		}
@@ -283,7 +283,7 @@ func announcedBy(agent roost.MemberID, all []roost.AnnouncedStatus) (own []roost
 
 // answerTables encodes the current manifest and its tables that are not in have. It uses a delta if
 // the requester's version of a table is still cached.
-func (p *Peers) answerTables(have map[roost.PoolID]roost.Digest) ([]byte, error) {
+func (p *Peers) answerTables(have map[core.PoolID]core.Digest) ([]byte, error) {
 	m := p.o.Tables.InForce()
 	if m == nil {
 		return nil, errors.New("no tables are installed yet")

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"roost"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/plan/wire"
 )
 
@@ -17,7 +17,7 @@ type sharedChoices struct {
 
 	mu       sync.Mutex // guards the fields below
 	sharer   choices.Sharer
-	snapshot *roost.Snapshot // that sharer follows
+	snapshot *core.Snapshot // that sharer follows
 }
 
 // withSharer calls f with the Sharer, after updating its pools.
@@ -46,7 +46,7 @@ func (p *Peers) shareChoices(ctx context.Context) {
 	defer fetching.Wait()
 	timer := p.o.Activity.NewTimer(choices.Interval)
 	defer timer.Stop()
-	warned := map[roost.PoolID]bool{}
+	warned := map[core.PoolID]bool{}
 	for ticked := false; ; {
 		var work choices.Work
 		var idle, pending bool
@@ -93,7 +93,7 @@ func (p *Peers) sendChoices(work choices.Work) {
 
 // logSwitches logs the pools that have started or stopped placing new keys by the table. A new pool
 // does so until its first fetches have ended, which is not logged.
-func (p *Peers) logSwitches(pools []choices.Memory, warned map[roost.PoolID]bool) {
+func (p *Peers) logSwitches(pools []choices.Memory, warned map[core.PoolID]bool) {
 	for _, m := range pools {
 		switch id := m.Pool(); {
 		case m.ByTable():
@@ -107,7 +107,7 @@ func (p *Peers) logSwitches(pools []choices.Memory, warned map[roost.PoolID]bool
 }
 
 func (p *Peers) fetchChoices(ctx context.Context, f choices.Fetch) {
-	var from roost.MemberID
+	var from core.MemberID
 	p.mu.Lock()
 	for _, m := range p.balancers {
 		if m.Incarnation == f.From {
@@ -133,7 +133,7 @@ func (p *Peers) answerChoices(r choices.Request) (body []byte, err error) {
 	return batch.Encode(), err
 }
 
-func (p *Peers) receiveChoices(from roost.Incarnation, body []byte) {
+func (p *Peers) receiveChoices(from core.Incarnation, body []byte) {
 	update, err := choices.Decode(body)
 	if err != nil {
 		p.o.Log.Warn("failed to read a peer's remembered keys", "incarnation", from.String(), "error", err)
@@ -142,7 +142,7 @@ func (p *Peers) receiveChoices(from roost.Incarnation, body []byte) {
 	p.withSharer(func(s *choices.Sharer, now int64) { s.Receive(from, update, now) })
 }
 
-func (p *Peers) receiveChoicesAnnouncement(from roost.Member, body []byte) {
+func (p *Peers) receiveChoicesAnnouncement(from core.Member, body []byte) {
 	var a choices.Announcement
 	if err := json.Unmarshal(body, &a); err != nil {
 		p.o.Log.Warn("failed to decode a peer's message", "member", string(from.ID), "topic", choices.Topic, "error", err)
@@ -152,8 +152,8 @@ func (p *Peers) receiveChoicesAnnouncement(from roost.Member, body []byte) {
 	p.PoolsChanged()
 }
 
-func (p *Peers) setChoicesPeers(balancers []roost.Member) {
-	var ids []roost.Incarnation
+func (p *Peers) setChoicesPeers(balancers []core.Member) {
+	var ids []core.Incarnation
 	for _, m := range balancers {
 		ids = append(ids, m.Incarnation)
 	}

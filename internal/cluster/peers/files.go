@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/control"
 )
@@ -116,7 +116,7 @@ type keyFile struct {
 }
 
 // keysID returns a fingerprint of a list of keys.
-func keysID(keys [][]byte) string { return roost.Secret(bytes.Join(keys, nil)).Fingerprint() }
+func keysID(keys [][]byte) string { return core.Secret(bytes.Join(keys, nil)).Fingerprint() }
 
 // read returns the keys in the file, encryption key first. If the file is missing or unusable, it
 // returns configured.

@@ -3,7 +3,7 @@ package peers
 import (
 	"context"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/wire"
@@ -20,7 +20,7 @@ func (p *Peers) ReportLoad(r loads.Report) {
 	}
 }
 
-func (p *Peers) receiveLoad(ctx context.Context, from roost.Incarnation, topic string, body []byte) {
+func (p *Peers) receiveLoad(ctx context.Context, from core.Incarnation, topic string, body []byte) {
 	if topic != wire.LoadsTopic {
 		return // unknown topic from a newer version
 	}

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"sync"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/wire"
 )
 
-var errNoCluster = &roost.ChangeError{Code: roost.CodeBadChange, Text: "this balancer is not in a cluster: start it with --gossip"}
+var errNoCluster = &core.ChangeError{Code: core.CodeBadChange, Text: "this balancer is not in a cluster: start it with --gossip"}
 
 // Join tries to join members at the given addresses and returns the number of successful joins.
 func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
@@ -28,16 +28,16 @@ func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
 }
 
 // Forget removes a permanently departed member from all balancers.
-func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
+func (p *Peers) Forget(ctx context.Context, id core.MemberID) error {
 	cluster := p.Cluster()
 	if cluster == nil {
 		return errNoCluster
 	}
-	if !slices.ContainsFunc(p.control.Status().Members.Members, func(m roost.MemberStatus) bool { return m.ID == id }) {
-		return &roost.ChangeError{Code: roost.CodeNoMember, Text: fmt.Sprintf("there is no member %q", id)}
+	if !slices.ContainsFunc(p.control.Status().Members.Members, func(m core.MemberStatus) bool { return m.ID == id }) {
+		return &core.ChangeError{Code: core.CodeNoMember, Text: fmt.Sprintf("there is no member %q", id)}
 	}
 	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
-		return &roost.ChangeError{Code: roost.CodeMemberHeard, Text: err.Error()}
+		return &core.ChangeError{Code: core.CodeMemberHeard, Text: err.Error()}
 	}
 	p.askAll(ctx, wire.Question{Forget: id}) // unreachable balancers get this from the manifest
 	if _, err := cluster.Forget(ctx, id); err != nil {
@@ -47,31 +47,31 @@ func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
 }
 
 // Seeds returns the status of the seed sources in gossip.join.
-func (p *Peers) Seeds() []roost.SeedStatus {
+func (p *Peers) Seeds() []core.SeedStatus {
 	if p.finder == nil {
 		return nil
 	}
 	return p.finder.Status()
 }
 
-func (p *Peers) Stats() roost.GossipStats {
+func (p *Peers) Stats() core.GossipStats {
 	cluster := p.Cluster()
 	if cluster == nil {
-		return roost.GossipStats{}
+		return core.GossipStats{}
 	}
 	s := cluster.Stats()
-	return roost.GossipStats{Refused: map[string]uint64{"key": s.Refused.Key, "cluster": s.Refused.Cluster, "protocol": s.Refused.Protocol,
+	return core.GossipStats{Refused: map[string]uint64{"key": s.Refused.Key, "cluster": s.Refused.Cluster, "protocol": s.Refused.Protocol,
 		"replayed": s.Refused.Replayed}, Dropped: s.Dropped, Garbled: s.Garbled, Twins: s.Duplicates}
 }
 
 // askAll sends a request to all other reachable balancers. It returns the responses and the
 // balancers that gave none.
-func (p *Peers) askAll(ctx context.Context, q wire.Question) (answers map[roost.MemberID][]byte, missed []roost.MemberID) {
-	answers = map[roost.MemberID][]byte{}
+func (p *Peers) askAll(ctx context.Context, q wire.Question) (answers map[core.MemberID][]byte, missed []core.MemberID) {
+	answers = map[core.MemberID][]byte{}
 	var mu sync.Mutex // guards answers and missed
 	var asked sync.WaitGroup
 	for _, m := range p.control.Status().Members.Members {
-		if !m.Heard || m.ID == p.o.Self.ID || !strings.Contains(m.Roles, roost.Balancer.String()) {
+		if !m.Heard || m.ID == p.o.Self.ID || !strings.Contains(m.Roles, core.Balancer.String()) {
 			continue // agents do not handle these requests
 		}
 		asked.Go(func() {
@@ -93,7 +93,7 @@ func (p *Peers) askAll(ctx context.Context, q wire.Question) (answers map[roost.
 // fingerprints returns the fingerprints of this balancer's gossip keys, encryption key first.
 func (p *Peers) fingerprints() (all []string) {
 	for _, k := range p.Cluster().Keys() {
-		all = append(all, roost.Secret(k).Fingerprint())
+		all = append(all, core.Secret(k).Fingerprint())
 	}
 	return all
 }
@@ -141,26 +141,26 @@ func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring
 	case c.Add != "":
 		var err error
 		if key, err = base64.StdEncoding.DecodeString(c.Add); err != nil || len(key) != 32 {
-			return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "a key must be 32 bytes in base64, as printed by 'roost keygen'"}
+			return api.Keyring{}, &core.ChangeError{Code: core.CodeBadChange, Text: "a key must be 32 bytes in base64, as printed by 'roost keygen'"}
 		}
 	case c.Use != "":
 		change, print = cluster.UseKey, c.Use
 	case c.Remove != "":
 		change, print = cluster.RemoveKey, c.Remove
 	default:
-		return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "specify a key to add, use or remove"}
+		return api.Keyring{}, &core.ChangeError{Code: core.CodeBadChange, Text: "specify a key to add, use or remove"}
 	}
 	for _, k := range cluster.Keys() {
-		if print != "" && roost.Secret(k).Fingerprint() == print {
+		if print != "" && core.Secret(k).Fingerprint() == print {
 			key = k
 		}
 	}
 	if key == nil {
-		return api.Keyring{}, &roost.ChangeError{Code: roost.CodeNoNode, Text: fmt.Sprintf("this balancer has no key %q", print)}
+		return api.Keyring{}, &core.ChangeError{Code: core.CodeNoNode, Text: fmt.Sprintf("this balancer has no key %q", print)}
 	}
 	missed, err := change(ctx, key)
 	if err != nil {
-		return api.Keyring{}, &roost.ChangeError{Code: api.CodeKeyring, Text: err.Error()}
+		return api.Keyring{}, &core.ChangeError{Code: api.CodeKeyring, Text: err.Error()}
 	}
 	ring, err := p.Keyring(ctx)
 	for id := range missed {
@@ -172,7 +172,7 @@ func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring
 }
 
 // Balancers returns the other reachable members that claim to be balancers.
-func (p *Peers) Balancers() (ids []roost.MemberID) {
+func (p *Peers) Balancers() (ids []core.MemberID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range p.balancers {
@@ -182,6 +182,6 @@ func (p *Peers) Balancers() (ids []roost.MemberID) {
 }
 
 // AskCertificates sends a message about certificates to one of Balancers, and returns its response.
-func (p *Peers) AskCertificates(ctx context.Context, to roost.MemberID, sealed []byte) ([]byte, error) {
+func (p *Peers) AskCertificates(ctx context.Context, to core.MemberID, sealed []byte) ([]byte, error) {
 	return p.ask(ctx, to, wire.Question{Certificates: sealed})
 }

@@ -21,10 +21,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/seeds"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/format/dburl"
 	"roost/internal/machine/idle"
 	"roost/internal/plan/control"
@@ -45,18 +45,18 @@ const (
 
 // Options configures Peers.
 type Options struct {
-	Config    *roost.Config // gossip is disabled if Gossip.Listen is empty
-	Self      roost.Member
+	Config    *core.Config // gossip is disabled if Gossip.Listen is empty
+	Self      core.Member
 	Replacing bool            // another process holds the port until this one is serving
 	Replaced  <-chan struct{} // closed when another process takes over, including the files
 	Tables    *tablecache.Cache
 	Log       *slog.Logger
-	Stream    func(roost.MemberID, net.Conn) // receives streams that peers open
+	Stream    func(core.MemberID, net.Conn) // receives streams that peers open
 
-	Edits     func() *roost.Edits                       // returns the local edits, or nil if none are in effect yet
-	Merge     func(context.Context, *roost.Edits) error // merges a peer's edits; nil if edits are shared through Store
-	Announced func() []roost.AnnouncedStatus            // returns the announced services, for agents' queries
-	Found     func(rev uint64)                          // called with the revision that a peer reports
+	Edits     func() *core.Edits                       // returns the local edits, or nil if none are in effect yet
+	Merge     func(context.Context, *core.Edits) error // merges a peer's edits; nil if edits are shared through Store
+	Announced func() []core.AnnouncedStatus            // returns the announced services, for agents' queries
+	Found     func(rev uint64)                         // called with the revision that a peer reports
 	// Certificates answers a peer's AskCertificates, and BalancersChanged is called when the result
 	// of Balancers has changed. Both may be nil.
 	Certificates     func(context.Context, []byte) ([]byte, error)
@@ -65,8 +65,8 @@ type Options struct {
 	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
 
-	Snapshot *atomic.Pointer[roost.Snapshot] // the keys that its pools remember are shared with the peers
-	Activity *idle.Activity                  // may be nil
+	Snapshot *atomic.Pointer[core.Snapshot] // the keys that its pools remember are shared with the peers
+	Activity *idle.Activity                 // may be nil
 
 	Rates      *rate.Limiter // its busy buckets are shared with the peers; may be nil
 	RatesStart time.Time     // when the clock of Rates was zero
@@ -77,29 +77,29 @@ type Peers struct {
 	o       Options
 	control *control.Loop
 	gossip  gossip.Options
-	finder  *seeds.Finder       // nil if gossip is disabled
-	fetches chan roost.MemberID // next peer to fetch tables from; only the latest is kept
-	changed chan struct{}       // signaled when a peer's edits differ from ours
-	rates   chan rateReport     // received reports, for shareRates
+	finder  *seeds.Finder      // nil if gossip is disabled
+	fetches chan core.MemberID // next peer to fetch tables from; only the latest is kept
+	changed chan struct{}      // signaled when a peer's edits differ from ours
+	rates   chan rateReport    // received reports, for shareRates
 	choices sharedChoices
 	saving  sync.Mutex // serializes writes to the files
 
-	mu        sync.Mutex                        // guards the fields below
-	cluster   *gossip.Cluster                   // nil if gossip is disabled or the port is not bound yet
-	unsent    map[string][]byte                 // messages buffered by topic until cluster is set
-	balancers []roost.Member                    // the other reachable balancers
-	epochs    map[roost.Incarnation]roost.Epoch // manifest version on each reachable peer
-	edits     map[roost.MemberID]roost.Digest   // digest of each peer's edits
-	ownEdits  roost.Digest
+	mu        sync.Mutex                      // guards the fields below
+	cluster   *gossip.Cluster                 // nil if gossip is disabled or the port is not bound yet
+	unsent    map[string][]byte               // messages buffered by topic until cluster is set
+	balancers []core.Member                   // the other reachable balancers
+	epochs    map[core.Incarnation]core.Epoch // manifest version on each reachable peer
+	edits     map[core.MemberID]core.Digest   // digest of each peer's edits
+	ownEdits  core.Digest
 }
 
 // New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
 	if o.Snapshot == nil {
-		o.Snapshot = new(atomic.Pointer[roost.Snapshot])
+		o.Snapshot = new(atomic.Pointer[core.Snapshot])
 	}
-	return &Peers{o: o, fetches: make(chan roost.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
-		choices: sharedChoices{changed: make(chan struct{}, 1)}, unsent: map[string][]byte{}, edits: map[roost.MemberID]roost.Digest{}}
+	return &Peers{o: o, fetches: make(chan core.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
+		choices: sharedChoices{changed: make(chan struct{}, 1)}, unsent: map[string][]byte{}, edits: map[core.MemberID]core.Digest{}}
 }
 
 // Alone reports whether gossip is disabled.
@@ -124,9 +124,9 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 	file := keyFile{p.o.Config.State, keysID(configured)}
 	p.gossip = gossip.Options{Self: p.o.Self, Cluster: p.o.Config.Cluster, Bind: g.Listen, Advertise: g.Advertise, Others: others(p.o.Config),
 		Keys: file.read(configured), Log: p.o.Log, Seeds: p.seeds, Known: p.savedAddresses(),
-		Members:  func(all []roost.Member) { p.membersChanged(ctx, all) },
-		Told:     func(from roost.Member, topic string, body []byte) { p.receiveTopic(ctx, from, topic, body) },
-		Datagram: func(from roost.Incarnation, topic string, body []byte) { p.receiveDatagram(ctx, from, topic, body) },
+		Members:  func(all []core.Member) { p.membersChanged(ctx, all) },
+		Told:     func(from core.Member, topic string, body []byte) { p.receiveTopic(ctx, from, topic, body) },
+		Datagram: func(from core.Incarnation, topic string, body []byte) { p.receiveDatagram(ctx, from, topic, body) },
 		Answer:   p.answer,
 		Stream:   p.o.Stream,
 		Rekeyed: func(keys [][]byte) {
@@ -148,7 +148,7 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 }
 
 // others returns the configured addresses of other balancers and of the shared database.
-func others(c *roost.Config) []string {
+func others(c *core.Config) []string {
 	where := slices.Clone(c.Gossip.Join)
 	if u, err := dburl.Parse(c.Store); err == nil && strings.Contains(c.Store, "://") {
 		where = append(where, strings.Split(u.Hosts, ",")...)
@@ -166,7 +166,7 @@ func (p *Peers) seeds(ctx context.Context) []string {
 	self := p.Cluster().Self()
 	// The store holds one address per name. Read it before writing ours, which would overwrite the
 	// address of another balancer with the same name.
-	for _, m := range []roost.Member{{ID: "self"}, self} { // the first call writes no address
+	for _, m := range []core.Member{{ID: "self"}, self} { // the first call writes no address
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		members, err := p.o.Store.Greet(ctx, m)
 		cancel()
@@ -281,13 +281,13 @@ func (p *Peers) Tell(say any) {
 }
 
 // membersChanged handles a new list of reachable members, which includes this balancer.
-func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
+func (p *Peers) membersChanged(ctx context.Context, all []core.Member) {
 	p.mu.Lock()
 	was := p.balancers
 	p.balancers = nil
-	epochs := map[roost.Incarnation]roost.Epoch{}
+	epochs := map[core.Incarnation]core.Epoch{}
 	for _, m := range all {
-		if m.ID != p.o.Self.ID && m.Roles&roost.Balancer != 0 {
+		if m.ID != p.o.Self.ID && m.Roles&core.Balancer != 0 {
 			p.balancers = append(p.balancers, m)
 			if e, ok := p.epochs[m.Incarnation]; ok {
 				epochs[m.Incarnation] = e
@@ -298,10 +298,10 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	if p.o.Rates != nil {
 		p.o.Rates.SetPeers(len(p.balancers))
 	}
-	maps.DeleteFunc(p.edits, func(id roost.MemberID, _ roost.Digest) bool {
-		return !slices.ContainsFunc(all, func(m roost.Member) bool { return m.ID == id })
+	maps.DeleteFunc(p.edits, func(id core.MemberID, _ core.Digest) bool {
+		return !slices.ContainsFunc(all, func(m core.Member) bool { return m.ID == id })
 	})
-	same := slices.EqualFunc(was, p.balancers, func(a, b roost.Member) bool { return a.Incarnation == b.Incarnation })
+	same := slices.EqualFunc(was, p.balancers, func(a, b core.Member) bool { return a.Incarnation == b.Incarnation })
 	balancers := p.balancers
 	p.mu.Unlock()
 	p.handle(ctx, control.MembersChanged{Members: all})
@@ -313,7 +313,7 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 }
 
 // receiveTopic handles a topic that another member has published.
-func (p *Peers) receiveTopic(ctx context.Context, from roost.Member, topic string, body []byte) {
+func (p *Peers) receiveTopic(ctx context.Context, from core.Member, topic string, body []byte) {
 	if body == nil {
 		return // the member is leaving
 	}

@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/tablecache"
@@ -61,15 +61,15 @@ func newNetwork(t *testing.T) *network {
 // peer starts what a balancer needs of control and its peers, and nothing else.
 func (n *network) peer(id byte, change func(*Options)) *Peers {
 	n.t.Helper()
-	self := roost.Member{ID: roost.MemberID(rune(id)), Incarnation: roost.Incarnation{id}, Roles: roost.Balancer}
-	o := Options{Config: &roost.Config{Gossip: roost.Gossip{Listen: "127.0.0.1:0", Keys: []roost.Secret{make([]byte, 32)}}}, Self: self,
+	self := core.Member{ID: core.MemberID(rune(id)), Incarnation: core.Incarnation{id}, Roles: core.Balancer}
+	o := Options{Config: &core.Config{Gossip: core.Gossip{Listen: "127.0.0.1:0", Keys: []core.Secret{make([]byte, 32)}}}, Self: self,
 		Tables: &tablecache.Cache{}, Log: slog.New(slog.NewTextHandler(&n.log, nil)), Found: func(uint64) {},
-		Edits: func() *roost.Edits { return &roost.Edits{} }}
+		Edits: func() *core.Edits { return &core.Edits{} }}
 	if change != nil {
 		change(&o)
 	}
 	p := New(o)
-	var snapshot atomic.Pointer[roost.Snapshot]
+	var snapshot atomic.Pointer[core.Snapshot]
 	loop := control.New(control.Options{Snapshot: &snapshot, Origin: control.Origin{Self: self}, Tell: p.Tell, Fetch: p.Fetch, Keep: o.Tables.Put})
 	if err := p.Open(n.ctx, loop); err != nil {
 		n.t.Fatal(err)
@@ -82,7 +82,7 @@ func (n *network) peer(id byte, change func(*Options)) *Peers {
 // member starts a member of gossip that is no balancer of this version.
 func (n *network) member(id byte, o gossip.Options) *gossip.Cluster {
 	n.t.Helper()
-	o.Self.ID, o.Self.Incarnation = roost.MemberID(rune(id)), roost.Incarnation{id}
+	o.Self.ID, o.Self.Incarnation = core.MemberID(rune(id)), core.Incarnation{id}
 	o.Bind, o.Keys = "127.0.0.1:0", [][]byte{make([]byte, 32)}
 	c, err := gossip.New(o)
 	if err != nil {
@@ -112,19 +112,19 @@ func (n *network) join(p *Peers, other *gossip.Cluster) {
 // awaitMembers waits until p hears so many, itself included.
 func (n *network) awaitMembers(p *Peers, count int) {
 	n.t.Helper()
-	if err := p.control.Handle(n.ctx, control.Configured{Config: &roost.Config{}}); err != nil { // before that there is no status
+	if err := p.control.Handle(n.ctx, control.Configured{Config: &core.Config{}}); err != nil { // before that there is no status
 		n.t.Fatal(err)
 	}
 	n.await("all are heard", func() bool { return len(p.control.Status().Members.Members) == count })
 }
 
 func TestStartingBalancerRefusesEditRequests(t *testing.T) {
-	var inForce *roost.Edits
-	p := New(Options{Edits: func() *roost.Edits { return inForce }})
+	var inForce *core.Edits
+	p := New(Options{Edits: func() *core.Edits { return inForce }})
 	if body, err := p.answer(t.Context(), "b", wire.Question{Edits: true}.Encode()); err == nil {
 		t.Errorf("the answer: %q", body)
 	}
-	inForce = &roost.Edits{}
+	inForce = &core.Edits{}
 	if _, err := p.answer(t.Context(), "b", wire.Question{Edits: true}.Encode()); err != nil {
 		t.Error(err)
 	}
@@ -182,7 +182,7 @@ func TestGossipStartFailureIsLoggedOnce(t *testing.T) {
 func TestAgentsGetNoBalancerOnlyRequests(t *testing.T) {
 	n := newNetwork(t)
 	lb := n.peer('a', nil)
-	agent := n.member('b', gossip.Options{Self: roost.Member{Roles: roost.Agent}})
+	agent := n.member('b', gossip.Options{Self: core.Member{Roles: core.Agent}})
 	n.join(lb, agent)
 	n.awaitMembers(lb, 2)
 	if ring, err := lb.Keyring(n.ctx); err != nil || ring.Members != 1 || len(ring.Missed) > 0 {
@@ -194,19 +194,19 @@ func TestUnusableEditsAreLoggedOnce(t *testing.T) {
 	t.Parallel() // it waits for questions that are two seconds apart
 	n := newNetwork(t)
 	asked := make(chan struct{})
-	other := n.member('b', gossip.Options{Self: roost.Member{Roles: roost.Balancer}, Answer: func(context.Context, roost.MemberID, []byte) ([]byte, error) {
+	other := n.member('b', gossip.Options{Self: core.Member{Roles: core.Balancer}, Answer: func(context.Context, core.MemberID, []byte) ([]byte, error) {
 		select {
 		case asked <- struct{}{}:
 		case <-n.ctx.Done():
 		}
 		return []byte("of a later version"), nil
 	}})
-	topic, body := wire.Encode(control.State{Edits: roost.Digest{1}})
+	topic, body := wire.Encode(control.State{Edits: core.Digest{1}})
 	if err := other.Tell(topic, body); err != nil {
 		t.Fatal(err)
 	}
 	p := n.peer('a', func(o *Options) {
-		o.Merge = func(context.Context, *roost.Edits) error { return errors.New("it was merged") }
+		o.Merge = func(context.Context, *core.Edits) error { return errors.New("it was merged") }
 	})
 	n.join(p, other)
 	for range 4 { // the fourth question comes after what became of the third answer
@@ -221,7 +221,7 @@ func TestUnusableEditsAreLoggedOnce(t *testing.T) {
 func TestUnresponsivePeerDoesNotBlockOtherFetches(t *testing.T) {
 	n := newNetwork(t)
 	answers := func(asked chan struct{}) gossip.Options {
-		return gossip.Options{Self: roost.Member{Roles: roost.Balancer}, Answer: func(ctx context.Context, _ roost.MemberID, _ []byte) ([]byte, error) {
+		return gossip.Options{Self: core.Member{Roles: core.Balancer}, Answer: func(ctx context.Context, _ core.MemberID, _ []byte) ([]byte, error) {
 			close(asked)
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -250,7 +250,7 @@ func TestPeerAddressesComeFromJoinAndStoreSettings(t *testing.T) {
 		{"", "etcd://10.0.0.1:2379,10.0.0.2:2379/roost", "10.0.0.1:2379 10.0.0.2:2379"},
 		{"", "postgres:///roost?host=/run/postgresql", ""},
 	} {
-		if got := strings.Join(others(&roost.Config{Gossip: roost.Gossip{Join: strings.Fields(c.join)}, Store: c.store}), " "); got != c.want {
+		if got := strings.Join(others(&core.Config{Gossip: core.Gossip{Join: strings.Fields(c.join)}, Store: c.store}), " "); got != c.want {
 			t.Errorf("join %s, store %s: %q, want %q", c.join, c.store, got, c.want)
 		}
 	}
@@ -258,10 +258,10 @@ func TestPeerAddressesComeFromJoinAndStoreSettings(t *testing.T) {
 
 func TestDuplicateNameIsFoundThroughTheStore(t *testing.T) {
 	s := store.NewMemory()
-	if _, err := s.Greet(t.Context(), roost.Member{ID: "a", Addr: "10.0.0.5:7946"}); err != nil {
+	if _, err := s.Greet(t.Context(), core.Member{ID: "a", Addr: "10.0.0.5:7946"}); err != nil {
 		t.Fatal(err)
 	}
-	p := New(Options{Config: &roost.Config{}, Store: s})
+	p := New(Options{Config: &core.Config{}, Store: s})
 	p.cluster = newNetwork(t).member('a', gossip.Options{})
 	for _, want := range []string{"10.0.0.5:7946", ""} { // then this one stands there
 		if got := strings.Join(p.seeds(t.Context()), " "); got != want {
@@ -274,7 +274,7 @@ func TestPeerFilesSurviveRestart(t *testing.T) {
 	n := newNetwork(t)
 	dir := t.TempDir()
 	keeps := func(o *Options) { o.Config.State = dir }
-	p, other := n.peer('a', keeps), n.member('b', gossip.Options{Self: roost.Member{Roles: roost.Balancer}})
+	p, other := n.peer('a', keeps), n.member('b', gossip.Options{Self: core.Member{Roles: core.Balancer}})
 	topic, body := wire.Encode(control.Lists{})
 	if err := other.Tell(topic, body); err != nil {
 		t.Fatal(err)

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"roost"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/traffic/rate"
 )
 
@@ -14,12 +14,12 @@ import (
 const maxRateReports = 256
 
 type rateReport struct {
-	from roost.Incarnation
+	from core.Incarnation
 	rate.Report
 }
 
 // receiveDatagram handles a packet from another balancer. Gossip drops those from agents.
-func (p *Peers) receiveDatagram(ctx context.Context, from roost.Incarnation, topic string, body []byte) {
+func (p *Peers) receiveDatagram(ctx context.Context, from core.Incarnation, topic string, body []byte) {
 	switch topic {
 	case rate.Topic:
 		p.receiveRates(from, body)
@@ -30,7 +30,7 @@ func (p *Peers) receiveDatagram(ctx context.Context, from roost.Incarnation, top
 	}
 }
 
-func (p *Peers) receiveRates(from roost.Incarnation, body []byte) {
+func (p *Peers) receiveRates(from core.Incarnation, body []byte) {
 	if p.o.Rates == nil || !p.o.Rates.Enabled() {
 		return
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
@@ -16,25 +16,25 @@ func TestRateReportsPassOnlyBetweenBalancers(t *testing.T) {
 	limiter.Enable()
 	lb := n.peer('a', func(o *Options) { o.Rates, o.RatesStart = limiter, start })
 	var toAgent, toBalancer atomic.Int64
-	count := func(into *atomic.Int64) func(roost.Incarnation, string, []byte) {
-		return func(_ roost.Incarnation, topic string, _ []byte) {
+	count := func(into *atomic.Int64) func(core.Incarnation, string, []byte) {
+		return func(_ core.Incarnation, topic string, _ []byte) {
 			if topic == rate.Topic {
 				into.Add(1)
 			}
 		}
 	}
-	agent := n.member('b', gossip.Options{Self: roost.Member{Roles: roost.Agent}, Datagram: count(&toAgent)})
-	other := n.member('c', gossip.Options{Self: roost.Member{Roles: roost.Balancer}, Datagram: count(&toBalancer)})
+	agent := n.member('b', gossip.Options{Self: core.Member{Roles: core.Agent}, Datagram: count(&toAgent)})
+	other := n.member('c', gossip.Options{Self: core.Member{Roles: core.Balancer}, Datagram: count(&toBalancer)})
 	n.join(lb, agent)
 	n.join(lb, other)
 	n.awaitMembers(lb, 3)
 
-	rt := &roost.Route{Rates: []roost.Rate{{Count: 100_000, Per: time.Hour, Burst: 100_000, ByKey: true}}}
-	rate.Compile([]*roost.Route{rt})
-	refused := func(key roost.KeyHash) bool {
-		return limiter.Take(rt, true, rate.Key(&roost.Key{Hash: key}), int64(time.Since(start))) > 0
+	rt := &core.Route{Rates: []core.Rate{{Count: 100_000, Per: time.Hour, Burst: 100_000, ByKey: true}}}
+	rate.Compile([]*core.Route{rt})
+	refused := func(key core.KeyHash) bool {
+		return limiter.Take(rt, true, rate.Key(&core.Key{Hash: key}), int64(time.Since(start))) > 0
 	}
-	exhaust := func(from *gossip.Cluster, key roost.KeyHash) {
+	exhaust := func(from *gossip.Cluster, key core.KeyHash) {
 		report := rate.Report{Sent: 1, Totals: []rate.Total{{Bucket: uint64(key) ^ rt.Rates[0].ID, Cost: int64(2 * time.Hour)}}}
 		if err := from.Broadcast(rate.Topic, report.Encode()); err != nil {
 			t.Fatal(err)

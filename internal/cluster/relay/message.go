@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Request versions. A balancer rejects unknown versions, so an older one never connects to the
@@ -23,8 +23,8 @@ const maxReason = 255
 
 // ConnectRequest names the node to connect to.
 type ConnectRequest struct {
-	Pool roost.PoolID
-	Node roost.NodeID
+	Pool core.PoolID
+	Node core.NodeID
 	Port string // port name; empty for the node's own address
 }
 
@@ -70,7 +70,7 @@ func readRequest(r io.Reader) (req ConnectRequest, err error) {
 		}
 		names[i] = string(b[:n])
 	}
-	return ConnectRequest{roost.PoolID(names[0]), roost.NodeID(names[1]), names[2]}, nil
+	return ConnectRequest{core.PoolID(names[0]), core.NodeID(names[1]), names[2]}, nil
 }
 
 // overloadedOnWire encodes errOverloaded in a response. Other releases compare this text, so it

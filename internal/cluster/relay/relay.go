@@ -22,7 +22,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -46,10 +46,10 @@ const (
 
 // Options configures a Relay.
 type Options struct {
-	Snapshot *atomic.Pointer[roost.Snapshot]
+	Snapshot *atomic.Pointer[core.Snapshot]
 	// Dial connects to a node using its pool's settings, and sends no data. On error, the Fault
 	// identifies which side is responsible.
-	Dial func(ctx context.Context, addr string, set *roost.PoolSettings) (net.Conn, roost.Fault, error)
+	Dial func(ctx context.Context, addr string, set *core.PoolSettings) (net.Conn, core.Fault, error)
 	// Connections returns this balancer's number of client connections.
 	Connections func() int64
 	// Descriptors is the process's limit on open file descriptors.
@@ -94,7 +94,7 @@ func (overloaded) Error() string { return "relay connection limit reached" }
 func (overloaded) Unwrap() error { return syscall.EAGAIN }
 
 // Take serves a stream that another balancer opened, and closes it when done. It does not block.
-func (r *Relay) Take(from roost.MemberID, stream net.Conn) {
+func (r *Relay) Take(from core.MemberID, stream net.Conn) {
 	most := max(minConns, int(r.opts.Connections()/maxShare))
 	r.mu.Lock()
 	open := r.open - r.owned
@@ -116,7 +116,7 @@ func (r *Relay) Take(from roost.MemberID, stream net.Conn) {
 	}()
 }
 
-func (r *Relay) serve(from roost.MemberID, stream net.Conn, crowded bool) {
+func (r *Relay) serve(from core.MemberID, stream net.Conn, crowded bool) {
 	stream.SetDeadline(time.Now().Add(requestTimeout))
 	req, err := readRequest(stream)
 	if err != nil {
@@ -163,7 +163,7 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	switch {
 	case addr == "":
 		return errNoPort
-	case pool.Table != nil && pool.Table.Policy.Owner != roost.Shared && r.addOwned(1):
+	case pool.Table != nil && pool.Table.Policy.Owner != core.Shared && r.addOwned(1):
 		defer r.addOwned(-1)
 	case crowded:
 		return errOverloaded
@@ -178,7 +178,7 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	if err != nil {
 		// This balancer advertises the node as reachable, so count the error like any failed
 		// request, unless the fault is local.
-		if r.ctx.Err() == nil && fault != roost.FaultLocal {
+		if r.ctx.Err() == nil && fault != core.FaultLocal {
 			live.ConnectFail.Add(1)
 			live.Requests.Add(1)
 		}
@@ -203,13 +203,13 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 
 // findNode looks up the requested node, which is then dialed directly, never through a third
 // balancer. It accepts draining nodes but rejects nodes that are down.
-func findNode(s *roost.Snapshot, req ConnectRequest) (*roost.PoolView, *roost.NodeView, error) {
+func findNode(s *core.Snapshot, req ConnectRequest) (*core.PoolView, *core.NodeView, error) {
 	if s != nil {
 		for i := range s.Pools {
 			p := &s.Pools[i]
 			for j := range p.Nodes {
 				if n := &p.Nodes[j]; p.ID == req.Pool && n.ID == req.Node && n.Addr != "" {
-					if n.Duty == roost.DutyDown {
+					if n.Duty == core.DutyDown {
 						return nil, nil, errClosed
 					}
 					return p, n, nil

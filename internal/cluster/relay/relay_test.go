@@ -15,33 +15,33 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // house is a balancer that relays to one node, n of the pool fn.
 type house struct {
 	*Relay
 	t     *testing.T
-	snap  atomic.Pointer[roost.Snapshot]
-	live  *roost.Live
+	snap  atomic.Pointer[core.Snapshot]
+	live  *core.Live
 	nodes chan net.Conn // the node's ends
 	asked []string      // addresses that were dialled
 	fail  error
-	fault roost.Fault // whose it is
+	fault core.Fault // whose it is
 }
 
 func open(t *testing.T) *house {
-	h := &house{t: t, live: &roost.Live{}, nodes: make(chan net.Conn, 10*minConns)}
-	h.snap.Store(&roost.Snapshot{Pools: []roost.PoolView{
-		{ID: "other", Nodes: []roost.NodeView{{ID: "n", Addr: "10.0.0.9:1", Live: &roost.Live{}}}},
-		{ID: "fn", Settings: roost.PoolSettings{ConnectTimeout: time.Minute, BodyTimeout: time.Minute}, Nodes: []roost.NodeView{
-			{ID: "down", Addr: "10.0.0.2:80", Duty: roost.DutyDown, Live: &roost.Live{}},
-			{ID: "nowhere", Live: &roost.Live{}},
-			{ID: "n", Addr: "10.0.0.1:80", Live: h.live, Via: &roost.Way{Member: "lb3"}}, // which is not used
+	h := &house{t: t, live: &core.Live{}, nodes: make(chan net.Conn, 10*minConns)}
+	h.snap.Store(&core.Snapshot{Pools: []core.PoolView{
+		{ID: "other", Nodes: []core.NodeView{{ID: "n", Addr: "10.0.0.9:1", Live: &core.Live{}}}},
+		{ID: "fn", Settings: core.PoolSettings{ConnectTimeout: time.Minute, BodyTimeout: time.Minute}, Nodes: []core.NodeView{
+			{ID: "down", Addr: "10.0.0.2:80", Duty: core.DutyDown, Live: &core.Live{}},
+			{ID: "nowhere", Live: &core.Live{}},
+			{ID: "n", Addr: "10.0.0.1:80", Live: h.live, Via: &core.Way{Member: "lb3"}}, // which is not used
 		}}}})
 	var mu sync.Mutex
 	h.Relay = New(Options{Snapshot: &h.snap, Log: slog.New(slog.DiscardHandler), Connections: func() int64 { return 5 },
-		Dial: func(ctx context.Context, addr string, set *roost.PoolSettings) (net.Conn, roost.Fault, error) {
+		Dial: func(ctx context.Context, addr string, set *core.PoolSettings) (net.Conn, core.Fault, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			h.asked = append(h.asked, addr)
@@ -50,7 +50,7 @@ func open(t *testing.T) *house {
 			}
 			near, far := wire(t)
 			h.nodes <- far
-			return near, roost.NoFault, nil
+			return near, core.NoFault, nil
 		}})
 	t.Cleanup(func() {
 		ended, end := context.WithCancel(context.Background())
@@ -81,7 +81,7 @@ func wire(t *testing.T) (near, far net.Conn) {
 }
 
 // ask asks for a node as another balancer does.
-func (h *house) ask(pool roost.PoolID, node roost.NodeID) (net.Conn, error) {
+func (h *house) ask(pool core.PoolID, node core.NodeID) (net.Conn, error) {
 	near, far := wire(h.t)
 	h.Take("lb2", far)
 	near.SetDeadline(time.Now().Add(10 * time.Second))
@@ -149,8 +149,8 @@ func TestAbandonedRelayToHangingNodeIsReleased(t *testing.T) {
 func TestRefusedRequestsIncludeAReason(t *testing.T) {
 	h := open(t)
 	for _, c := range []struct {
-		pool roost.PoolID
-		node roost.NodeID
+		pool core.PoolID
+		node core.NodeID
 		want string
 	}{
 		{"fn", "m", "the relaying balancer has no such node"},
@@ -158,7 +158,7 @@ func TestRefusedRequestsIncludeAReason(t *testing.T) {
 		{"fn", "10.0.0.1:80", "the relaying balancer has no such node"}, // an address is no name
 		{"fn", "nowhere", "the relaying balancer has no such node"},
 		{"fn", "down", "the node is down"},
-		{"fn", roost.NodeID(strings.Repeat("n", maxName+1)), "pool, node or port name is too long for a relay request"},
+		{"fn", core.NodeID(strings.Repeat("n", maxName+1)), "pool, node or port name is too long for a relay request"},
 	} {
 		if _, err := h.ask(c.pool, c.node); err == nil || err.Error() != c.want {
 			t.Errorf("%s of %s: %v", c.node, c.pool, err)
@@ -167,11 +167,11 @@ func TestRefusedRequestsIncludeAReason(t *testing.T) {
 	if len(h.asked) > 0 {
 		t.Errorf("dialled %v", h.asked)
 	}
-	h.fail, h.fault = errors.New("too many open files"), roost.FaultLocal
+	h.fail, h.fault = errors.New("too many open files"), core.FaultLocal
 	if _, err := h.ask("fn", "n"); err == nil || h.live.ConnectFail.Load() != 0 {
 		t.Errorf("what this balancer lacks counts against the node: %v", err)
 	}
-	h.fail, h.fault = errors.New(strings.Repeat("no route to host ", 20)), roost.FaultConnect
+	h.fail, h.fault = errors.New(strings.Repeat("no route to host ", 20)), core.FaultConnect
 	if _, err := h.ask("fn", "n"); err == nil || err.Error() != h.fail.Error()[:maxReason] {
 		t.Errorf("a node that is not reached: %v", err)
 	}
@@ -285,7 +285,7 @@ func TestRelayToNamedPort(t *testing.T) {
 		}
 	}
 	h := open(t)
-	h.snap.Load().Pools[1].Nodes[2].Ports = &roost.NodePorts{Addrs: map[string]string{"web": "10.0.0.1:81"}}
+	h.snap.Load().Pools[1].Nodes[2].Ports = &core.NodePorts{Addrs: map[string]string{"web": "10.0.0.1:81"}}
 	for _, port := range []string{"mqtt", "81", "10.0.0.1:81", "web"} {
 		near, far := wire(t)
 		h.Take("lb2", far)
@@ -302,9 +302,9 @@ func TestPoolsWithOwnersHaveASeparateLimit(t *testing.T) {
 	const places = 20
 	h := open(t)
 	h.opts.Descriptors = places * descriptorsPerOwned
-	h.snap.Load().Pools[1].Table = &roost.Table{Policy: roost.Policy{Owner: roost.Available}}
+	h.snap.Load().Pools[1].Table = &core.Table{Policy: core.Policy{Owner: core.Available}}
 	for _, step := range []struct {
-		pool roost.PoolID
+		pool core.PoolID
 		n    int
 		want error
 	}{{"fn", places / 2, nil}, {"other", minConns, nil}, {"other", 1, errOverloaded}, {"fn", places / 2, nil}, {"fn", 1, errOverloaded}} {

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/bucket"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/seeds/seedlist"
+	"roost/internal/core"
 )
 
 // bucketSource is a seed source backed by the cluster's object in a bucket. Only one goroutine uses
@@ -27,8 +27,8 @@ type bucketSource struct {
 	copy    *localCopy
 }
 
-func newBucketSource(o *gossip.Options, at roost.BucketObject, stateDir string) *bucketSource {
-	b := &bucketSource{cluster: o.Cluster, writes: o.Self.Roles&roost.Balancer != 0, hasKeys: len(o.Keys) == 0}
+func newBucketSource(o *gossip.Options, at core.BucketObject, stateDir string) *bucketSource {
+	b := &bucketSource{cluster: o.Cluster, writes: o.Self.Roles&core.Balancer != 0, hasKeys: len(o.Keys) == 0}
 	b.object, b.openErr = bucket.New(at)
 	b.copy = openCopy(stateDir, copyState{Cluster: o.Cluster, Object: at.String(), Endpoint: at.Endpoint}, b.hasKeys, o.Log)
 	return b
@@ -79,7 +79,7 @@ func (b *bucketSource) read(ctx context.Context) (seedlist.Object, error) {
 
 // write registers this balancer in the object. It returns the seeds that it read, including expired
 // ones, and the keys last known to be in the bucket.
-func (b *bucketSource) write(ctx context.Context, self roost.Member, heard []string) (found seedlist.Object, err error) {
+func (b *bucketSource) write(ctx context.Context, self core.Member, heard []string) (found seedlist.Object, err error) {
 	var next seedlist.Object
 	err = b.object.Update(ctx, func(old []byte) (_ []byte, err error) {
 		if found, err = seedlist.Decode(old, b.cluster); err != nil {

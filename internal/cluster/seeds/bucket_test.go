@@ -11,19 +11,19 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/bucket/buckettest"
 	"roost/internal/cluster/seeds/seedlist"
+	"roost/internal/core"
 )
 
 var contend = flag.Duration("contend", 3*time.Second, "how long two balancers write at once")
 
-func newBucket(t *testing.T) (*buckettest.Server, roost.SeedSource) {
+func newBucket(t *testing.T) (*buckettest.Server, core.SeedSource) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
 	}
 	s := buckettest.New(t)
-	return s, roost.SeedSource{Bucket: new(s.At("roost"))}
+	return s, core.SeedSource{Bucket: new(s.At("roost"))}
 }
 
 func stored(t *testing.T, s *buckettest.Server) seedlist.Object {
@@ -47,7 +47,7 @@ func TestNoSeedIsLostWhileTwoWriteAndWritesFail(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:1", "127.0.0.1:2"} {
 		writers.Go(func() {
 			b := newBucketSource(new(options("lb")), *from.Bucket, "")
-			var confirmed roost.MemberID
+			var confirmed core.MemberID
 			check := func(o seedlist.Object) {
 				if confirmed != "" && !slices.ContainsFunc(o.Seeds, func(s seedlist.Seed) bool { return s.Address.String() == address && s.Member >= confirmed }) {
 					t.Errorf("write %s of %s is lost: %v", confirmed, address, o.Seeds)
@@ -55,8 +55,8 @@ func TestNoSeedIsLostWhileTwoWriteAndWritesFail(t *testing.T) {
 			}
 			done := 0
 			for i, end := 0, time.Now().Add(*contend); !t.Failed() && (i < 30 || time.Now().Before(end)); i++ {
-				id := roost.MemberID(fmt.Sprintf("%09d", i))
-				if found, err := b.write(t.Context(), roost.Member{ID: id, Addr: address}, nil); err == nil {
+				id := core.MemberID(fmt.Sprintf("%09d", i))
+				if found, err := b.write(t.Context(), core.Member{ID: id, Addr: address}, nil); err == nil {
 					check(found)
 					confirmed, done = id, done+1
 				}

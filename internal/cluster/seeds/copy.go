@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/seeds/seedlist"
+	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 )
 
@@ -96,7 +96,7 @@ func (l *localCopy) updateKeys(member *gossip.Cluster, found seedlist.Ring, forc
 	if err != nil {
 		l.log.Error("the keys in the bucket cannot be used", "error", err)
 	} else if changed {
-		l.log.Info("gossip uses the key in the bucket", "fingerprint", roost.Secret(ring.Keys[0]).Fingerprint())
+		l.log.Info("gossip uses the key in the bucket", "fingerprint", core.Secret(ring.Keys[0]).Fingerprint())
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 )
 
 // The polling interval of a seed source doubles from firstPause to usualPause, so that races among
@@ -55,7 +55,7 @@ type source struct {
 	wake     chan struct{} // triggers an immediate poll
 
 	addresses []string
-	status    roost.SeedStatus
+	status    core.SeedStatus
 }
 
 // answer is the result of polling a source. It has both addresses and an error if a bucket could be
@@ -68,7 +68,7 @@ type answer struct {
 // Attach modifies o so that the member polls the seed sources while it runs. o.Log and o.Seeds must
 // be set. If o has no keys, the bucket's keys are used and o.Rekeyed is replaced. The bucket's
 // contents are cached in stateDir, unless that is empty.
-func Attach(o *gossip.Options, sources []roost.SeedSource, stateDir string) *Finder {
+func Attach(o *gossip.Options, sources []core.SeedSource, stateDir string) *Finder {
 	f := &Finder{log: o.Log}
 	if len(sources) == 0 {
 		return f
@@ -79,7 +79,7 @@ func Attach(o *gossip.Options, sources []roost.SeedSource, stateDir string) *Fin
 	self, seeds, members := o.Self.Incarnation, o.Seeds, o.Members
 	o.OthersUnknown, o.FindSeeds = true, f.run
 	o.Seeds = func(ctx context.Context) []string { return slices.Concat(seeds(ctx), f.addresses()) }
-	o.Members = func(all []roost.Member) {
+	o.Members = func(all []core.Member) {
 		f.membersChanged(self, all)
 		if members != nil {
 			members(all)
@@ -88,7 +88,7 @@ func Attach(o *gossip.Options, sources []roost.SeedSource, stateDir string) *Fin
 	return f
 }
 
-func (f *Finder) add(o *gossip.Options, conf roost.SeedSource, stateDir string) {
+func (f *Finder) add(o *gossip.Options, conf core.SeedSource, stateDir string) {
 	s, name := &source{wake: make(chan struct{}, 1)}, conf.Text
 	switch {
 	case conf.File != "":
@@ -116,12 +116,12 @@ func (f *Finder) add(o *gossip.Options, conf roost.SeedSource, stateDir string) 
 	if slices.ContainsFunc(f.sources, func(other *source) bool { return other.status.Source == name }) {
 		name = fmt.Sprintf("%s (%d)", name, len(f.sources)+1)
 	}
-	s.status = roost.SeedStatus{Source: name, Seeds: len(s.addresses)}
+	s.status = core.SeedStatus{Source: name, Seeds: len(s.addresses)}
 	f.sources = append(f.sources, s)
 }
 
 // Status returns the status of each seed source.
-func (f *Finder) Status() (all []roost.SeedStatus) {
+func (f *Finder) Status() (all []core.SeedStatus) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range f.sources {
@@ -210,10 +210,10 @@ func (f *Finder) addresses() (all []string) {
 
 // membersChanged records the reachable balancers. When the last one is lost, it polls all sources,
 // because that balancer's address or the key may have changed.
-func (f *Finder) membersChanged(self roost.Incarnation, all []roost.Member) {
+func (f *Finder) membersChanged(self core.Incarnation, all []core.Member) {
 	var balancers []string
 	for _, m := range all {
-		if m.Incarnation != self && m.Roles&roost.Balancer != 0 {
+		if m.Incarnation != self && m.Roles&core.Balancer != 0 {
 			balancers = append(balancers, m.Addr)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -31,10 +31,10 @@ type member struct {
 }
 
 func options(name string) gossip.Options {
-	o := gossip.Options{Self: roost.Member{ID: roost.MemberID(name), Roles: roost.Balancer}, Cluster: "test", Bind: "127.0.0.1:0",
+	o := gossip.Options{Self: core.Member{ID: core.MemberID(name), Roles: core.Balancer}, Cluster: "test", Bind: "127.0.0.1:0",
 		Seeds: func(context.Context) []string { return nil }, Log: slog.New(slog.DiscardHandler)}
 	if name == "agent" {
-		o.Self.Roles = roost.Agent
+		o.Self.Roles = core.Agent
 	}
 	rand.Read(o.Self.Incarnation[:])
 	return o
@@ -42,7 +42,7 @@ func options(name string) gossip.Options {
 
 func keys(b byte) [][]byte { return [][]byte{bytes.Repeat([]byte{b}, 32)} }
 
-func start(t *testing.T, name, dir string, keys [][]byte, sources ...roost.SeedSource) *member {
+func start(t *testing.T, name, dir string, keys [][]byte, sources ...core.SeedSource) *member {
 	t.Helper()
 	o := options(name)
 	o.Keys = keys
@@ -92,8 +92,8 @@ func (m *member) answered(t *testing.T) *member {
 func TestHangingCommandDoesNotBlockLateFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "seeds")
 	lb := start(t, "lb", "", keys(1))
-	agent := start(t, "agent", "", keys(1), roost.SeedSource{Command: []string{"sh", "-c", "sleep 600; true"}},
-		roost.SeedSource{Command: []string{"sh", "-c", "true"}}, roost.SeedSource{Text: "file", File: file})
+	agent := start(t, "agent", "", keys(1), core.SeedSource{Command: []string{"sh", "-c", "sleep 600; true"}},
+		core.SeedSource{Command: []string{"sh", "-c", "true"}}, core.SeedSource{Text: "file", File: file})
 	agent.reports(t, "no such file")
 	must(t, os.WriteFile(file, []byte(lb.Self().Addr), 0o600))
 	agent.hears(t, lb)

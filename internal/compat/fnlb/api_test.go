@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -64,7 +64,7 @@ func TestAPIResponsesMatchFnlbByteForByte(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			b := &balancer{verdicts: map[roost.NodeID]roost.Verdict{"127.0.0.1:21001": roost.Well, "127.0.0.1:22002": roost.Ailing, "127.0.0.1:29999": roost.Unproven}}
+			b := &balancer{verdicts: map[core.NodeID]core.Verdict{"127.0.0.1:21001": core.Well, "127.0.0.1:22002": core.Ailing, "127.0.0.1:29999": core.Unproven}}
 			lb := b.lb(t)
 			if _, err := lb.Begin(t.Context(), []string{"127.0.0.1:29999", "127.0.0.1:21001", "127.0.0.1:22002"}); err != nil {
 				t.Fatal(err)
@@ -94,7 +94,7 @@ func TestTableErrorIsReturnedWithItsMessage(t *testing.T) {
 }
 
 func TestAChangeReachesTheBalancerAtOnceAndGarbageStaysOffline(t *testing.T) {
-	b := &balancer{verdicts: map[roost.NodeID]roost.Verdict{"a:1": roost.Well}}
+	b := &balancer{verdicts: map[core.NodeID]core.Verdict{"a:1": core.Well}}
 	lb := b.lb(t)
 	for _, n := range []string{"a:1", "garbage", ""} {
 		ask(t, lb.Handler(), "PUT", "/1/lb/nodes", `{"node":"`+n+`"}`)
@@ -144,14 +144,14 @@ func TestStatisticsAreOnePerNodePathAndSecondAndReadOnce(t *testing.T) {
 		at := func(after time.Duration) int64 {
 			return time.Date(2026, 11, 20, 17, 10, 59, 647620552, time.UTC).Add(after).UnixNano()
 		}
-		see := func(after time.Duration, node roost.NodeID, target string, wait time.Duration) {
-			lb.Observe(&roost.Record{Pool: Pool, Node: node, Target: target, Status: 200, Start: at(after), Wait: int64(wait)})
+		see := func(after time.Duration, node core.NodeID, target string, wait time.Duration) {
+			lb.Observe(&core.Record{Pool: Pool, Node: node, Target: target, Status: 200, Start: at(after), Wait: int64(wait)})
 		}
 		see(0, "a:1", "/r/app2/x?q=1", 0)
 		see(100*time.Millisecond, "a:1", "/r/app2/x", time.Second)
 		see(200*time.Millisecond, "b:1", "/r/app2/x", 0)
-		lb.Observe(&roost.Record{Pool: ownPool, Node: "self", Target: "/1/lb/stats", Status: 200, Start: at(0)})
-		lb.Observe(&roost.Record{Pool: Pool, Target: "/refused", Status: 503, Start: at(0)})
+		lb.Observe(&core.Record{Pool: ownPool, Node: "self", Target: "/1/lb/stats", Status: 200, Start: at(0)})
+		lb.Observe(&core.Record{Pool: Pool, Target: "/refused", Status: 503, Start: at(0)})
 		lb.stats.gather(time.Unix(0, at(time.Second)))
 		see(1500*time.Millisecond, "a:1", "/r/app2/x", 0)
 		got := lb.stats.takeAll(time.Unix(0, at(2*time.Second)))
@@ -174,7 +174,7 @@ func TestStatisticsAreOnePerNodePathAndSecondAndReadOnce(t *testing.T) {
 
 func TestAnEntryHasFnlbsForm(t *testing.T) {
 	lb := new(balancer).lb(t)
-	lb.Observe(&roost.Record{Pool: Pool, Node: "127.0.0.1:21003", Target: "/r/app2/x", Status: 200, Start: time.Now().UnixNano()})
+	lb.Observe(&core.Record{Pool: Pool, Node: "127.0.0.1:21003", Target: "/r/app2/x", Status: 200, Start: time.Now().UnixNano()})
 	_, _, body := ask(t, lb.Handler(), "GET", "/1/lb/stats", "")
 	head, tail, ok := strings.Cut(body, `"timestamp":"`)
 	stamp, rest, _ := strings.Cut(tail, `"`)
@@ -208,7 +208,7 @@ func TestUnreadStatisticsExpireAndAreBounded(t *testing.T) {
 
 func TestObserveAllocatesNothingAndAFullRingOnlyLosesCounts(t *testing.T) {
 	lb := new(balancer).lb(t)
-	r := &roost.Record{Pool: Pool, Node: "a:1", Target: "/" + strings.Repeat("x", 2*pathLen), Status: 200, Start: time.Now().UnixNano()}
+	r := &core.Record{Pool: Pool, Node: "a:1", Target: "/" + strings.Repeat("x", 2*pathLen), Status: 200, Start: time.Now().UnixNano()}
 	if n := testing.AllocsPerRun(2*ringLen, func() { lb.Observe(r) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

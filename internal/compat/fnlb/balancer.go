@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 )
 
@@ -26,10 +26,10 @@ type Options struct {
 	Table Table
 	Every time.Duration // interval between polls of the table
 	// Node parses and validates a node address.
-	Node func(address string) (roost.Node, error)
+	Node func(address string) (core.Node, error)
 	// Listed passes the table's current nodes to the balancer.
-	Listed func(context.Context, roost.Listing) error
-	Status func() roost.Status // returns the balancer's status
+	Listed func(context.Context, core.Listing) error
+	Status func() core.Status // returns the balancer's status
 	Log    *slog.Logger
 }
 
@@ -56,24 +56,24 @@ const tableTimeout = 10 * time.Second
 
 // Begin adds nodes to the table, as fnlb does at startup, and returns all nodes that the table then
 // lists.
-func (l *LB) Begin(ctx context.Context, nodes []string) (roost.Listing, error) {
+func (l *LB) Begin(ctx context.Context, nodes []string) (core.Listing, error) {
 	for _, n := range nodes {
 		if _, err := l.opts.Node(n); err != nil {
-			return roost.Listing{}, fmt.Errorf("-nodes: %w", err)
+			return core.Listing{}, fmt.Errorf("-nodes: %w", err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, tableTimeout)
 	defer cancel()
 	for _, n := range nodes {
 		if err := l.opts.Table.Add(ctx, n); err != nil {
-			return roost.Listing{}, err
+			return core.Listing{}, err
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rows, err := l.opts.Table.List(ctx)
 	if err != nil {
-		return roost.Listing{}, err
+		return core.Listing{}, err
 	}
 	l.guard = nodelist.Guard{Accepted: rows}
 	return l.listing(rows), nil
@@ -125,11 +125,11 @@ func (l *LB) refresh(ctx context.Context, now time.Time, asked bool) error {
 
 // listing converts rows to nodes. A row with an invalid address is kept and always shown as
 // offline, as in fnlb. l.mu must be held.
-func (l *LB) listing(rows []string) roost.Listing {
+func (l *LB) listing(rows []string) core.Listing {
 	kept := slices.Clone(rows)
 	l.rows.Store(&kept)
-	list := roost.Listing{Source: roost.Source{Kind: "lb_nodes"}, Pool: Pool, Nodes: []roost.Node{}}
-	known := make(map[roost.NodeID]bool, len(rows))
+	list := core.Listing{Source: core.Source{Kind: "lb_nodes"}, Pool: Pool, Nodes: []core.Node{}}
+	known := make(map[core.NodeID]bool, len(rows))
 	for _, row := range rows {
 		if n, err := l.opts.Node(row); err == nil && !known[n.ID] {
 			known[n.ID] = true
@@ -152,7 +152,7 @@ func (l *LB) logFault(fault string) {
 }
 
 // Observe records one finished exchange for the statistics, without locking or allocating.
-func (l *LB) Observe(r *roost.Record) {
+func (l *LB) Observe(r *core.Record) {
 	if r.Pool == Pool && r.Node != "" && r.Status != 0 {
 		path, _, _ := strings.Cut(r.Target, "?")
 		l.stats.record(sample{at: r.Start + r.Nanos, wait: r.Wait, node: r.Node}, path)
@@ -161,13 +161,13 @@ func (l *LB) Observe(r *roost.Record) {
 
 // states maps each row of the table to "online" or "offline".
 func (l *LB) states() map[string]string {
-	online := map[roost.NodeID]bool{}
+	online := map[core.NodeID]bool{}
 	for _, p := range l.opts.Status().Pools {
 		if p.ID != Pool {
 			continue
 		}
 		for _, n := range p.Nodes {
-			online[n.ID] = n.Verdict == roost.Well.String() || n.Verdict == roost.Ailing.String()
+			online[n.ID] = n.Verdict == core.Well.String() || n.Verdict == core.Ailing.String()
 		}
 	}
 	states := map[string]string{}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // table is a Table in memory; fault, when set, is what every call answers.
@@ -49,14 +49,14 @@ func (t *table) Remove(_ context.Context, a string) error {
 type balancer struct {
 	table    table
 	mu       sync.Mutex
-	listed   []roost.Listing
-	verdicts map[roost.NodeID]roost.Verdict
+	listed   []core.Listing
+	verdicts map[core.NodeID]core.Verdict
 }
 
 func (b *balancer) lb(t *testing.T) *LB {
 	t.Helper()
 	return New(Options{Table: &b.table, Every: 3 * time.Second, Node: node, Status: b.status, Log: slog.New(slog.DiscardHandler),
-		Listed: func(_ context.Context, l roost.Listing) error {
+		Listed: func(_ context.Context, l core.Listing) error {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			b.listed = append(b.listed, l)
@@ -64,36 +64,36 @@ func (b *balancer) lb(t *testing.T) *LB {
 		}})
 }
 
-func (b *balancer) last(t *testing.T) []roost.NodeID {
+func (b *balancer) last(t *testing.T) []core.NodeID {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.listed) == 0 {
 		t.Fatal("the balancer was told nothing")
 	}
-	ids := []roost.NodeID{}
+	ids := []core.NodeID{}
 	for _, n := range b.listed[len(b.listed)-1].Nodes {
 		ids = append(ids, n.ID)
 	}
 	return ids
 }
 
-func (b *balancer) status() roost.Status {
+func (b *balancer) status() core.Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := roost.PoolStatus{ID: Pool}
+	p := core.PoolStatus{ID: Pool}
 	for id, v := range b.verdicts {
-		p.Nodes = append(p.Nodes, roost.NodeStatus{ID: id, Verdict: v.String()})
+		p.Nodes = append(p.Nodes, core.NodeStatus{ID: id, Verdict: v.String()})
 	}
-	return roost.Status{Pools: []roost.PoolStatus{{ID: ownPool, Nodes: []roost.NodeStatus{{ID: "self", Verdict: "well"}}}, p}}
+	return core.Status{Pools: []core.PoolStatus{{ID: ownPool, Nodes: []core.NodeStatus{{ID: "self", Verdict: "well"}}}, p}}
 }
 
 // node takes host:port and nothing else.
-func node(address string) (roost.Node, error) {
+func node(address string) (core.Node, error) {
 	if _, _, err := net.SplitHostPort(address); err != nil {
-		return roost.Node{}, fmt.Errorf("read node %q: %w", address, err)
+		return core.Node{}, fmt.Errorf("read node %q: %w", address, err)
 	}
-	return roost.Node{ID: roost.NodeID(address), Addr: address, Weight: roost.WeightOne}, nil
+	return core.Node{ID: core.NodeID(address), Addr: address, Weight: core.WeightOne}, nil
 }
 
 var errTable = errors.New("database is locked")

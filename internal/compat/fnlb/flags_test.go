@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -132,7 +132,7 @@ func TestNodesCanBeAddedOnTrafficListener(t *testing.T) {
 		pools := map[string]string{} // by address and path
 		for _, l := range cfg.Listeners {
 			for _, path := range []string{"/1/lb/nodes", "/r/app/fn"} {
-				if r := route.Match(&roost.ListenerView{Routes: l.Routes}, &roost.Request{Method: "PUT", Target: path}); r != nil {
+				if r := route.Match(&core.ListenerView{Routes: l.Routes}, &core.Request{Method: "PUT", Target: path}); r != nil {
 					pools[l.Address+path] = string(r.PoolID)
 				}
 			}

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/upgrade"
 	"roost/internal/serve"
@@ -85,8 +85,8 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 
 	var b *serve.Balancer
 	lb := New(Options{Table: table, Every: f.HC.Interval, Node: plainNode, Log: log,
-		Listed: func(ctx context.Context, l roost.Listing) error { return ignoreShutdown(b.List(ctx, l)) },
-		Status: func() roost.Status { return b.Status() }})
+		Listed: func(ctx context.Context, l core.Listing) error { return ignoreShutdown(b.List(ctx, l)) },
+		Status: func() core.Status { return b.Status() }})
 	nodes := f.Nodes
 	if parent != nil {
 		nodes = nil // an upgrade must not restore nodes that were deleted since the start
@@ -105,7 +105,7 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 		return err
 	}
 	defer rewrite.Close()
-	o := serve.Options{Version: version, LogTo: stderr, Listed: []roost.Listing{listing}, Record: lb.Observe, Drain: f.Shutdown,
+	o := serve.Options{Version: version, LogTo: stderr, Listed: []core.Listing{listing}, Record: lb.Observe, Drain: f.Shutdown,
 		Inherited: inherited, Parent: parent}
 	o.DrainDelay = f.Delay
 	if err := o.ResolveDrainDelay(f.DelayGiven); err != nil {
@@ -177,7 +177,7 @@ func extraAPIAddress(f *Flags, replaces bool) string {
 
 // loadConfig builds the configuration from the flags. It writes errors to stderr under the names of
 // the flags that caused them.
-func loadConfig(f *Flags, sockets Sockets, beside, level string, stderr io.Writer) (*roost.Config, error) {
+func loadConfig(f *Flags, sockets Sockets, beside, level string, stderr io.Writer) (*core.Config, error) {
 	text, err := f.Config(sockets, beside, level)
 	if err != nil {
 		return nil, err
@@ -216,14 +216,14 @@ func socketDirectory(state string) (dir string, done func(), err error) {
 // ignoreShutdown drops the error that a balancer returns for changes during a shutdown or after an
 // upgrade.
 func ignoreShutdown(err error) error {
-	if e := (*roost.ChangeError)(nil); errors.As(err, &e) && e.Code == roost.CodeEnding {
+	if e := (*core.ChangeError)(nil); errors.As(err, &e) && e.Code == core.CodeEnding {
 		return nil
 	}
 	return err
 }
 
 // plainNode parses an address from fnlb's table. It rejects names, weights and Unix sockets.
-func plainNode(address string) (roost.Node, error) {
+func plainNode(address string) (core.Node, error) {
 	n, err := config.Node(address)
 	if err == nil && (strings.ContainsAny(address, "=*") || strings.HasPrefix(n.Addr, "unix:")) {
 		err = fmt.Errorf("invalid node %q: use host:port", address)

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -33,7 +33,7 @@ const (
 // sample is one exchange.
 type sample struct {
 	at, wait int64 // in nanoseconds; at is Unix time
-	node     roost.NodeID
+	node     core.NodeID
 }
 
 // stats aggregates samples by node, path and second. Writers add samples to a ring buffer without

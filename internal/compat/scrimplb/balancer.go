@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/apps"
 	"roost/internal/render"
@@ -42,8 +42,8 @@ type Options struct {
 	// These callbacks control the running balancer, and only Run calls them. Configure makes the
 	// balancer call Load.
 	Configure func(context.Context) error
-	List      func(context.Context, roost.Listing) error
-	Status    func() roost.Status
+	List      func(context.Context, core.Listing) error
+	Status    func() core.Status
 }
 
 // Balancer derives a balancer's configuration and nodes from the announcements that a Member
@@ -51,20 +51,20 @@ type Options struct {
 type Balancer struct {
 	o      Options
 	member *Member
-	text   atomic.Pointer[[]byte]       // the configuration that Load parses
-	loaded atomic.Pointer[roost.Config] // parsed from text, for generator-stdout
+	text   atomic.Pointer[[]byte]      // the configuration that Load parses
+	loaded atomic.Pointer[core.Config] // parsed from text, for generator-stdout
 	served atomic.Pointer[outcome]
 	heard  atomic.Bool
 
 	firstHeard time.Time
-	listed     map[roost.ServiceID][]roost.Node
+	listed     map[core.ServiceID][]core.Node
 	printed    []byte
 }
 
 // NewBalancer returns a Balancer for m. Call it before m runs: it passes m the backends listed in
 // nginx's file, because backends that run the old program never rejoin on their own.
 func NewBalancer(m *Member, o Options) (*Balancer, error) {
-	b := &Balancer{o: o, member: m, listed: map[roost.ServiceID][]roost.Node{}}
+	b := &Balancer{o: o, member: m, listed: map[core.ServiceID][]core.Node{}}
 	if m.file.Target != "" {
 		text, err := readFile(m.file.Target, maxTarget)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -78,7 +78,7 @@ func NewBalancer(m *Member, o Options) (*Balancer, error) {
 }
 
 // Load returns the current configuration.
-func (b *Balancer) Load() (*roost.Config, config.Diagnostics, error) {
+func (b *Balancer) Load() (*core.Config, config.Diagnostics, error) {
 	cfg, err := parseConfiguration(*b.text.Load())
 	if err != nil {
 		return nil, nil, err
@@ -97,10 +97,10 @@ func (b *Balancer) Load() (*roost.Config, config.Diagnostics, error) {
 func (b *Balancer) Heard() bool { return b.heard.Load() }
 
 // Describe adds the announced applications and gossip warnings to s.
-func (b *Balancer) Describe(s *roost.Status) {
+func (b *Balancer) Describe(s *core.Status) {
 	s.Announced = b.served.Load().Status
 	if !b.member.keyed {
-		s.Reload.Warnings = append(slices.Clip(s.Reload.Warnings), roost.Mistake{Code: "clear_text", Message: clearText})
+		s.Reload.Warnings = append(slices.Clip(s.Reload.Warnings), core.Mistake{Code: "clear_text", Message: clearText})
 	}
 }
 
@@ -185,13 +185,13 @@ func (b *Balancer) update(ctx context.Context, next *outcome) error {
 }
 
 // list sends the balancer the nodes of each pool whose nodes have changed.
-func (b *Balancer) list(ctx context.Context, nodes map[roost.ServiceID][]roost.Node) error {
+func (b *Balancer) list(ctx context.Context, nodes map[core.ServiceID][]core.Node) error {
 	for _, l := range (&apps.Outcome{Nodes: nodes}).Listings(&apps.Outcome{Nodes: b.listed}) {
 		l.Source.Kind = "scrimplb"
 		if err := b.o.List(ctx, l); err != nil {
 			return err
 		}
-		b.listed[roost.ServiceID(l.Pool)] = l.Nodes
+		b.listed[core.ServiceID(l.Pool)] = l.Nodes
 	}
 	b.listed = maps.Clone(nodes)
 	return nil
@@ -203,7 +203,7 @@ func (b *Balancer) print() {
 		return
 	}
 	text := []byte("dummy-config")
-	if b.member.file.Generator == roost.Nginx {
+	if b.member.file.Generator == core.Nginx {
 		cfg, pools := b.loaded.Load(), b.o.Status().Pools
 		render.TakeDownDead(pools)
 		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0], nil))

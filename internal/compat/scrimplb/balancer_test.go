@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/render"
 )
@@ -36,7 +36,7 @@ func nginxFile(t testing.TB, f *File, state string, peers ...peer) (text, leftOu
 		t.Fatal(err)
 	}
 	for i := range cfg.Pools {
-		cfg.Pools[i].Intent.Nodes = served.Nodes[roost.ServiceID(cfg.Pools[i].ID)]
+		cfg.Pools[i].Intent.Nodes = served.Nodes[core.ServiceID(cfg.Pools[i].ID)]
 	}
 	out, err := render.File(&cfg.Render[0], cfg, render.Machine{})
 	if err != nil || len(out.Notes) > 0 {

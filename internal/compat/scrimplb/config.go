@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 )
 
@@ -66,7 +66,7 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 			nginx[name] = command
 		}
 	}
-	root := m{"listeners": listeners, "render": m{roost.Nginx: nginx}, "state": o.State, "admin": m{"listen": "off"}, "gossip": "off"}
+	root := m{"listeners": listeners, "render": m{core.Nginx: nginx}, "state": o.State, "admin": m{"listen": "off"}, "gossip": "off"}
 	if len(routes) > 0 {
 		root["routes"], root["pools"] = routes, pools
 	}
@@ -76,7 +76,7 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 
 // parseConfiguration parses a generated configuration and reports errors under the originating keys
 // and flags. It drops warnings, since the user did not write the text.
-func parseConfiguration(text []byte) (*roost.Config, error) {
+func parseConfiguration(text []byte) (*core.Config, error) {
 	cfg, diags := config.Parse("scrimplb", text)
 	if mistakes, _ := diags.Mistakes(); len(mistakes) > 0 {
 		keys := strings.NewReplacer("render.nginx.file", "load-balancer-config.generator-target", "render.nginx.", "-nginx-", "admin.socket", "-state")
@@ -85,7 +85,7 @@ func parseConfiguration(text []byte) (*roost.Config, error) {
 	cfg.Files = nil
 	for i := range cfg.Listeners {
 		if l := &cfg.Listeners[i]; l.Settings.RedirectPort == 0 {
-			l.TLS = &roost.TLS{} // only so that the status shows TLS
+			l.TLS = &core.TLS{} // only so that the status shows TLS
 		}
 	}
 	return cfg, nil
@@ -93,7 +93,7 @@ func parseConfiguration(text []byte) (*roost.Config, error) {
 
 type route struct {
 	name  string
-	pool  roost.ServiceID
+	pool  core.ServiceID
 	hosts []string // nil matches any host
 	rank  int      // highest first: exact names, then the longest wildcard, as in nginx
 }

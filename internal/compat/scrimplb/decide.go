@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 )
 
@@ -28,21 +28,21 @@ const (
 // outcome holds the applications to serve. Each is named like its pool, with its port as a prefix.
 type outcome struct {
 	apps.Outcome
-	ports map[roost.ServiceID]uint16
+	ports map[core.ServiceID]uint16
 }
 
 // decide selects the applications to serve. The outcome is the same on all balancers that have the
 // same free ports. As in nginx, names and domains are scoped by port.
 func decide(peers []peer, isFree func(port uint16) bool) *outcome {
-	o := &outcome{apps.Outcome{Nodes: map[roost.ServiceID][]roost.Node{}}, map[roost.ServiceID]uint16{}}
-	byPort := map[uint16][]roost.Announcer{}
+	o := &outcome{apps.Outcome{Nodes: map[core.ServiceID][]core.Node{}}, map[core.ServiceID]uint16{}}
+	byPort := map[uint16][]core.Announcer{}
 	for _, p := range peers {
-		member := roost.Member{ID: roost.MemberID(p.name), Addr: p.addr.String()}
+		member := core.Member{ID: core.MemberID(p.name), Addr: p.addr.String()}
 		for port, services := range p.services() {
-			byPort[port] = append(byPort[port], roost.Announcer{Member: member, Heard: p.lost.IsZero(), Services: services})
+			byPort[port] = append(byPort[port], core.Announcer{Member: member, Heard: p.lost.IsZero(), Services: services})
 		}
 	}
-	anyName := apps.NewRules(&roost.Config{Announced: []roost.AnnounceRule{{Domains: []string{"*"}}}})
+	anyName := apps.NewRules(&core.Config{Announced: []core.AnnounceRule{{Domains: []string{"*"}}}})
 	room := &limits{isFree: isFree}
 	httpsFirst := func(a, b uint16) int { return cmp.Compare(a-httpsPort, b-httpsPort) }
 	leftOut := 0
@@ -62,7 +62,7 @@ func decide(peers []peer, isFree func(port uint16) bool) *outcome {
 	return o
 }
 
-func (o *outcome) leftOut() (all []roost.LeftOut) {
+func (o *outcome) leftOut() (all []core.LeftOut) {
 	for i := range o.Status {
 		all = append(all, o.Status[i].LeftOut...)
 	}
@@ -71,11 +71,11 @@ func (o *outcome) leftOut() (all []roost.LeftOut) {
 
 // services converts a member's applications to announcements, grouped by listen-port. Invalid
 // applications are listed under port 0.
-func (p *peer) services() map[uint16][]roost.Announcement {
+func (p *peer) services() map[uint16][]core.Announcement {
 	if p.unreadable != nil {
-		return map[uint16][]roost.Announcement{0: {{Service: "everything", Mistake: "the announcement can't be read: " + p.unreadable.Error()}}}
+		return map[uint16][]core.Announcement{0: {{Service: "everything", Mistake: "the announcement can't be read: " + p.unreadable.Error()}}}
 	}
-	all := map[uint16][]roost.Announcement{}
+	all := map[uint16][]core.Announcement{}
 	var since int64
 	if !p.lost.IsZero() {
 		since = 1 // applications of reachable members win its domains
@@ -86,12 +86,12 @@ func (p *peer) services() map[uint16][]roost.Announcement {
 			mistake = cmp.Or(mistake, key+": "+fmt.Sprintf(format, args...))
 		})
 		if mistake != "" {
-			all[0] = append(all[0], roost.Announcement{Service: roost.ServiceID(cmp.Or(a.Name, "an application")), Mistake: mistake})
+			all[0] = append(all[0], core.Announcement{Service: core.ServiceID(cmp.Or(a.Name, "an application")), Mistake: mistake})
 			continue
 		}
-		all[c.listenPort] = append(all[c.listenPort], roost.Announcement{Service: roost.ServiceID(fmt.Sprintf("%d-%s", c.listenPort, c.name)),
+		all[c.listenPort] = append(all[c.listenPort], core.Announcement{Service: core.ServiceID(fmt.Sprintf("%d-%s", c.listenPort, c.name)),
 			Domains: append(c.hosts, c.patterns...), Protocol: c.protocol, Addr: netip.AddrPortFrom(p.addr.Addr(), c.port).String(),
-			Weight: roost.WeightOne, Since: since})
+			Weight: core.WeightOne, Since: since})
 	}
 	return all
 }
@@ -104,7 +104,7 @@ type limits struct {
 	servers, domains int
 }
 
-func (*limits) Check(*roost.Announcement) string { return "" }
+func (*limits) Check(*core.Announcement) string { return "" }
 
 func (*limits) Reach(domain, _ string) string {
 	if domain != anyHost && !isHost(strings.TrimPrefix(domain, "*.")) {

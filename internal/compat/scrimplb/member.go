@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -48,7 +48,7 @@ type Member struct {
 
 // Listen opens the gossip port. Gossip is encrypted if keys is not empty. The caller must call
 // Close.
-func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Member, err error) {
+func Listen(f *File, name string, keys []core.Secret, log *slog.Logger) (m *Member, err error) {
 	m = &Member{file: f, log: log, keyed: len(keys) > 0,
 		roster: roster{self: name, onLoopback: f.Bind.Addr().IsLoopback(), log: log, peers: map[string]peer{}}}
 	m.seeds, err = newSeeds(f, log)

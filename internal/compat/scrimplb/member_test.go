@@ -12,12 +12,12 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
 	"roost/internal/cluster/bucket/buckettest"
+	"roost/internal/core"
 )
 
 // listen opens a member on loopback. The port that the system picks for TCP may be taken for UDP.
-func listen(t *testing.T, name string, f File, keys ...roost.Secret) *Member {
+func listen(t *testing.T, name string, f File, keys ...core.Secret) *Member {
 	t.Helper()
 	f.Bind = netip.MustParseAddrPort("127.0.0.1:0")
 	for try := 0; ; try++ {
@@ -66,9 +66,9 @@ func TestBackendFindsItsBalancerInTheBucketAndStaysListedAfterItsEnd(t *testing.
 }
 
 func TestGossipKeyExcludesMembersWithoutIt(t *testing.T) {
-	key, other := roost.Secret(bytes.Repeat([]byte{1}, 32)), roost.Secret(bytes.Repeat([]byte{2}, 32))
+	key, other := core.Secret(bytes.Repeat([]byte{1}, 32)), core.Secret(bytes.Repeat([]byte{2}, 32))
 	lb := listen(t, "lb", File{LB: true}, key)
-	for i, keys := range [][]roost.Secret{nil, {other}, {key, other}} {
+	for i, keys := range [][]core.Secret{nil, {other}, {key, other}} {
 		name := fmt.Sprint("app", i)
 		listen(t, name, File{Applications: []Application{app(name)}}, keys...).join([]string{lb.list.LocalNode().Address()}, func(_ string, err error) {
 			if (err == nil) != (i == 2) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -61,7 +61,7 @@ func (r *roster) NotifyAlive(n *memberlist.Node) error {
 		return nil
 	}
 	switch ip, ok := netip.AddrFromSlice(n.Addr); {
-	case !ok || roost.Forbidden(ip):
+	case !ok || core.Forbidden(ip):
 		return errors.New("member address is link-local or a metadata service")
 	case ip.IsLoopback() && !r.onLoopback: // nginx would expose ports that are local to its machine
 		return errors.New("member address is loopback, but the local address is not")

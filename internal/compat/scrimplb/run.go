@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/format/human"
 	"roost/internal/serve"
 )
@@ -68,7 +68,7 @@ func Run(ctx context.Context, flags Flags, version string, stdout, stderr io.Wri
 	if err != nil {
 		return err
 	}
-	var keys []roost.Secret
+	var keys []core.Secret
 	if text := os.Getenv("ROOST_GOSSIP_KEY"); text != "" {
 		if keys, err = config.GossipKeys([]byte(text)); err != nil {
 			return fmt.Errorf("$ROOST_GOSSIP_KEY %w; 'roost keygen' generates a key", err)
@@ -143,8 +143,8 @@ func (r *runner) balancer(ctx context.Context, member *Member, signals <-chan os
 	defer remove()
 	var b *serve.Balancer
 	o := Options{State: state, Test: r.nginxTest, Reload: r.nginxReload, Stdout: r.stdout}
-	o.Status = func() roost.Status { return b.Status() }
-	o.List = func(ctx context.Context, l roost.Listing) error { return b.List(ctx, l) }
+	o.Status = func() core.Status { return b.Status() }
+	o.List = func(ctx context.Context, l core.Listing) error { return b.List(ctx, l) }
 	o.Configure = func(ctx context.Context) error {
 		if reload := b.Reload(ctx, serve.ByFile, false); !reload.OK {
 			return errors.New(human.Mistake(&reload.Errors[0]))
@@ -164,7 +164,7 @@ func (r *runner) balancer(ctx context.Context, member *Member, signals <-chan os
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	b, err = serve.Open(cfg, serve.Options{Version: r.version, LogTo: r.stderr, Load: lb.Load, Heard: lb.Heard, Describe: lb.Describe,
-		Listening: func([]roost.ListenerStatus) {
+		Listening: func([]core.ListenerStatus) {
 			r.log.Info("'roost status --socket " + cfg.Admin.Socket + "' shows this balancer")
 			wg.Go(func() { member.Run(ctx) })
 			wg.Go(func() { lb.Run(ctx) })

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/bucket"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
@@ -49,7 +49,7 @@ func newSeeds(f *File, log *slog.Logger) (s *seeds, err error) {
 		s.silent[f.Seed] = time.Time{}
 	case "s3":
 		key := strings.TrimLeft(f.Key, "/") // as scrimplb's client did
-		s.object, err = bucket.New(roost.BucketObject{Bucket: f.Bucket, Key: key, Region: f.Region})
+		s.object, err = bucket.New(core.BucketObject{Bucket: f.Bucket, Key: key, Region: f.Region})
 		if err != nil {
 			return nil, fmt.Errorf("provider-config: %w", err)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // transport wraps memberlist's transport to make its connections cancelable, so that a dead seed
@@ -22,7 +22,7 @@ type transport struct {
 func newTransport(sockets *memberlist.NetTransport) (_ transport, hangUp context.CancelFunc) {
 	ctx, hangUp := context.WithCancel(context.Background())
 	return transport{sockets, func(address string, timeout time.Duration) (net.Conn, error) {
-		if to, err := netip.ParseAddrPort(address); err != nil || roost.Forbidden(to.Addr()) { // memberlist has already resolved names
+		if to, err := netip.ParseAddrPort(address); err != nil || core.Forbidden(to.Addr()) { // memberlist has already resolved names
 			return nil, fmt.Errorf("%s is link-local or a metadata service", address)
 		}
 		c, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address)

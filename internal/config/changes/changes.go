@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxChanges limits the number of lines in a report, to keep it readable.
@@ -52,7 +52,7 @@ func valueText(v any) string {
 	switch v := v.(type) {
 	case string:
 		return v
-	case roost.PoolID:
+	case core.PoolID:
 		return string(v)
 	case bool:
 		return strconv.FormatBool(v)
@@ -71,16 +71,16 @@ func valueText(v any) string {
 
 // withoutEqualPools returns copies of two configurations without the pools that are identical in
 // both. Comparing a pool is much faster than describing it.
-func withoutEqualPools(was, now roost.Config) (_, _ *roost.Config) {
-	before, equal := make(map[roost.PoolID]*roost.Pool, len(was.Pools)), make(map[roost.PoolID]bool, len(was.Pools))
+func withoutEqualPools(was, now core.Config) (_, _ *core.Config) {
+	before, equal := make(map[core.PoolID]*core.Pool, len(was.Pools)), make(map[core.PoolID]bool, len(was.Pools))
 	for i := range was.Pools {
 		before[was.Pools[i].ID] = &was.Pools[i]
 	}
 	for i := range now.Pools {
 		equal[now.Pools[i].ID] = reflect.DeepEqual(before[now.Pools[i].ID], &now.Pools[i])
 	}
-	for _, c := range []*roost.Config{&was, &now} {
-		var differing []roost.Pool
+	for _, c := range []*core.Config{&was, &now} {
+		var differing []core.Pool
 		for i := range c.Pools {
 			if !equal[c.Pools[i].ID] {
 				differing = append(differing, c.Pools[i])
@@ -93,7 +93,7 @@ func withoutEqualPools(was, now roost.Config) (_, _ *roost.Config) {
 
 // Between returns one line for each difference between two configurations: an added part, a removed
 // part, or a changed setting.
-func Between(was, now *roost.Config) []string {
+func Between(was, now *core.Config) []string {
 	was, now = withoutEqualPools(*was, *now)
 	before, after := map[string]part{}, map[string]bool{}
 	wasParts := parts(was, true)
@@ -168,7 +168,7 @@ func without(list, other []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return in[s] })
 }
 
-func routeNames(c *roost.Config) (names []string) {
+func routeNames(c *core.Config) (names []string) {
 	for _, r := range c.Routes {
 		names = append(names, r.Name)
 	}
@@ -181,7 +181,7 @@ func sameOrder(a, b []string) bool {
 }
 
 // parts lists a configuration's parts. Listeners are identified by address, as their sockets are.
-func parts(c *roost.Config, withNodes bool) []part {
+func parts(c *core.Config, withNodes bool) []part {
 	g := &c.Gossip
 	var keys []string
 	for _, k := range g.Keys {
@@ -259,10 +259,10 @@ func parts(c *roost.Config, withNodes bool) []part {
 }
 
 // tracing lists the tracing settings, showing only fingerprints of values that may be secret.
-func tracing(t *roost.Tracing) []setting {
+func tracing(t *core.Tracing) []setting {
 	endpoint, headers := "off", ""
 	if u, err := url.Parse(t.Endpoint); err == nil && t.Endpoint != "" {
-		endpoint = fmt.Sprintf("%s://%s%s (%s)", u.Scheme, u.Host, u.Path, roost.Secret(t.Endpoint).Fingerprint())
+		endpoint = fmt.Sprintf("%s://%s%s (%s)", u.Scheme, u.Host, u.Path, core.Secret(t.Endpoint).Fingerprint())
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Headers)) {
 		headers += fmt.Sprintf(", %s (%s)", name, t.Headers[name].Fingerprint())
@@ -275,7 +275,7 @@ func tracing(t *roost.Tracing) []setting {
 		"resource attributes", strings.Join(resource, ", "))
 }
 
-func tlsSettings(t *roost.TLS) []setting {
+func tlsSettings(t *core.TLS) []setting {
 	if t == nil {
 		return settings("tls", "off", "tls.certificates", "", "tls.min_version", "", "tls.client_auth", "", "tls.client_ca", "", "tls.client_crl", "", "tls.ciphers", "", "tls.ticket_keys", "")
 	}
@@ -296,12 +296,12 @@ func tlsSettings(t *roost.TLS) []setting {
 		"tls.client_crl", t.ClientCRL, "tls.ciphers", ciphers, "tls.ticket_keys", t.TicketKeys)
 }
 
-func acmeSettings(t *roost.TLS) []setting {
-	a, on := &roost.ACME{}, t != nil && t.ACME != nil
+func acmeSettings(t *core.TLS) []setting {
+	a, on := &core.ACME{}, t != nil && t.ACME != nil
 	if on {
 		a = t.ACME
 	}
-	fingerprint := func(s roost.Secret) string {
+	fingerprint := func(s core.Secret) string {
 		if s == nil {
 			return ""
 		}
@@ -312,7 +312,7 @@ func acmeSettings(t *roost.TLS) []setting {
 		"tls.acme.account_key", fingerprint(a.AccountKey), "tls.acme.balancer_key", fingerprint(a.BalancerKey))
 }
 
-func fallback(s *roost.PoolSettings) string {
+func fallback(s *core.PoolSettings) string {
 	if s.NoTry {
 		return "refuse"
 	}
@@ -321,7 +321,7 @@ func fallback(s *roost.PoolSettings) string {
 
 // describeNodeTLS describes a pool's TLS settings for nodes. The contents of the files are
 // represented by a digest.
-func describeNodeTLS(t *roost.NodeTLS) string {
+func describeNodeTLS(t *core.NodeTLS) string {
 	if t == nil {
 		return "off"
 	}
@@ -335,7 +335,7 @@ func version(v uint16) string {
 	return fmt.Sprintf("1.%d", v-0x0301) // crypto/tls numbers versions from 0x0301 for TLS 1.0
 }
 
-func listenerSettings(s *roost.ListenerSettings) []setting {
+func listenerSettings(s *core.ListenerSettings) []setting {
 	http2 := fmt.Sprint(s.HTTP2)
 	if s.HTTP2Only {
 		http2 = "only"
@@ -358,7 +358,7 @@ func listenerSettings(s *roost.ListenerSettings) []setting {
 		"request_headers", headerTexts(s.Headers.Request), "response_headers", headerTexts(s.Headers.Response), "error_page", contentText(s.ErrorPage))
 }
 
-func routeSettings(s []setting, r *roost.Route, listeners []string) []setting {
+func routeSettings(s []setting, r *core.Route, listeners []string) []setting {
 	m := &r.Match
 	var keys []string
 	for i := range r.Keys {
@@ -373,7 +373,7 @@ func routeSettings(s []setting, r *roost.Route, listeners []string) []setting {
 }
 
 // verifiers returns the fingerprints of the public keys and secrets that verify a route's JWTs.
-func verifiers(r *roost.Route) (fingerprints []string) {
+func verifiers(r *core.Route) (fingerprints []string) {
 	for i := range r.Keys {
 		for _, op := range r.Keys[i].Ops {
 			if keys, ok := op.Verify.(interface{ Fingerprint() string }); ok {
@@ -384,7 +384,7 @@ func verifiers(r *roost.Route) (fingerprints []string) {
 	return slices.Compact(fingerprints)
 }
 
-func keyText(k *roost.KeyProgram) string {
+func keyText(k *core.KeyProgram) string {
 	text := k.Text
 	if k.Regexp != nil {
 		text += fmt.Sprintf(" by %v", k.Regexp)
@@ -396,7 +396,7 @@ func keyText(k *roost.KeyProgram) string {
 		text += ", in lower case"
 	}
 	for i := range k.Ops {
-		if op := &k.Ops[i]; op.From == roost.FromJWT {
+		if op := &k.Ops[i]; op.From == core.FromJWT {
 			if text += fmt.Sprintf(" of the token in %s%s", op.Field, op.Token.Name); op.Verify == nil {
 				text += ", unverified"
 			}
@@ -406,12 +406,12 @@ func keyText(k *roost.KeyProgram) string {
 }
 
 // sameSettings reports whether two pools differ at most in their names, nodes and pins.
-func sameSettings(a, b roost.Pool) bool {
+func sameSettings(a, b core.Pool) bool {
 	b.ID, b.Intent.Nodes, b.Sources, b.Intent.Pins = a.ID, a.Intent.Nodes, a.Sources, a.Intent.Pins
 	return reflect.DeepEqual(&a, &b)
 }
 
-func poolSettings(p *roost.Pool) []setting {
+func poolSettings(p *core.Pool) []setting {
 	in, h, s := &p.Intent, &p.Health, &p.Settings
 	list := settings(
 		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "remember", s.Remember, "fallback", fallback(s), "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
@@ -427,13 +427,13 @@ func poolSettings(p *roost.Pool) []setting {
 }
 
 // appendPoolParts appends the parts of a pool, whose own settings are given.
-func appendPoolParts(ps []part, p *roost.Pool, own []setting, withNodes bool) []part {
+func appendPoolParts(ps []part, p *core.Pool, own []setting, withNodes bool) []part {
 	name, in := "pool "+string(p.ID), &p.Intent
 	ps = append(ps, part{name, own})
 	for i := 0; withNodes && i < len(in.Nodes); i++ {
 		n := &in.Nodes[i]
 		ps = append(ps, part{fmt.Sprintf("%s: node %s", name, n.ID),
-			settings("address", n.Addr, "zone", n.Zone, "weight", float64(n.Weight)/roost.WeightOne, "ports", portList(n.Ports), "public", n.Public)})
+			settings("address", n.Addr, "zone", n.Zone, "weight", float64(n.Weight)/core.WeightOne, "ports", portList(n.Ports), "public", n.Public)})
 	}
 	for _, s := range p.Sources {
 		ps = append(ps, part{fmt.Sprintf("%s: nodes from %s", name, s), nil})
@@ -476,7 +476,7 @@ func isLocal(s setting) bool {
 }
 
 // Service returns a digest of the settings that all balancers of a cluster should have in common.
-func Service(c *roost.Config) roost.Digest {
+func Service(c *core.Config) core.Digest {
 	h := sha256.New()
 	var name, lines []byte
 	for _, p := range parts(c, false) { // balancers merge their node lists
@@ -493,7 +493,7 @@ func Service(c *roost.Config) roost.Digest {
 			h.Write(lines)
 		}
 	}
-	return roost.Digest(h.Sum(nil))
+	return core.Digest(h.Sum(nil))
 }
 
 // appendQuoted appends s as formatted by %q, and then end.

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 )
 
-func parse(t *testing.T, text string) *roost.Config {
+func parse(t *testing.T, text string) *core.Config {
 	t.Helper()
 	cfg, diags := config.Parse(t.TempDir()+"/roost.yaml", []byte(text))
 	if diags.Failed() {
@@ -77,9 +77,9 @@ log: { level: debug }
 }
 
 func TestLongChangeListIsTruncated(t *testing.T) {
-	was, now := &roost.Config{Pools: []roost.Pool{{ID: "p"}}}, &roost.Config{Pools: []roost.Pool{{ID: "p"}}}
+	was, now := &core.Config{Pools: []core.Pool{{ID: "p"}}}, &core.Config{Pools: []core.Pool{{ID: "p"}}}
 	for i := range 1000 {
-		now.Pools[0].Intent.Nodes = append(now.Pools[0].Intent.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprint(i))})
+		now.Pools[0].Intent.Nodes = append(now.Pools[0].Intent.Nodes, core.Node{ID: core.NodeID(fmt.Sprint(i))})
 	}
 	got := Between(was, now)
 	if len(got) != maxChanges+1 || got[maxChanges] != "and 800 more" {
@@ -88,7 +88,7 @@ func TestLongChangeListIsTruncated(t *testing.T) {
 }
 
 func TestLongListsShowOnlyTheDifference(t *testing.T) {
-	file := func(hosts ...string) *roost.Config {
+	file := func(hosts ...string) *core.Config {
 		for i := range 1000 {
 			hosts = append(hosts, fmt.Sprintf("shop%d.example.com", i))
 		}
@@ -133,7 +133,7 @@ func TestSettingsMissingInReleasedDigestsAreStillInTheDiff(t *testing.T) {
 	if err := os.WriteFile(gossipKey, []byte(base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{1}, 32))), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	load := func(secret, homes string) *roost.Config {
+	load := func(secret, homes string) *core.Config {
 		file := filepath.Join(t.TempDir(), "secret")
 		if err := os.WriteFile(file, []byte(strings.Repeat(secret, 8)), 0o600); err != nil {
 			t.Fatal(err)
@@ -146,7 +146,7 @@ announced: [ { domains: example.com, pool: { pins: { k: { homes: %[2]s } } } } ]
 `, file, homes, gossipKey))
 	}
 	was := load("hush1", "2")
-	for want, now := range map[string]*roost.Config{
+	for want, now := range map[string]*core.Config{
 		`^$`: load("hush1", "2"),
 		`^route r: key.verify \[\w{12}\] → \[\w{12}\]$`:  load("hush2", "2"),
 		`^announced example.com: pool.pins .*2. → .*3.$`: load("hush1", "3"),

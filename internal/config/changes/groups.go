@@ -11,16 +11,16 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // lookupTexts caches the descriptions of lookups, because many routes may share one file with
 // millions of lines.
-type lookupTexts map[*roost.Lookup]string
+type lookupTexts map[*core.Lookup]string
 
 // text describes a lookup. It omits the file name and the URL's secrets, which may differ between
 // balancers.
-func (known lookupTexts) text(l *roost.Lookup) string {
+func (known lookupTexts) text(l *core.Lookup) string {
 	if l.URL != "" {
 		return fmt.Sprintf("%s (timeout %s, cache %s)", publicPart(l.URL), l.Timeout, l.Cache)
 	}
@@ -47,7 +47,7 @@ func publicPart(text string) string {
 }
 
 // routeGroups appends a route's settings for device groups.
-func routeGroups(s []setting, r *roost.Route, known lookupTexts) []setting {
+func routeGroups(s []setting, r *core.Route, known lookupTexts) []setting {
 	var lookups, files, urls []string
 	for i := range r.Keys {
 		if l := r.Keys[i].Lookup; l != nil {
@@ -72,7 +72,7 @@ func routeGroups(s []setting, r *roost.Route, known lookupTexts) []setting {
 		"redirect_to_node", redirect, "redirect_to_node.balancer", balancer, "secrets in URLs", secrets)
 }
 
-func redirectText(c *roost.Redirect) string {
+func redirectText(c *core.Redirect) string {
 	text := "auto"
 	if c.Ask != "" {
 		text = fmt.Sprintf("ask %s (timeout %s)", publicPart(c.Ask), c.Timeout)
@@ -86,7 +86,7 @@ func redirectText(c *roost.Redirect) string {
 }
 
 // poolGroups lists a pool's settings for device groups.
-func poolGroups(p *roost.Pool) []setting {
+func poolGroups(p *core.Pool) []setting {
 	var source []netip.Addr
 	if p.Settings.Source != nil {
 		source = *p.Settings.Source
@@ -101,11 +101,11 @@ func portList(ports map[string]uint16) (list []string) {
 	return list
 }
 
-func movesText(p *roost.Pool) string {
+func movesText(p *core.Pool) string {
 	const grace, remember = 30 * time.Second, 24 * time.Hour
-	var unwritten roost.MoveSettings
-	if p.Intent.Policy.Owner != roost.Shared && p.Service == "" {
-		unwritten = roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: remember}
+	var unwritten core.MoveSettings
+	if p.Intent.Policy.Owner != core.Shared && p.Service == "" {
+		unwritten = core.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: remember}
 	}
 	m := p.Settings.Moves
 	switch {

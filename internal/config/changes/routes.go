@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
 // routeActions appends the settings by which a route restricts, answers or changes requests.
-func routeActions(s []setting, r *roost.Route) []setting {
+func routeActions(s []setting, r *core.Route) []setting {
 	var respond, redirect, rewrite string
 	if reply := r.Reply; reply != nil {
 		if reply.Location != nil {
@@ -27,7 +27,7 @@ func routeActions(s []setting, r *roost.Route) []setting {
 		"request_headers", headerTexts(r.Headers.Request), "response_headers", headerTexts(r.Headers.Response))
 }
 
-func ratesText(rates []roost.Rate) string {
+func ratesText(rates []core.Rate) string {
 	var texts []string
 	for _, r := range rates {
 		texts = append(texts, rate.Describe(r))
@@ -35,7 +35,7 @@ func ratesText(rates []roost.Rate) string {
 	return strings.Join(texts, ", ")
 }
 
-func pathsText(m *roost.Match) string {
+func pathsText(m *core.Match) string {
 	if len(m.Paths) == 0 {
 		return m.Text
 	}
@@ -46,7 +46,7 @@ func pathsText(m *roost.Match) string {
 	return fmt.Sprint(texts)
 }
 
-func conditions(fields []roost.FieldMatch) (texts []string) {
+func conditions(fields []core.FieldMatch) (texts []string) {
 	for _, f := range fields {
 		text := f.Name + "=" + f.Exact
 		if f.Absent {
@@ -59,7 +59,7 @@ func conditions(fields []roost.FieldMatch) (texts []string) {
 
 // headerTexts describes header rules. Values appear as fingerprints, because they may be
 // credentials for the nodes.
-func headerTexts(rules []roost.HeaderRule) (texts []string) {
+func headerTexts(rules []core.HeaderRule) (texts []string) {
 	for _, rule := range rules {
 		text := rule.Name
 		if rule.Append {

@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/probe"
 	"roost/internal/plan/wire"
@@ -30,9 +30,9 @@ import (
 // Options configures an agent: the cluster to join, and the nodes and services to announce.
 type Options struct {
 	Cluster  string
-	Gossip   roost.Gossip
-	Pool     roost.PoolID
-	Nodes    []roost.Node
+	Gossip   core.Gossip
+	Pool     core.PoolID
+	Nodes    []core.Node
 	Memory   Gauge // memory usage of Nodes; nil if it is not reported
 	Services []config.AgentService
 	Files    []string      // files with more services, or directories of such files
@@ -66,7 +66,7 @@ func Run(ctx context.Context, o Options) error {
 	self, _ := netip.ParseAddrPort(cluster.Self().Addr) // gossip advertises only IP addresses
 	a := &announcer{o: &o, host: self.Addr(), local: local, programs: programs, check: probe.New(probe.Options{Version: o.Version}).Check}
 	a.publish = func(say control.Announcements) error {
-		var up []roost.ServiceID
+		var up []core.ServiceID
 		for _, s := range say.Services {
 			if s.Down == "" && s.Mistake == "" && s.Draining == 0 {
 				up = append(up, s.Service)
@@ -75,13 +75,13 @@ func Run(ctx context.Context, o Options) error {
 		replace(outcomes.announced, up)
 		return cluster.Tell(wire.Encode(say))
 	}
-	outcomes.ask = func(ctx context.Context, balancer roost.MemberID) ([]byte, error) {
+	outcomes.ask = func(ctx context.Context, balancer core.MemberID) ([]byte, error) {
 		return cluster.Ask(ctx, balancer, wire.Question{Announced: true}.Encode())
 	}
 	parts.Go(func() { outcomes.run(running) })
 	parts.Go(func() { a.run(running, files, ctx.Done()) })
 	parts.Go(func() {
-		reportMemory(running, &o, func(r []roost.MemoryReport) error { return cluster.Tell(wire.Encode(r)) })
+		reportMemory(running, &o, func(r []core.MemoryReport) error { return cluster.Tell(wire.Encode(r)) })
 	})
 
 	err = announceNodes(running, cluster, &o, ctx.Done())
@@ -106,7 +106,7 @@ func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 	}
 	o.Log.Info("draining nodes before the agent exits", "deadline", o.Drain)
 	now := uint64(time.Now().UnixNano())
-	err := listNodes(cluster, o, []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: now, By: o.Gossip.Member}}})
+	err := listNodes(cluster, o, []core.Hold{{Kind: core.Draining, Cause: "agent", Since: core.Stamp{Wall: now, By: o.Gossip.Member}}})
 	// Leaving makes balancers drop the nodes when the agent exits. Send it now, because a message
 	// sent at exit could be lost.
 	err = errors.Join(err, cluster.Tell(wire.Encode(control.State{Leaving: true})))
@@ -119,13 +119,13 @@ func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 
 // listNodes sends the nodes, with the given holds, to all balancers. It sends an empty list too,
 // because the previous process may have had nodes.
-func listNodes(cluster *gossip.Cluster, o *Options, holds []roost.Hold) error {
+func listNodes(cluster *gossip.Cluster, o *Options, holds []core.Hold) error {
 	var lists control.Lists
 	if nodes := slices.Clone(o.Nodes); len(nodes) > 0 {
 		for i := range nodes {
 			nodes[i].Holds = holds
 		}
-		lists.Listings = []roost.Listing{{Source: roost.Source{Kind: "agent", From: o.Gossip.Member}, Pool: o.Pool, Nodes: nodes}}
+		lists.Listings = []core.Listing{{Source: core.Source{Kind: "agent", From: o.Gossip.Member}, Pool: o.Pool, Nodes: nodes}}
 	}
 	return cluster.Tell(wire.Encode(lists))
 }

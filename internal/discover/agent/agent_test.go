@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/wire"
@@ -22,8 +22,8 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	said := make(chan any, 16)
 	runCtx, stopBalancer := context.WithCancel(t.Context())
-	balancer, err := gossip.New(gossip.Options{Self: roost.Member{ID: "lb", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}, Cluster: "test",
-		Bind: "127.0.0.1:0", Keys: [][]byte{key}, Told: func(_ roost.Member, topic string, body []byte) {
+	balancer, err := gossip.New(gossip.Options{Self: core.Member{ID: "lb", Incarnation: core.Incarnation{1}, Roles: core.Balancer}, Cluster: "test",
+		Bind: "127.0.0.1:0", Keys: [][]byte{key}, Told: func(_ core.Member, topic string, body []byte) {
 			if say, err := wire.Decode(topic, body); err == nil && say != nil {
 				said <- say
 			}
@@ -35,11 +35,11 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 	go func() { ended <- balancer.Run(runCtx) }()
 
 	ctx, stop := context.WithCancel(t.Context())
-	node := roost.Node{ID: "n", Addr: "127.0.0.1:80", Weight: roost.WeightOne, Ports: map[string]uint16{"mqtt": 1883}}
+	node := core.Node{ID: "n", Addr: "127.0.0.1:80", Weight: core.WeightOne, Ports: map[string]uint16{"mqtt": 1883}}
 	go func() {
-		ended <- Run(ctx, Options{Cluster: "test", Pool: "fn", Nodes: []roost.Node{node}, Drain: time.Second, Log: slog.New(slog.DiscardHandler),
+		ended <- Run(ctx, Options{Cluster: "test", Pool: "fn", Nodes: []core.Node{node}, Drain: time.Second, Log: slog.New(slog.DiscardHandler),
 			Memory: func() (float64, error) { return 0.5, nil },
-			Gossip: roost.Gossip{Member: "ag", Listen: "127.0.0.1:0", Join: []string{balancer.Self().Addr}, Keys: []roost.Secret{key}}})
+			Gossip: core.Gossip{Member: "ag", Listen: "127.0.0.1:0", Join: []string{balancer.Self().Addr}, Keys: []core.Secret{key}}})
 	}()
 	// await hears until it is so.
 	await := func(what string, so func(say any) bool) {
@@ -58,15 +58,15 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 	lists := func(drained bool) func(any) bool {
 		return func(say any) bool {
 			l, ok := say.(control.Lists)
-			return ok && len(l.Listings) == 1 && l.Listings[0].Pool == "fn" && l.Listings[0].Source == roost.Source{Kind: "agent", From: "ag"} &&
+			return ok && len(l.Listings) == 1 && l.Listings[0].Pool == "fn" && l.Listings[0].Source == core.Source{Kind: "agent", From: "ag"} &&
 				len(l.Listings[0].Nodes) == 1 && l.Listings[0].Nodes[0].Ports["mqtt"] == 1883 &&
-				l.Listings[0].Nodes[0].Addr == node.Addr && (roost.DutyOf(l.Listings[0].Nodes[0].Holds) == roost.DutyDraining) == drained
+				l.Listings[0].Nodes[0].Addr == node.Addr && (core.DutyOf(l.Listings[0].Nodes[0].Holds) == core.DutyDraining) == drained
 		}
 	}
 	there, half := false, false
 	await("the node is there and half full", func(say any) bool {
-		r, _ := say.([]roost.MemoryReport)
-		there, half = there || lists(false)(say), half || len(r) == 1 && r[0] == roost.MemoryReport{Pool: "fn", Node: "n", Used: 0.5}
+		r, _ := say.([]core.MemoryReport)
+		there, half = there || lists(false)(say), half || len(r) == 1 && r[0] == core.MemoryReport{Pool: "fn", Node: "n", Used: 0.5}
 		return there && half
 	})
 	stop()

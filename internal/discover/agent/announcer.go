@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/plan/apps"
 	"roost/internal/plan/control"
 )
@@ -36,11 +36,11 @@ type announcer struct {
 	host     netip.Addr // address at which balancers reach this machine
 	local    netip.Addr // this machine's own address, if host is a NAT address
 	programs *programs
-	check    func(context.Context, *roost.Target) (reason string, ok bool)
+	check    func(context.Context, *core.Target) (reason string, ok bool)
 	publish  func(control.Announcements) error
 
 	services  []*service
-	mistakes  []roost.Announcement
+	mistakes  []core.Announcement
 	changed   bool             // there are changes since the last announcement
 	published bool             // at least one announcement was sent
 	overdue   <-chan time.Time // ends the wait for first probes; nil if not waiting
@@ -151,7 +151,7 @@ func (a *announcer) dropDrained() {
 }
 
 func (a *announcer) runPrograms() {
-	var wanted []roost.Service
+	var wanted []core.Service
 	for _, s := range a.services {
 		if s.Command != nil {
 			wanted = append(wanted, s.Service)
@@ -169,13 +169,13 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 		case s.probing || len(s.Domains) == 0:
 		case s.Command != nil && problem != "":
 			a.setHealth(s, problem)
-		case s.Health.Kind == roost.HealthNone:
+		case s.Health.Kind == core.HealthNone:
 			a.setHealth(s, "")
 		default:
 			s.probing = true
 			// Do not probe over loopback: balancers cannot reach a program that listens only there.
 			at := netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.local, a.host), s.Address.Port())
-			target, wasDown := &roost.Target{Addr: at.String(), Settings: s.Health}, s.down != ""
+			target, wasDown := &core.Target{Addr: at.String(), Settings: s.Health}, s.down != ""
 			probes.Go(func() {
 				down, ok := a.confirm(ctx, target, wasDown)
 				select {
@@ -189,7 +189,7 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 
 // confirm probes until a result matches the service's previous state, or until enough consecutive
 // results confirm a change.
-func (a *announcer) confirm(ctx context.Context, t *roost.Target, wasDown bool) (down string, ok bool) {
+func (a *announcer) confirm(ctx context.Context, t *core.Target, wasDown bool) (down string, ok bool) {
 	for n := 1; ; n++ {
 		down, ok = a.check(ctx, t)
 		if !ok || (down != "") == wasDown || wasDown && n == rise || n == fall {
@@ -245,12 +245,12 @@ func (a *announcer) announceSoon() {
 }
 
 func (a *announcer) announce() {
-	var all []roost.Announcement
+	var all []core.Announcement
 	for _, s := range a.services {
 		if !s.hasHealth || len(s.Domains) == 0 {
 			continue
 		}
-		one := roost.Announcement{Service: s.ID, Domains: s.Domains, Protocol: s.Protocol, Key: s.Key, Addr: a.address(s), Weight: s.Weight,
+		one := core.Announcement{Service: s.ID, Domains: s.Domains, Protocol: s.Protocol, Key: s.Key, Addr: a.address(s), Weight: s.Weight,
 			Sleeps: s.Sleeps(), Since: s.since.UnixNano(), Down: s.down}
 		if !s.draining.IsZero() {
 			one.Draining = s.draining.UnixNano()

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 )
@@ -25,7 +25,7 @@ func startAnnouncer(t *testing.T) (ill *sync.Map, files chan reading, leave chan
 	published := make(chan string, 100)
 	o := &Options{Drain: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}
 	a := &announcer{o: o, host: netip.MustParseAddr("10.0.0.1"), programs: newPrograms(o),
-		check: func(_ context.Context, target *roost.Target) (string, bool) {
+		check: func(_ context.Context, target *core.Target) (string, bool) {
 			how, isIll := ill.Load(target.Addr)
 			if !isIll {
 				return "", true

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/watch"
 	"roost/internal/plan/apps"
 )
@@ -19,7 +19,7 @@ import (
 // reading is a snapshot of the services defined by flags and files.
 type reading struct {
 	services []config.AgentService
-	mistakes []roost.Announcement
+	mistakes []core.Announcement
 }
 
 // files reads the agent's service files.
@@ -94,7 +94,7 @@ func (f *files) read() reading {
 	}
 	mistake := func(file, text string) {
 		warn(file + ": " + text)
-		r.mistakes = append(r.mistakes, roost.Announcement{Service: roost.ServiceID(filepath.Base(file)), Mistake: text})
+		r.mistakes = append(r.mistakes, core.Announcement{Service: core.ServiceID(filepath.Base(file)), Mistake: text})
 	}
 	names := f.list(warn)
 	f.tokens = nil

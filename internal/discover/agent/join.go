@@ -8,24 +8,24 @@ import (
 	"net/netip"
 	"time"
 
-	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/seeds"
+	"roost/internal/core"
 )
 
 // join creates the agent's gossip member, which searches for peers once it runs. It returns a nil
 // cluster if ctx is done first. local is set only behind NAT, where the advertised address is not
 // this machine's own.
-func join(ctx context.Context, o *Options, members func([]roost.Member)) (_ *gossip.Cluster, local netip.Addr, _ error) {
+func join(ctx context.Context, o *Options, members func([]core.Member)) (_ *gossip.Cluster, local netip.Addr, _ error) {
 	g := &o.Gossip
-	member := gossip.Options{Self: roost.Member{ID: g.Member, Roles: roost.Agent, Version: o.Version}, Cluster: o.Cluster,
+	member := gossip.Options{Self: core.Member{ID: g.Member, Roles: core.Agent, Version: o.Version}, Cluster: o.Cluster,
 		Bind: g.Listen, Advertise: g.Advertise, Others: g.Join, Seeds: func(context.Context) []string { return g.Join }, Log: o.Log}
 	rand.Read(member.Self.Incarnation[:]) // never fails: crypto/rand crashes the process instead
 	for _, k := range g.Keys {
 		member.Keys = append(member.Keys, k)
 	}
 	joined := false
-	member.Members = func(all []roost.Member) {
+	member.Members = func(all []core.Member) {
 		members(all)
 		if !joined && len(all) > 1 && o.Lighten != nil {
 			joined = true

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/cgroup"
 )
 
@@ -77,14 +77,14 @@ func memoryAt(path string) (float64, error) {
 
 // reportMemory reports the nodes' memory usage until ctx is done. If the usage is unknown, it sends
 // an empty report, which replaces any from the previous process.
-func reportMemory(ctx context.Context, o *Options, publish func([]roost.MemoryReport) error) {
+func reportMemory(ctx context.Context, o *Options, publish func([]core.MemoryReport) error) {
 	const unknown = -1.0
 	published := unknown
 	report := func(used float64) {
-		reports := []roost.MemoryReport{}
+		reports := []core.MemoryReport{}
 		if published = used; used != unknown {
 			for _, n := range o.Nodes {
-				reports = append(reports, roost.MemoryReport{Pool: o.Pool, Node: n.ID, Used: math.Round(used*1000) / 1000})
+				reports = append(reports, core.MemoryReport{Pool: o.Pool, Node: n.ID, Used: math.Round(used*1000) / 1000})
 			}
 		}
 		if err := publish(reports); err != nil {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -20,7 +20,7 @@ func TestMemoryIsPublishedOnOnePercentChange(t *testing.T) {
 		readings := []float64{fails, 0.5, 0.504, 0.508, 0.512, fails, 0.512, 0.2, fails, fails, fails, fails, 0.2}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		o := &Options{Pool: "p", Nodes: []roost.Node{{ID: "n"}}, Log: slog.New(slog.DiscardHandler), Memory: func() (float64, error) {
+		o := &Options{Pool: "p", Nodes: []core.Node{{ID: "n"}}, Log: slog.New(slog.DiscardHandler), Memory: func() (float64, error) {
 			used := readings[0]
 			if readings = readings[1:]; len(readings) == 0 {
 				stop()
@@ -32,7 +32,7 @@ func TestMemoryIsPublishedOnOnePercentChange(t *testing.T) {
 		}}
 		var got []string
 		began := time.Now()
-		publish := func(r []roost.MemoryReport) error { got = append(got, fmt.Sprint(time.Since(began), r)); return nil }
+		publish := func(r []core.MemoryReport) error { got = append(got, fmt.Sprint(time.Since(began), r)); return nil }
 		reportMemory(ctx, o, publish)
 		o.Memory = NewGauge("off")
 		reportMemory(t.Context(), o, publish)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -24,15 +24,15 @@ const (
 // no access to the balancers.
 type outcomes struct {
 	log       *slog.Logger
-	ask       func(context.Context, roost.MemberID) ([]byte, error)
-	announced chan []roost.ServiceID // the services that are up, after each announcement
-	balancer  chan roost.MemberID    // a reachable balancer or "", after each membership change
+	ask       func(context.Context, core.MemberID) ([]byte, error)
+	announced chan []core.ServiceID // the services that are up, after each announcement
+	balancer  chan core.MemberID    // a reachable balancer or "", after each membership change
 
 	logged map[string]bool // messages from the last response, to avoid repeating them
 }
 
 func newOutcomes(log *slog.Logger) *outcomes {
-	return &outcomes{log: log, announced: make(chan []roost.ServiceID, 1), balancer: make(chan roost.MemberID, 1)}
+	return &outcomes{log: log, announced: make(chan []core.ServiceID, 1), balancer: make(chan core.MemberID, 1)}
 }
 
 // replace sends value on a channel of capacity one, discarding any unread value. Only one goroutine
@@ -46,9 +46,9 @@ func replace[T any](c chan T, value T) {
 }
 
 // setMembers is the callback for gossip.Options.Members.
-func (o *outcomes) setMembers(all []roost.Member) {
-	var id roost.MemberID
-	if i := slices.IndexFunc(all, func(m roost.Member) bool { return m.Roles&roost.Balancer != 0 }); i >= 0 {
+func (o *outcomes) setMembers(all []core.Member) {
+	var id core.MemberID
+	if i := slices.IndexFunc(all, func(m core.Member) bool { return m.Roles&core.Balancer != 0 }); i >= 0 {
 		id = all[i].ID
 	}
 	replace(o.balancer, id)
@@ -56,8 +56,8 @@ func (o *outcomes) setMembers(all []roost.Member) {
 
 // run polls a balancer for the status of the announcements until ctx is done.
 func (o *outcomes) run(ctx context.Context) {
-	var balancer roost.MemberID
-	var services []roost.ServiceID
+	var balancer core.MemberID
+	var services []core.ServiceID
 	var again <-chan time.Time
 	alone, wait := time.After(noBalancerWait), firstAskWait
 	for {
@@ -88,15 +88,15 @@ func (o *outcomes) run(ctx context.Context) {
 
 // check queries a balancer and logs any changes. It reports whether all services are served without
 // problems.
-func (o *outcomes) check(ctx context.Context, balancer roost.MemberID, services []roost.ServiceID) bool {
-	var all []roost.AnnouncedStatus
+func (o *outcomes) check(ctx context.Context, balancer core.MemberID, services []core.ServiceID) bool {
+	var all []core.AnnouncedStatus
 	body, err := o.ask(ctx, balancer)
 	if err != nil || json.Unmarshal(body, &all) != nil { // older releases do not support this query
 		return false
 	}
-	before, served, fine := o.logged, map[roost.ServiceID]bool{}, true
+	before, served, fine := o.logged, map[core.ServiceID]bool{}, true
 	o.logged = map[string]bool{}
-	report := func(level slog.Level, message string, id roost.ServiceID, name, value string) {
+	report := func(level slog.Level, message string, id core.ServiceID, name, value string) {
 		key := strings.Join([]string{message, string(id), value}, "\x00")
 		o.logged[key] = true
 		if !before[key] {
@@ -105,7 +105,7 @@ func (o *outcomes) check(ctx context.Context, balancer roost.MemberID, services 
 		fine = fine && level == slog.LevelInfo
 	}
 	for _, s := range all {
-		if slices.ContainsFunc(s.Nodes, func(n roost.AnnouncedNode) bool { return n.State == "up" }) {
+		if slices.ContainsFunc(s.Nodes, func(n core.AnnouncedNode) bool { return n.State == "up" }) {
 			served[s.ID] = true
 			report(slog.LevelInfo, "service is served", s.ID, "domains", strings.Join(s.Domains, ","))
 		}
@@ -121,5 +121,5 @@ func (o *outcomes) check(ctx context.Context, balancer roost.MemberID, services 
 			report(slog.LevelWarn, "the balancer reports a warning for the service", s.ID, "reason", warning)
 		}
 	}
-	return fine && !slices.ContainsFunc(services, func(id roost.ServiceID) bool { return !served[id] })
+	return fine && !slices.ContainsFunc(services, func(id core.ServiceID) bool { return !served[id] })
 }

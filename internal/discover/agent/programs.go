@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services"
 )
 
@@ -28,14 +28,14 @@ type programs struct {
 	services *services.Services
 	watchers sync.WaitGroup
 
-	wanted, running []roost.Service
-	refused         map[roost.ServiceID]string // errors by service; nil before the first call of run
+	wanted, running []core.Service
+	refused         map[core.ServiceID]string // errors by service; nil before the first call of run
 	retryAt         time.Time
 }
 
 func newPrograms(o *Options) *programs {
 	p := &programs{o: o}
-	p.services = services.New(&roost.Config{State: o.State}, services.Options{Version: o.Version, Log: o.Log,
+	p.services = services.New(&core.Config{State: o.State}, services.Options{Version: o.Version, Log: o.Log,
 		Go: func(_ string, f func(context.Context) error) func() {
 			ctx, stop := context.WithCancel(context.Background())
 			p.watchers.Go(func() { f(ctx) })
@@ -45,12 +45,12 @@ func newPrograms(o *Options) *programs {
 }
 
 // run makes the supervisor run the wanted services. It does nothing if they are already running.
-func (p *programs) run(wanted []roost.Service) {
+func (p *programs) run(wanted []core.Service) {
 	if p.refused != nil && reflect.DeepEqual(wanted, p.wanted) && (len(p.refused) == 0 || time.Now().Before(p.retryAt)) {
 		return
 	}
 	before := p.refused
-	p.wanted, p.refused, p.retryAt = wanted, map[roost.ServiceID]string{}, time.Now().Add(retryEvery)
+	p.wanted, p.refused, p.retryAt = wanted, map[core.ServiceID]string{}, time.Now().Add(retryEvery)
 	defer p.services.Watch()
 	if p.apply(wanted) == nil {
 		return
@@ -59,11 +59,11 @@ func (p *programs) run(wanted []roost.Service) {
 	// already runs.
 	if before == nil { // adopt services left by an agent that was killed
 		known := p.services.Known()
-		p.running = slices.DeleteFunc(slices.Clone(wanted), func(s roost.Service) bool {
-			return !slices.ContainsFunc(known, func(k roost.ServiceStatus) bool { return k.ID == s.ID })
+		p.running = slices.DeleteFunc(slices.Clone(wanted), func(s core.Service) bool {
+			return !slices.ContainsFunc(known, func(k core.ServiceStatus) bool { return k.ID == s.ID })
 		})
 	}
-	p.apply(slices.DeleteFunc(slices.Clone(p.running), func(s roost.Service) bool { return !slices.ContainsFunc(wanted, named(s.ID)) }))
+	p.apply(slices.DeleteFunc(slices.Clone(p.running), func(s core.Service) bool { return !slices.ContainsFunc(wanted, named(s.ID)) }))
 	for _, s := range wanted {
 		if i := slices.IndexFunc(p.running, named(s.ID)); i >= 0 && reflect.DeepEqual(p.running[i], s) {
 			continue
@@ -77,13 +77,13 @@ func (p *programs) run(wanted []roost.Service) {
 	}
 }
 
-func named(id roost.ServiceID) func(roost.Service) bool {
-	return func(s roost.Service) bool { return s.ID == id }
+func named(id core.ServiceID) func(core.Service) bool {
+	return func(s core.Service) bool { return s.ID == id }
 }
 
-func (p *programs) apply(all []roost.Service) error {
+func (p *programs) apply(all []core.Service) error {
 	// Apply has its own timeout.
-	released, err := p.services.Apply(context.Background(), &roost.Config{Services: all}, nil, func() {})
+	released, err := p.services.Apply(context.Background(), &core.Config{Services: all}, nil, func() {})
 	for _, s := range released {
 		s.Listener.Close()
 	}
@@ -94,8 +94,8 @@ func (p *programs) apply(all []roost.Service) error {
 }
 
 // problems returns, for each program that is not accepting connections, the reason.
-func (p *programs) problems() map[roost.ServiceID]string {
-	problems := map[roost.ServiceID]string{}
+func (p *programs) problems() map[core.ServiceID]string {
+	problems := map[core.ServiceID]string{}
 	for _, s := range p.services.Known() {
 		if s.Refusing {
 			problems[s.ID] = s.Problem

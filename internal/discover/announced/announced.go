@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 )
 
 // Services holds the announced services of one balancer. Create it with New.
@@ -35,16 +35,16 @@ type Services struct {
 type served struct {
 	*config.Extended
 	base  *config.Base
-	cfg   *roost.Config
+	cfg   *core.Config
 	until time.Time // next expiry for services of departed agents; zero if none
 }
 
 // Update is a configuration with the announced services added. It has no effect on Services until
 // it is committed.
 type Update struct {
-	Config   *roost.Config
-	Listings []roost.Listing // node lists that changed since the last commit
-	Changed  bool            // false if control needs no update; the status may still have changed
+	Config   *core.Config
+	Listings []core.Listing // node lists that changed since the last commit
+	Changed  bool           // false if control needs no update; the status may still have changed
 
 	next *served
 }
@@ -53,14 +53,14 @@ type Update struct {
 func New(log *slog.Logger) *Services {
 	s := &Services{log: log, changed: make(chan struct{}, 1)}
 	s.announcers.Store(new(announcers))
-	none := &roost.Config{}
+	none := &core.Config{}
 	s.served.Store(&served{Extended: config.NewBase(none).Extend(nil), cfg: none})
 	return s
 }
 
 // Take replaces the current announcements and signals Changed. It does not block, and must not be
 // called concurrently.
-func (s *Services) Take(all []roost.Announcer) {
+func (s *Services) Take(all []core.Announcer) {
 	s.announcers.Store(s.announcers.Load().next(all, time.Now()))
 	select {
 	case s.changed <- struct{}{}:
@@ -81,7 +81,7 @@ func (s *Services) Expired() <-chan time.Time {
 
 // Extend extends cfg with the announced services that its rules allow. The update is always marked
 // as changed.
-func (s *Services) Extend(cfg *roost.Config) Update { return s.extend(config.NewBase(cfg)) }
+func (s *Services) Extend(cfg *core.Config) Update { return s.extend(config.NewBase(cfg)) }
 
 // Refresh applies the current announcements to the last committed configuration. It returns false
 // if there is none yet.
@@ -112,8 +112,8 @@ func (s *Services) Commit(u Update) {
 	s.logChanges(was.Status, u.next.Status)
 }
 
-func (s *Services) logChanges(was, now []roost.AnnouncedStatus) {
-	before := map[roost.ServiceID]roost.AnnouncedStatus{}
+func (s *Services) logChanges(was, now []core.AnnouncedStatus) {
+	before := map[core.ServiceID]core.AnnouncedStatus{}
 	for _, a := range was {
 		before[a.ID] = a
 	}
@@ -147,7 +147,7 @@ func (s *Services) logChanges(was, now []roost.AnnouncedStatus) {
 }
 
 // Config returns the configuration that is served.
-func (s *Services) Config() *roost.Config { return s.served.Load().cfg }
+func (s *Services) Config() *core.Config { return s.served.Load().cfg }
 
 // Effective returns the configuration that is served, as YAML.
 func (s *Services) Effective() []byte { return s.served.Load().Effective() }

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -50,7 +50,7 @@ func serving(t *testing.T) (*Services, func() string) {
 	return s, func() string {
 		update, _ := s.Refresh()
 		s.Commit(update)
-		var status roost.Status
+		var status core.Status
 		s.Describe(&status)
 		var all []string
 		for _, a := range status.Announced {
@@ -60,28 +60,28 @@ func serving(t *testing.T) (*Services, func() string) {
 	}
 }
 
-func announcer(member roost.MemberID, service roost.ServiceID, heard bool) roost.Announcer {
-	return roost.Announcer{Member: roost.Member{ID: member, Addr: "10.0.0.1:7946"}, Heard: heard,
-		Services: []roost.Announcement{{Service: service, Domains: []string{string(service) + ".test"}, Protocol: "http", Addr: "10.0.0.1:3000", Weight: roost.WeightOne}}}
+func announcer(member core.MemberID, service core.ServiceID, heard bool) core.Announcer {
+	return core.Announcer{Member: core.Member{ID: member, Addr: "10.0.0.1:7946"}, Heard: heard,
+		Services: []core.Announcement{{Service: service, Domains: []string{string(service) + ".test"}, Protocol: "http", Addr: "10.0.0.1:3000", Weight: core.WeightOne}}}
 }
 
 func TestAddressOfASilentAgentLeavesWhenAnotherServiceHasIt(t *testing.T) {
 	s, describe := serving(t)
-	s.Take([]roost.Announcer{announcer("old", "shop", false)})
+	s.Take([]core.Announcer{announcer("old", "shop", false)})
 	if got := describe(); got != "shop served" {
 		t.Errorf("while the agent is only silent: %s", got)
 	}
-	s.Take([]roost.Announcer{announcer("old", "shop", false), announcer("new", "blog", true)})
+	s.Take([]core.Announcer{announcer("old", "shop", false), announcer("new", "blog", true)})
 	if got := describe(); got != "blog served, shop down" {
 		t.Errorf("after the address was taken: %s", got)
 	}
 	successor := announcer("new", "blog", false)
 	successor.Services[0].Since++
-	s.Take([]roost.Announcer{announcer("old", "shop", false), successor})
+	s.Take([]core.Announcer{announcer("old", "shop", false), successor})
 	if got := describe(); got != "blog served, shop down" {
 		t.Errorf("after the new agent fell silent too: %s", got)
 	}
-	s.Take([]roost.Announcer{announcer("old", "shop", true), announcer("new", "blog", true)})
+	s.Take([]core.Announcer{announcer("old", "shop", true), announcer("new", "blog", true)})
 	if got := describe(); got != "blog served, shop served" {
 		t.Errorf("with two living agents for one program: %s", got)
 	}
@@ -95,7 +95,7 @@ func TestServiceOutlivesItsLastAgent(t *testing.T) {
 		rejected.Service, rejected.Protocol = "odd", "gopher"
 		ending.Services = append(ending.Services, rejected)
 		ending.Services[0].Draining, ending.Services[1].Draining = 1, 1
-		s.Take([]roost.Announcer{ending})
+		s.Take([]core.Announcer{ending})
 		s.Take(nil)
 		began := time.Now()
 		for _, step := range []struct {
@@ -115,12 +115,12 @@ func TestServiceOutlivesItsLastAgent(t *testing.T) {
 
 func TestStatusHasHealthChecksAndMissingCertificates(t *testing.T) {
 	s, describe := serving(t)
-	s.Take([]roost.Announcer{announcer("app1", "shop", false)})
+	s.Take([]core.Announcer{announcer("app1", "shop", false)})
 	describe()
 	for name, warnings := range map[string]int{"*.test": 0, "SHOP.test": 0, "blog.test": 1} {
-		status := roost.Status{
-			Pools:     []roost.PoolStatus{{ID: "shop", Nodes: []roost.NodeStatus{{Address: "10.0.0.1:3000", Verdict: roost.Dead.String()}}}},
-			Listeners: []roost.ListenerStatus{{Name: s.Config().Listeners[0].Name, Certificates: []roost.CertStatus{{Names: []string{name}}}}},
+		status := core.Status{
+			Pools:     []core.PoolStatus{{ID: "shop", Nodes: []core.NodeStatus{{Address: "10.0.0.1:3000", Verdict: core.Dead.String()}}}},
+			Listeners: []core.ListenerStatus{{Name: s.Config().Listeners[0].Name, Certificates: []core.CertStatus{{Names: []string{name}}}}},
 		}
 		s.Describe(&status)
 		if a := status.Announced[0]; a.State != "down" || a.Nodes[0].State != "down" || len(a.Warnings) != warnings {

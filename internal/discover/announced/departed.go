@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -18,18 +18,18 @@ const (
 
 // announcers holds the current announcements, and those of agents that exited recently.
 type announcers struct {
-	current  []roost.Announcer
+	current  []core.Announcer
 	departed []departure
 }
 
 type departure struct {
-	roost.Announcer
+	core.Announcer
 	at time.Time
 }
 
 // next returns the state after a change of the current announcements.
-func (a *announcers) next(current []roost.Announcer, now time.Time) *announcers {
-	members, services := map[roost.MemberID]bool{}, map[roost.ServiceID]bool{}
+func (a *announcers) next(current []core.Announcer, now time.Time) *announcers {
+	members, services := map[core.MemberID]bool{}, map[core.ServiceID]bool{}
 	for _, c := range current {
 		members[c.Member.ID] = true
 		for i := range c.Services {
@@ -49,7 +49,7 @@ func (a *announcers) next(current []roost.Announcer, now time.Time) *announcers 
 		}
 		// Keep only draining services, which indicate a graceful shutdown. The others timed out
 		// after their agent was long unreachable, or were removed on request.
-		d.Services = slices.DeleteFunc(slices.Clone(d.Services), func(s roost.Announcement) bool { return s.Draining == 0 || services[s.Service] })
+		d.Services = slices.DeleteFunc(slices.Clone(d.Services), func(s core.Announcement) bool { return s.Draining == 0 || services[s.Service] })
 		d.Heard = false
 		if len(d.Services) > 0 {
 			next.departed = append(next.departed, d)
@@ -60,7 +60,7 @@ func (a *announcers) next(current []roost.Announcer, now time.Time) *announcers 
 
 // at returns the announcements in effect at now, and the time when they next change, or zero if
 // they do not.
-func (a *announcers) at(now time.Time) (all []roost.Announcer, change time.Time) {
+func (a *announcers) at(now time.Time) (all []core.Announcer, change time.Time) {
 	all = slices.Clip(a.current)
 	for _, d := range a.departed {
 		next := d.at.Add(keepNodes)
@@ -87,13 +87,13 @@ func (a *announcers) at(now time.Time) (all []roost.Announcer, change time.Time)
 
 // withoutOldRejections removes the rejected announcements of agents that have exited, since they no
 // longer need attention.
-func (a *announcers) withoutOldRejections(all []roost.AnnouncedStatus) []roost.AnnouncedStatus {
-	ended := map[roost.MemberID]bool{}
+func (a *announcers) withoutOldRejections(all []core.AnnouncedStatus) []core.AnnouncedStatus {
+	ended := map[core.MemberID]bool{}
 	for _, d := range a.departed {
 		ended[d.Member.ID] = true
 	}
 	for i := range all {
-		all[i].LeftOut = slices.DeleteFunc(all[i].LeftOut, func(l roost.LeftOut) bool { return ended[l.From] })
+		all[i].LeftOut = slices.DeleteFunc(all[i].LeftOut, func(l core.LeftOut) bool { return ended[l.From] })
 	}
-	return slices.DeleteFunc(all, func(s roost.AnnouncedStatus) bool { return len(s.Nodes)+len(s.LeftOut) == 0 })
+	return slices.DeleteFunc(all, func(s core.AnnouncedStatus) bool { return len(s.Nodes)+len(s.LeftOut) == 0 })
 }

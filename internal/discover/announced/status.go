@@ -6,19 +6,19 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Describe adds the announced services to status, taking into account the health check results and
 // listener certificates in it.
-func (s *Services) Describe(status *roost.Status) {
+func (s *Services) Describe(status *core.Status) {
 	served := s.served.Load()
 	if len(served.Status) == 0 {
 		return
 	}
-	pools := map[roost.ServiceID]*roost.PoolStatus{}
+	pools := map[core.ServiceID]*core.PoolStatus{}
 	for i := range status.Pools {
-		pools[roost.ServiceID(status.Pools[i].ID)] = &status.Pools[i]
+		pools[core.ServiceID(status.Pools[i].ID)] = &status.Pools[i]
 	}
 	warnings := missingCertWarnings(served.cfg, status.Listeners)
 	status.Announced = slices.Clone(served.Status)
@@ -31,10 +31,10 @@ func (s *Services) Describe(status *roost.Status) {
 	}
 }
 
-func markUnhealthy(a *roost.AnnouncedStatus, pool *roost.PoolStatus) {
+func markUnhealthy(a *core.AnnouncedStatus, pool *core.PoolStatus) {
 	reasons := map[string]string{}
 	for i := range pool.Nodes {
-		if n := &pool.Nodes[i]; n.Verdict == roost.Dead.String() {
+		if n := &pool.Nodes[i]; n.Verdict == core.Dead.String() {
 			reasons[n.Address] = cmp.Or(n.Reason, "it fails the balancer's health checks")
 		}
 	}
@@ -58,10 +58,10 @@ const maxWarnings = 10
 
 // missingCertWarnings returns a warning for each announced name that a TLS listener serves without
 // a matching certificate.
-func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) map[roost.ServiceID][]string {
-	warnings := map[roost.ServiceID][]string{}
+func missingCertWarnings(cfg *core.Config, listeners []core.ListenerStatus) map[core.ServiceID][]string {
+	warnings := map[core.ServiceID][]string{}
 	for _, l := range listeners {
-		at := slices.IndexFunc(cfg.Listeners, func(c roost.Listener) bool { return c.Name == l.Name })
+		at := slices.IndexFunc(cfg.Listeners, func(c core.Listener) bool { return c.Name == l.Name })
 		if at < 0 || l.Retired {
 			continue
 		}
@@ -76,7 +76,7 @@ func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) ma
 			}
 		}
 		for _, r := range cfg.Listeners[at].Routes {
-			id := roost.ServiceID(r.PoolID)
+			id := core.ServiceID(r.PoolID)
 			for i := range r.Match.HostCount() {
 				host := r.Match.HostAt(i)
 				if automatic && !strings.HasPrefix(host, "*") {

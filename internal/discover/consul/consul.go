@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 	"roost/internal/discover/rest"
 	"roost/internal/format/pki"
@@ -47,13 +47,13 @@ func NewLimits() *Limits {
 
 // Source discovers the instances of one Consul service.
 type Source struct {
-	conf   roost.NodeSource
+	conf   core.NodeSource
 	env    func(name string) string
 	limits *Limits
 }
 
 // New returns a source that queries the Consul agent at CONSUL_HTTP_ADDR, or else the local one.
-func New(conf roost.NodeSource, limits *Limits) *Source {
+func New(conf core.NodeSource, limits *Limits) *Source {
 	return &Source{conf: conf, env: os.Getenv, limits: limits}
 }
 

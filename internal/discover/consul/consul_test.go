@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/discovertest"
 )
 
@@ -71,7 +71,7 @@ func on(address string, port int, more string) string {
 
 func list(all ...string) string { return "[" + strings.Join(all, ",") + "]" }
 
-func serve(t *testing.T, a *agent, conf roost.NodeSource, env map[string]string) (*Source, *httptest.Server) {
+func serve(t *testing.T, a *agent, conf core.NodeSource, env map[string]string) (*Source, *httptest.Server) {
 	t.Helper()
 	a.changed = make(chan struct{})
 	server := httptest.NewServer(a)
@@ -89,7 +89,7 @@ func serve(t *testing.T, a *agent, conf roost.NodeSource, env map[string]string)
 func TestInstancesFollowConsul(t *testing.T) {
 	t.Parallel()
 	a := &agent{index: 7, instances: list(on("10.0.0.2", 80, ""), on("", 80, ""))}
-	s, server := serve(t, a, roost.NodeSource{Scheme: "consul", Name: "api", Query: "dc=eu&tag=v2"}, map[string]string{"CONSUL_HTTP_TOKEN": "secret", "CONSUL_NAMESPACE": "team"})
+	s, server := serve(t, a, core.NodeSource{Scheme: "consul", Name: "api", Query: "dc=eu&tag=v2"}, map[string]string{"CONSUL_HTTP_TOKEN": "secret", "CONSUL_NAMESPACE": "team"})
 	f := discovertest.Follow(t, s)
 	f.Await("at first", "10.0.0.2:80 10.0.0.9:80")
 	a.set(func() { a.index, a.instances = 8, list(on("10.0.0.3", 80, "")) })
@@ -129,7 +129,7 @@ func TestChangedAnswerWithSameIndexIsApplied(t *testing.T) {
 		fmt.Fprint(w, list(on("10.0.0.1", 80, "")))
 	}))
 	t.Cleanup(server.Close)
-	s := New(roost.NodeSource{Scheme: "consul", Name: "api"}, NewLimits())
+	s := New(core.NodeSource{Scheme: "consul", Name: "api"}, NewLimits())
 	s.env = func(name string) string { return map[string]string{"CONSUL_HTTP_ADDR": server.URL}[name] }
 	discovertest.Follow(t, s).Await("with the rights", "10.0.0.1:80")
 }
@@ -151,7 +151,7 @@ func TestChecksAndWeightsAreApplied(t *testing.T) {
 		if err := json.Unmarshal([]byte(test.instances), &all); err != nil {
 			t.Fatal(err)
 		}
-		if got := discovertest.Text(New(roost.NodeSource{Name: "api"}, NewLimits()).answer(all)); got != test.want {
+		if got := discovertest.Text(New(core.NodeSource{Name: "api"}, NewLimits()).answer(all)); got != test.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", test.instances, got, test.want)
 		}
 	}
@@ -175,7 +175,7 @@ func TestConsulEnvironmentVariablesAreUsed(t *testing.T) {
 		{map[string]string{"CONSUL_HTTP_ADDR": "ftp://a"}, "", "", "", "begins with ftp://"},
 		{map[string]string{"CONSUL_CACERT": file}, "http://127.0.0.1:8500", "", "", "has no certificate"},
 	} {
-		s := New(roost.NodeSource{}, NewLimits())
+		s := New(core.NodeSource{}, NewLimits())
 		s.env = func(name string) string { return test.env[name] }
 		server, err := s.agent()
 		if err != nil || test.fault != "" {
@@ -206,7 +206,7 @@ func TestManySourcesStayBelowTheConnectionLimitOfTheAgent(t *testing.T) {
 	limits := NewLimits()
 	var all []*discovertest.Followed
 	for range 300 {
-		s := New(roost.NodeSource{Scheme: "consul", Name: "api"}, limits)
+		s := New(core.NodeSource{Scheme: "consul", Name: "api"}, limits)
 		s.env = func(name string) string { return map[string]string{"CONSUL_HTTP_ADDR": server.URL}[name] }
 		all = append(all, discovertest.Follow(t, s))
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/discovertest"
 	"roost/internal/discover/nodelist"
 )
@@ -31,7 +31,7 @@ func (s *server) failNames(suffix string, code int) {
 func TestUnhealthyNodeCausesALookUpBeforeTheTTLEnds(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 600 A 10.0.0.1"}})
-	source := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
+	source := s.source(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
 	if a, err := source.lookUpAddresses(t.Context()); a.Expires != 30*time.Second {
 		t.Errorf("expires after %v, %v", a.Expires, err)
 	}
@@ -49,7 +49,7 @@ func TestStandbyTargetsAreUsedWhileAllBetterOnesAreUnhealthy(t *testing.T) {
 		records["SRV api."] = append(records["SRV api."], fmt.Sprintf("api. 5 SRV %d 1 80 %s.", max(i, 1), name))
 		records["A "+name+"."] = []string{fmt.Sprintf("%s. 5 A 10.0.0.%d", name, i)}
 	}
-	source := serve(t, records).source(roost.NodeSource{Scheme: "srv", Name: "api"})
+	source := serve(t, records).source(core.NodeSource{Scheme: "srv", Name: "api"})
 	unhealthy := map[string]bool{}
 	for i, want := range []int{2, 2, 3, 4, 4} {
 		if a, err := source.lookUpServices(t.Context()); len(a.Entries) != want {
@@ -64,7 +64,7 @@ func TestRefusedTargetDoesNotLoseTheOthers(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"SRV api.": {"api. 5 SRV 1 1 80 a.elsewhere.", "api. 5 SRV 1 1 80 b.internal."}, "A b.internal.": {"b.internal. 5 A 10.0.0.2"}})
 	s.failNames(".elsewhere.", dns.RcodeRefused)
-	a, err := s.source(roost.NodeSource{Scheme: "srv", Name: "api"}).lookUpServices(t.Context())
+	a, err := s.source(core.NodeSource{Scheme: "srv", Name: "api"}).lookUpServices(t.Context())
 	if got := entries(a); !strings.HasPrefix(got, "b.internal=10.0.0.2:80*1000 a.elsewhere ") || !strings.Contains(got, "REFUSED") {
 		t.Errorf("%s, %v", got, err)
 	}
@@ -75,7 +75,7 @@ func TestSearchGoesOnAfterAFailingDomain(t *testing.T) {
 	s := serve(t, map[string][]string{"A api.good.": {"api.good. 60 A 10.0.0.1"}})
 	s.failNames(".broken.", dns.RcodeServerFailure)
 	host, port, _ := net.SplitHostPort(s.address)
-	source := New(roost.NodeSource{Scheme: "dns", Name: "api", Port: "80"})
+	source := New(core.NodeSource{Scheme: "dns", Name: "api", Port: "80"})
 	source.resolvers = func() (*dns.ClientConfig, error) {
 		return &dns.ClientConfig{Servers: []string{host}, Port: port, Search: []string{".", "broken", "good"}, Ndots: 1, Timeout: 5, Attempts: 2}, nil
 	}

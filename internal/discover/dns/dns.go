@@ -24,7 +24,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 )
 
@@ -45,7 +45,7 @@ const (
 
 // Source discovers nodes from a name's address records (dns:) or SRV targets (srv:).
 type Source struct {
-	conf      roost.NodeSource
+	conf      core.NodeSource
 	resolvers func() (*dns.ClientConfig, error)
 	known     map[uint16][]string     // last known addresses, by record type
 	targets   map[string][]netip.Addr // last known addresses, by SRV target
@@ -74,7 +74,7 @@ func (s *Source) SetUnhealthy(addresses map[string]bool) {
 }
 
 // New returns a source that queries the server given in conf.Query, or else the system's resolvers.
-func New(conf roost.NodeSource) *Source {
+func New(conf core.NodeSource) *Source {
 	s := &Source{conf: conf, resolvers: systemResolvers, known: map[uint16][]string{}, changed: make(chan struct{}, 1)}
 	s.unhealthy.Store(new(map[string]bool))
 	s.failedAt.Store(new(time.Time))

@@ -13,7 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 )
 
@@ -92,7 +92,7 @@ func (s *server) set(f func()) {
 	f()
 }
 
-func (s *server) source(conf roost.NodeSource) *Source {
+func (s *server) source(conf core.NodeSource) *Source {
 	conf.Query = "server=" + s.address
 	return New(conf)
 }
@@ -123,7 +123,7 @@ func TestAddressesOfANameAreNodes(t *testing.T) {
 		"none.internal": "none.internal has no address in DNS 30s",
 		"apo.internal":  "DNS has no name apo.internal 30s",
 	} {
-		a, err := s.source(roost.NodeSource{Scheme: "dns", Name: name, Port: "80"}).lookUpAddresses(t.Context())
+		a, err := s.source(core.NodeSource{Scheme: "dns", Name: name, Port: "80"}).lookUpAddresses(t.Context())
 		if got := entries(a) + " " + a.Expires.String(); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", name, got, err, want)
 		}
@@ -147,7 +147,7 @@ func TestTargetsOfAServiceAreNodes(t *testing.T) {
 		"gone.internal":           "a.internal=10.0.0.1:80*1000 gone.internal is left out: it has no address in DNS 5s",
 		"off.internal":            "off.internal has no SRV record in DNS 5s",
 	} {
-		a, err := s.source(roost.NodeSource{Scheme: "srv", Name: name}).lookUpServices(t.Context())
+		a, err := s.source(core.NodeSource{Scheme: "srv", Name: name}).lookUpServices(t.Context())
 		if got := entries(a) + " " + a.Expires.String(); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", name, got, err, want)
 		}
@@ -162,7 +162,7 @@ func TestTruncatedUDPAnswerIsRetriedOverTCP(t *testing.T) {
 		records = append(records, fmt.Sprintf("api.internal. 60 A 10.0.1.%d", i))
 	}
 	s := serve(t, map[string][]string{"A api.internal.": records})
-	source := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
+	source := s.source(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
 	a, err := source.lookUpAddresses(t.Context())
 	if err != nil || len(a.Entries) != many {
 		t.Errorf("%d nodes, %v", len(a.Entries), err)
@@ -211,7 +211,7 @@ func TestSilentlyTruncatedAnswerIsRetriedOverTCP(t *testing.T) {
 		return true
 	}
 	s.set(func() { s.fault = fault })
-	source := s.source(roost.NodeSource{Scheme: "srv", Name: "api.service.consul"})
+	source := s.source(core.NodeSource{Scheme: "srv", Name: "api.service.consul"})
 	if a, err := source.lookUpServices(t.Context()); err != nil || len(a.Entries) != 50 {
 		t.Errorf("%d nodes, %v", len(a.Entries), err)
 	}
@@ -224,7 +224,7 @@ func TestSilentlyTruncatedAnswerIsRetriedOverTCP(t *testing.T) {
 func TestServerFailureIsAnErrorNotAnEmptyList(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 60 A 10.0.0.1"}, "AAAA api.internal.": {"api.internal. 60 AAAA 2001:db8::1"}})
-	source := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
+	source := s.source(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
 	refuse := func(kinds ...uint16) func(dns.ResponseWriter, *dns.Msg) bool {
 		return func(w dns.ResponseWriter, r *dns.Msg) bool {
 			if !slices.Contains(kinds, r.Question[0].Qtype) {
@@ -274,7 +274,7 @@ func TestUnansweredAAAAQueryCostsOneAttempt(t *testing.T) {
 		s.fault = func(_ dns.ResponseWriter, r *dns.Msg) bool { return r.Question[0].Qtype == dns.TypeAAAA }
 	})
 	host, port, _ := net.SplitHostPort(s.address)
-	source := New(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
+	source := New(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
 	source.resolvers = func() (*dns.ClientConfig, error) { // a second try would outlast the test's deadline
 		return &dns.ClientConfig{Servers: []string{host}, Port: port, Ndots: 1, Timeout: 3600, Attempts: 2}, nil
 	}
@@ -290,7 +290,7 @@ func TestSystemServersAndSearchListAreUsed(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"A api.default.svc.": {"api.default.svc. 60 A 10.0.0.1"}})
 	host, port, _ := net.SplitHostPort(s.address)
-	source := New(roost.NodeSource{Scheme: "dns", Name: "api", Port: "80"})
+	source := New(core.NodeSource{Scheme: "dns", Name: "api", Port: "80"})
 	source.resolvers = func() (*dns.ClientConfig, error) {
 		return &dns.ClientConfig{Servers: []string{host}, Port: port, Search: []string{"svc", "default.svc"}, Ndots: 5, Timeout: 5, Attempts: 2}, nil
 	}
@@ -306,7 +306,7 @@ func TestANameIsLookedUpAgainWhenItsAnswerExpires(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	var heard []string
-	err := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).Follow(ctx, func(a nodelist.Answer) {
+	err := s.source(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).Follow(ctx, func(a nodelist.Answer) {
 		if heard = append(heard, entries(a)); len(heard) == 2 {
 			stop()
 			return
@@ -326,7 +326,7 @@ func TestALookUpEndsWithItsContext(t *testing.T) {
 	s.set(func() {
 		s.fault = func(dns.ResponseWriter, *dns.Msg) bool { stop(); return true } // and never answers
 	})
-	err := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).Follow(ctx, func(nodelist.Answer) {})
+	err := s.source(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).Follow(ctx, func(nodelist.Answer) {})
 	if err == nil {
 		t.Error("Follow returned no error")
 	}
@@ -374,7 +374,7 @@ func TestDatagramCutAtAnyOffsetIsRetriedOverTCP(t *testing.T) {
 				return true
 			}
 		})
-		a, err := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).lookUpAddresses(t.Context())
+		a, err := s.source(core.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).lookUpAddresses(t.Context())
 		if got := entries(a); got != want || err != nil {
 			t.Errorf("without its last %d bytes: %s, %v", lost, got, err)
 		}

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 	"roost/internal/discover/rest"
 )
@@ -40,7 +40,7 @@ const (
 
 // Source discovers the containers that have a label.
 type Source struct {
-	conf  roost.NodeSource
+	conf  core.NodeSource
 	env   func(name string) string
 	reach func() (host string, known bool)
 	nets  func() []netip.Prefix
@@ -55,7 +55,7 @@ type Source struct {
 // New returns a source that queries the daemon at DOCKER_HOST, or else the local one. reach returns
 // the host at which other balancers reach this machine, or "" if there are none, and whether that
 // has been determined yet.
-func New(conf roost.NodeSource, reach func() (host string, known bool)) *Source {
+func New(conf core.NodeSource, reach func() (host string, known bool)) *Source {
 	return &Source{conf: conf, env: os.Getenv, reach: reach, nets: ownNetworks, again: listAgain}
 }
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/discovertest"
 	"roost/internal/discover/nodelist"
 	"roost/internal/discover/rest"
@@ -76,7 +76,7 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // serve listens on a socket of its own, which DOCKER_HOST names.
-func serve(t *testing.T, d *daemon, conf roost.NodeSource) (s *Source, restart func()) {
+func serve(t *testing.T, d *daemon, conf core.NodeSource) (s *Source, restart func()) {
 	t.Helper()
 	d.changed, d.asked = make(chan struct{}), map[string]bool{}
 	dir, err := os.MkdirTemp("", "docker") // t.TempDir is too long for a socket
@@ -127,7 +127,7 @@ const port80 = `{"PrivatePort":80,"Type":"tcp"}`
 func TestContainersFollowEvents(t *testing.T) {
 	t.Parallel()
 	d := &daemon{containers: list(in("api-2", "172.17.0.3", "Up", port80), in("api-1", "172.17.0.2", "Up 2 minutes (healthy)", port80))}
-	s, restart := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
+	s, restart := serve(t, d, core.NodeSource{Scheme: "docker", Name: "app=api"})
 	f := discovertest.Follow(t, s)
 	f.Await("at first", "api-1=172.17.0.2:80 api-2=172.17.0.3:80")
 	d.set(list(in("api-1", "172.17.0.2", "Up", port80), in("api-3", "172.17.0.4", "Up 1 second (health: starting)", port80)), `{"Type":"container","Action":"die"}`)
@@ -155,7 +155,7 @@ func TestContainersFollowEvents(t *testing.T) {
 func TestContainersAreListedAgainWithoutEvents(t *testing.T) {
 	t.Parallel()
 	d := &daemon{containers: list(in("api-1", "172.17.0.2", "Up", port80)), mute: true}
-	s, _ := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
+	s, _ := serve(t, d, core.NodeSource{Scheme: "docker", Name: "app=api"})
 	s.again = time.Second
 	f := discovertest.Follow(t, s)
 	f.Await("at first", "api-1=172.17.0.2:80")
@@ -167,7 +167,7 @@ func TestContainersAreListedAgainWithoutEvents(t *testing.T) {
 func TestEventBurstsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	d := &daemon{containers: list(in("api-1", "172.17.0.2", "Up", port80))}
-	s, _ := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
+	s, _ := serve(t, d, core.NodeSource{Scheme: "docker", Name: "app=api"})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	began, lists := time.Now(), 0
@@ -202,7 +202,7 @@ func TestContainerAddressSelection(t *testing.T) {
 		{"80", "", "", onHost, "api=127.0.0.1:80"},
 		{"80", "", "10.0.0.7", onHost, "10.0.0.7:80"},
 	} {
-		s := New(roost.NodeSource{Scheme: "docker", Name: "app", Port: test.port}, nil)
+		s := New(core.NodeSource{Scheme: "docker", Name: "app", Port: test.port}, nil)
 		s.nets = func() []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix("172.17.0.0/16")} }
 		var all []container
 		if err := json.Unmarshal([]byte(list(test.container)), &all); err != nil {
@@ -229,7 +229,7 @@ func TestDockerEnvironmentVariablesAreUsed(t *testing.T) {
 		{map[string]string{"DOCKER_HOST": "ssh://user@host"}, "", "", "", "can't connect to ssh; write unix:// or tcp://"},
 		{map[string]string{"DOCKER_HOST": "tcp://10.0.0.8:2376", "DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": t.TempDir()}, "", "", "", "read the certificates in DOCKER_CERT_PATH"},
 	} {
-		s := New(roost.NodeSource{}, nil)
+		s := New(core.NodeSource{}, nil)
 		s.env = func(name string) string { return test.env[name] }
 		server, host, err := s.daemon()
 		if err != nil || test.fault != "" {
@@ -257,7 +257,7 @@ func TestContainersAreReachedDirectlyThroughAProxyInASiblingContainer(t *testing
 	defer server.Close()
 	client := rest.New(rest.Server{URL: server.URL})
 	defer client.Close()
-	s := New(roost.NodeSource{Scheme: "docker", Name: "app"}, nil)
+	s := New(core.NodeSource{Scheme: "docker", Name: "app"}, nil)
 	s.nets = func() []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix("127.0.0.0/24")} }
 	if s.isSibling(t.Context(), client, "127.0.0.3") {
 		t.Error("another machine in our network counts as a container")

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/nodelist"
 	"roost/internal/discover/rest"
 )
@@ -41,7 +41,7 @@ const (
 
 // Source discovers the endpoints of one Kubernetes Service.
 type Source struct {
-	conf  roost.NodeSource
+	conf  core.NodeSource
 	env   func(name string) string
 	pod   string        // directory of the service account
 	limit time.Duration // watchLimit, except in tests
@@ -49,7 +49,7 @@ type Source struct {
 
 // New returns a source that queries the cluster that this pod runs in, or else the one in
 // KUBECONFIG.
-func New(conf roost.NodeSource) *Source {
+func New(conf core.NodeSource) *Source {
 	return &Source{conf: conf, env: os.Getenv, pod: "/var/run/secrets/kubernetes.io/serviceaccount", limit: watchLimit}
 }
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/discover/discovertest"
 	"roost/internal/discover/nodelist"
 )
@@ -150,7 +150,7 @@ func pod(ip, conditions string) string {
 }
 
 // serve starts the API under TLS, and returns a source in a pod.
-func serve(t *testing.T, c *cluster, conf roost.NodeSource) (*Source, *httptest.Server) {
+func serve(t *testing.T, c *cluster, conf core.NodeSource) (*Source, *httptest.Server) {
 	t.Helper()
 	server := httptest.NewTLSServer(c)
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
@@ -173,7 +173,7 @@ func TestPodsFollowTheirSlices(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.set("api-1", endpoints("IPv4", http8080+","+metrics, pod("10.0.0.2", `"ready":true`), pod("10.0.0.1", "")))
-	s, _ := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "default/api", Port: "http"})
+	s, _ := serve(t, c, core.NodeSource{Scheme: "kubernetes", Name: "default/api", Port: "http"})
 	f := discovertest.Follow(t, s)
 	f.Await("at first", "10.0.0.1:8080 10.0.0.2:8080")
 	c.set("api-2", endpoints("IPv4", http8080, pod("10.0.0.3", ""), pod("10.0.0.2", "")))
@@ -193,7 +193,7 @@ func TestExpiredWatchListsAgain(t *testing.T) {
 		c := newCluster()
 		c.mute = mute
 		c.set("api-1", endpoints("IPv4", http8080, pod("10.0.0.1", "")))
-		s, server := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+		s, server := serve(t, c, core.NodeSource{Scheme: "kubernetes", Name: "api"})
 		f := discovertest.Follow(t, s)
 		f.Await("at first", "10.0.0.1:8080")
 		c.change(func() { // while nobody watches, things change and are forgotten
@@ -212,7 +212,7 @@ func TestHungServerTimesOut(t *testing.T) {
 	c := newCluster()
 	c.hangs = true
 	c.set("api-1", endpoints("IPv4", http8080, pod("10.0.0.1", "")))
-	s, _ := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+	s, _ := serve(t, c, core.NodeSource{Scheme: "kubernetes", Name: "api"})
 	s.limit = 10 * time.Millisecond
 	f := discovertest.Follow(t, s)
 	f.Await("at first", "10.0.0.1:8080")
@@ -224,7 +224,7 @@ func TestAPIErrorsAreExplained(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.status = http.StatusForbidden
-	s, server := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+	s, server := serve(t, c, core.NodeSource{Scheme: "kubernetes", Name: "api"})
 	f := discovertest.Follow(t, s)
 	f.AwaitError("without a role", "endpointslices is forbidden; give the account a Role with the verbs list and watch")
 	c.change(func() { c.status = 0 })
@@ -256,7 +256,7 @@ func TestSlicesBecomeNodes(t *testing.T) {
 		if err := json.Unmarshal([]byte(item("api", test.slices, 1)), &sl); err != nil {
 			t.Fatal(err)
 		}
-		s := New(roost.NodeSource{Scheme: "kubernetes", Name: "api", Port: test.port})
+		s := New(core.NodeSource{Scheme: "kubernetes", Name: "api", Port: test.port})
 		if got := discovertest.Text(s.answer(map[string]slice{"api": sl})); got != test.want {
 			t.Errorf("port %q of %s:\ngot  %s\nwant %s", test.port, test.slices, got, test.want)
 		}
@@ -269,7 +269,7 @@ func TestSlicesBecomeNodes(t *testing.T) {
 		}
 		both[name] = sl
 	}
-	if got := discovertest.Text(New(roost.NodeSource{Name: "api"}).answer(both)); got != "10.0.0.1:8080" {
+	if got := discovertest.Text(New(core.NodeSource{Name: "api"}).answer(both)); got != "10.0.0.1:8080" {
 		t.Errorf("a service with both families: %s", got)
 	}
 }
@@ -278,7 +278,7 @@ func TestClusterIsReadFromKubeconfig(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.set("api-1", endpoints("IPv4", http8080, pod("10.0.0.1", "")))
-	inPod, server := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+	inPod, server := serve(t, c, core.NodeSource{Scheme: "kubernetes", Name: "api"})
 	ca, err := os.ReadFile(filepath.Join(inPod.pod, "ca.crt"))
 	if err != nil {
 		t.Fatal(err)
@@ -297,7 +297,7 @@ users: [ { name: roost, user: %s } ]
 			t.Fatal(err)
 		}
 	}
-	s := New(roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+	s := New(core.NodeSource{Scheme: "kubernetes", Name: "api"})
 	s.env = func(name string) string { return map[string]string{"KUBECONFIG": file}[name] }
 	follow := func() error { return s.Follow(t.Context(), func(nodelist.Answer) {}) }
 	if err := follow(); err == nil || !strings.Contains(err.Error(), "no such file") {
@@ -327,7 +327,7 @@ func TestFilesInKubeconfigAreMerged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := New(roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+	s := New(core.NodeSource{Scheme: "kubernetes", Name: "api"})
 	s.env = func(name string) string {
 		return map[string]string{"KUBECONFIG": first + ":" + first + ".missing:" + second}[name]
 	}

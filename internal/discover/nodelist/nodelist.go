@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Answer is the complete current state of a node source.
@@ -69,7 +69,7 @@ func Name(host string) string {
 // Nodes returns the nodes of an answer, sorted by name. Unready entries are omitted, unless all are
 // unready. Then all are kept and health checks decide, because a source that marks every node as
 // bad is more often wrong than right.
-func Nodes(a Answer) []roost.Node {
+func Nodes(a Answer) []core.Node {
 	entries := slices.Clone(a.Entries)
 	if slices.ContainsFunc(entries, func(e Entry) bool { return !e.Unready }) {
 		entries = slices.DeleteFunc(entries, func(e Entry) bool { return e.Unready })
@@ -86,34 +86,34 @@ func Nodes(a Answer) []roost.Node {
 		}
 		named[e.Name] = e.Address
 	}
-	nodes := []roost.Node{}
+	nodes := []core.Node{}
 	for _, e := range entries {
 		if shared[e.Name] {
 			e.Name = ""
 		}
-		n := roost.Node{ID: roost.NodeID(cmp.Or(e.Name, e.Address)), Addr: e.Address, Zone: e.Zone, Weight: roost.WeightOne}
+		n := core.Node{ID: core.NodeID(cmp.Or(e.Name, e.Address)), Addr: e.Address, Zone: e.Zone, Weight: core.WeightOne}
 		// Limits are defined for weight 1, so scale the heaviest node to 1 and give it the full
 		// limits.
 		if lightest != heaviest {
-			n.Weight = uint32(max(1, float64(max(e.Weight, 0))/float64(heaviest)*roost.WeightOne+0.5))
+			n.Weight = uint32(max(1, float64(max(e.Weight, 0))/float64(heaviest)*core.WeightOne+0.5))
 		}
 		nodes = append(nodes, n)
 	}
-	slices.SortFunc(nodes, func(a, b roost.Node) int {
+	slices.SortFunc(nodes, func(a, b core.Node) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Addr, b.Addr), cmp.Compare(b.Weight, a.Weight), cmp.Compare(a.Zone, b.Zone))
 	})
-	return slices.CompactFunc(nodes, func(a, b roost.Node) bool { return a.ID == b.ID })
+	return slices.CompactFunc(nodes, func(a, b core.Node) bool { return a.ID == b.ID })
 }
 
 // Union returns nodes plus those in more that have other IDs, sorted by ID.
-func Union(nodes, more []roost.Node) []roost.Node {
+func Union(nodes, more []core.Node) []core.Node {
 	all := slices.Concat(nodes, more)
-	slices.SortStableFunc(all, func(a, b roost.Node) int { return cmp.Compare(a.ID, b.ID) })
-	return slices.CompactFunc(all, func(a, b roost.Node) bool { return a.ID == b.ID })
+	slices.SortStableFunc(all, func(a, b core.Node) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.CompactFunc(all, func(a, b core.Node) bool { return a.ID == b.ID })
 }
 
 // IDs returns the IDs of nodes.
-func IDs(nodes []roost.Node) []string {
+func IDs(nodes []core.Node) []string {
 	ids := make([]string, len(nodes))
 	for i := range nodes {
 		ids[i] = string(nodes[i].ID)

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Mistake formats an error or warning from a reload as one line: position, setting, message
 // and fix.
-func Mistake(m *roost.Mistake) string {
+func Mistake(m *core.Mistake) string {
 	var b strings.Builder
 	if m.File != "" {
 		b.WriteString(m.File + ":")

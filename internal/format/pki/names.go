@@ -4,18 +4,18 @@ import (
 	"crypto/x509"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Names returns the names in a client's certificate, given the chains that the handshake verified
 // (tls.ConnectionState.VerifiedChains). It returns nil if there are none, so a certificate from an
 // unknown CA yields no routing key.
-func Names(verified [][]*x509.Certificate) *roost.CertNames {
+func Names(verified [][]*x509.Certificate) *core.CertNames {
 	if len(verified) == 0 || len(verified[0]) == 0 {
 		return nil
 	}
 	c := verified[0][0]
-	n := &roost.CertNames{CommonName: c.Subject.CommonName, Orgs: c.Subject.Organization, OrgUnits: c.Subject.OrganizationalUnit,
+	n := &core.CertNames{CommonName: c.Subject.CommonName, Orgs: c.Subject.Organization, OrgUnits: c.Subject.OrganizationalUnit,
 		DNS: c.DNSNames, Emails: c.EmailAddresses}
 	for _, u := range c.URIs {
 		n.URIs = append(n.URIs, u.String())

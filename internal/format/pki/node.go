@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // NodeConfig returns the TLS configuration shared by all connections to a pool's nodes. [ForNode]
 // derives the configuration for one node from it. An error identifies the unusable file.
-func NodeConfig(t *roost.NodeTLS) (*tls.Config, error) {
+func NodeConfig(t *core.NodeTLS) (*tls.Config, error) {
 	conf := &tls.Config{ServerName: t.ServerName, MinVersion: t.MinVersion, InsecureSkipVerify: t.Insecure}
 	if t.CA != nil {
 		authorities, err := Certificates(t.CA)

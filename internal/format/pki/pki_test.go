@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/format/pki/pkitest"
 )
@@ -117,7 +117,7 @@ func TestNamesComeOnlyFromVerifiedCertificates(t *testing.T) {
 		c.URIs = []*url.URL{{Scheme: "spiffe", Host: "example.org", Path: "/device/7"}}
 		c.EmailAddresses = []string{"seven@example.org"}
 	}, "seven.example.org", "10.0.0.7")
-	want := &roost.CertNames{CommonName: "device-7", Orgs: []string{"acme", "more"}, OrgUnits: []string{"west"}, DNS: []string{"seven.example.org"},
+	want := &core.CertNames{CommonName: "device-7", Orgs: []string{"acme", "more"}, OrgUnits: []string{"west"}, DNS: []string{"seven.example.org"},
 		URIs: []string{"spiffe://example.org/device/7"}, Emails: []string{"seven@example.org"}, SPIFFE: "example.org/device/7"}
 	if got := pki.Names([][]*x509.Certificate{{leaf.Cert}}); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v", got)
@@ -149,7 +149,7 @@ func TestOnlyCertificatesAreAuthorities(t *testing.T) {
 }
 
 // handshake makes one between a node and us, over a pipe.
-func handshake(t *testing.T, node *tls.Config, ours *roost.NodeTLS, addr string) (tls.ConnectionState, error) {
+func handshake(t *testing.T, node *tls.Config, ours *core.NodeTLS, addr string) (tls.ConnectionState, error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -193,8 +193,8 @@ func TestNodesAreVerifiedByTheNameOfTheirPoolOrTheirOwn(t *testing.T) {
 		c.NotBefore, c.NotAfter = time.Now().AddDate(0, -2, 0), time.Now().AddDate(0, -1, 0)
 	}
 	named, byIP := ca.Issue(t, nil, "app.internal"), ca.Issue(t, nil, "10.0.0.1", "2001:db8::1", "localhost")
-	trusts := roost.NodeTLS{CA: ca.PEM, MinVersion: tls.VersionTLS12}
-	with := func(change func(*roost.NodeTLS)) roost.NodeTLS {
+	trusts := core.NodeTLS{CA: ca.PEM, MinVersion: tls.VersionTLS12}
+	with := func(change func(*core.NodeTLS)) core.NodeTLS {
 		n := trusts
 		change(&n)
 		return n
@@ -202,13 +202,13 @@ func TestNodesAreVerifiedByTheNameOfTheirPoolOrTheirOwn(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		node *tls.Config
-		ours roost.NodeTLS
+		ours core.NodeTLS
 		addr string
 		want string // of the error; "": none
 		sni  string
 	}{
 		{"by its host", config(named), trusts, "app.internal:443", "", "app.internal"},
-		{"by the pool's name", config(named), with(func(n *roost.NodeTLS) { n.ServerName = "app.internal" }), "10.9.9.9:443", "", "app.internal"},
+		{"by the pool's name", config(named), with(func(n *core.NodeTLS) { n.ServerName = "app.internal" }), "10.9.9.9:443", "", "app.internal"},
 		{"by IPv4", config(byIP), trusts, "10.0.0.1:443", "", ""},
 		{"by IPv6", config(byIP), trusts, "[2001:db8::1]:443", "", ""},
 		{"by IPv6 with a zone", config(byIP), trusts, "[2001:db8::1%eth0]:443", "", ""},
@@ -219,9 +219,9 @@ func TestNodesAreVerifiedByTheNameOfTheirPoolOrTheirOwn(t *testing.T) {
 		{"no name", config(ca.Issue(t, nil)), trusts, "x:443", `is for "", not for x`, "x"},
 		{"expired", config(ca.Issue(t, old, "app.internal")), trusts, "app.internal:443", "the certificate of app.internal is valid only from ", "app.internal"},
 		{"unknown", config(pkitest.New(t, "another").Issue(t, nil, "app.internal")), trusts, "app.internal:443", `signed by an unknown authority, "CN=another"`, "app.internal"},
-		{"unknown, but nobody looks", config(pkitest.New(t, "another").Issue(t, nil, "x")), roost.NodeTLS{Insecure: true}, "app.internal:443", "", "app.internal"},
+		{"unknown, but nobody looks", config(pkitest.New(t, "another").Issue(t, nil, "x")), core.NodeTLS{Insecure: true}, "app.internal:443", "", "app.internal"},
 		{"clear text", nil, trusts, "app.internal:443", "the response is not TLS", ""},
-		{"too old", &tls.Config{Certificates: []tls.Certificate{named.Pair}, MaxVersion: tls.VersionTLS12}, with(func(n *roost.NodeTLS) { n.MinVersion = tls.VersionTLS13 }), "app.internal:443",
+		{"too old", &tls.Config{Certificates: []tls.Certificate{named.Pair}, MaxVersion: tls.VersionTLS12}, with(func(n *core.NodeTLS) { n.MinVersion = tls.VersionTLS13 }), "app.internal:443",
 			"node rejected the TLS handshake: protocol version not supported", "app.internal"},
 		{"another protocol", &tls.Config{Certificates: []tls.Certificate{named.Pair}, NextProtos: []string{"mqtt"}}, trusts, "app.internal:443", "node rejected the TLS handshake: no application protocol", "app.internal"},
 		{"hangs up", &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) { h.Conn.Close(); return nil, nil }}, trusts, "app.internal:443",
@@ -250,8 +250,8 @@ func config(l pkitest.Leaf) *tls.Config { return &tls.Config{Certificates: []tls
 
 func TestInvalidNodeTLSFilesAreReported(t *testing.T) {
 	leaf := pkitest.New(t, "ca").Issue(t, nil, "a")
-	for want, n := range map[string]roost.NodeTLS{
-		"read CA certificates for nodes": {CA: []byte("x")}, "read client certificate for nodes": {Cert: leaf.PEM, Key: roost.Secret(leaf.PEM)},
+	for want, n := range map[string]core.NodeTLS{
+		"read CA certificates for nodes": {CA: []byte("x")}, "read client certificate for nodes": {Cert: leaf.PEM, Key: core.Secret(leaf.PEM)},
 	} {
 		if _, err := pki.NodeConfig(&n); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -311,7 +311,7 @@ func TestClientCertificateIsSentWhicheverAuthoritiesTheNodeNames(t *testing.T) {
 		received = s.PeerCertificates
 		return nil
 	}
-	if _, err := handshake(t, node, &roost.NodeTLS{CA: root.PEM, Cert: ours.PEM, Key: ours.KeyPEM}, "node:443"); err != nil {
+	if _, err := handshake(t, node, &core.NodeTLS{CA: root.PEM, Cert: ours.PEM, Key: ours.KeyPEM}, "node:443"); err != nil {
 		t.Fatal(err)
 	}
 	if len(received) != 1 || !received[0].Equal(ours.Cert) {

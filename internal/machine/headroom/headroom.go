@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // CheckEvery is how often to call [Watcher.Check].
@@ -32,7 +32,7 @@ const (
 
 // Watcher logs a warning when descriptors or ports run low. All exported fields must be set.
 type Watcher struct {
-	Snapshot *atomic.Pointer[roost.Snapshot]
+	Snapshot *atomic.Pointer[core.Snapshot]
 	Clients  func() int64 // returns the number of open client connections
 	Log      *slog.Logger
 
@@ -60,7 +60,7 @@ func (w *Watcher) check(now time.Time, descriptors, ports int64) {
 		for j := range pool.Nodes {
 			node := &pool.Nodes[j]
 			conns := node.Live.Conns.Load()
-			if pool.Settings.Protocol != roost.ProtocolH2C {
+			if pool.Settings.Protocol != core.ProtocolH2C {
 				conns += node.Live.InFlight.Load()
 			}
 			open += conns
@@ -77,7 +77,7 @@ func (w *Watcher) check(now time.Time, descriptors, ports int64) {
 
 // sources returns the number of source addresses from which node is dialed. If the node's address
 // is a host name, it assumes the address family with fewer source addresses.
-func sources(pool *roost.PoolView, node *roost.NodeView) int64 {
+func sources(pool *core.PoolView, node *core.NodeView) int64 {
 	if pool.Settings.Source == nil {
 		return 1
 	}

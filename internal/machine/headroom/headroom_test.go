@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestWarningsAreEarlyAndRateLimited(t *testing.T) {
@@ -29,10 +29,10 @@ func TestWarningsAreEarlyAndRateLimited(t *testing.T) {
 		{"unix:/node", nil, 400, "LimitNOFILE"},
 	} {
 		var log strings.Builder
-		w := Watcher{Snapshot: &atomic.Pointer[roost.Snapshot]{}, Clients: func() int64 { return c.conns }, Log: slog.New(slog.NewTextHandler(&log, nil))}
-		node := roost.NodeView{Addr: c.addr, Live: &roost.Live{}}
+		w := Watcher{Snapshot: &atomic.Pointer[core.Snapshot]{}, Clients: func() int64 { return c.conns }, Log: slog.New(slog.NewTextHandler(&log, nil))}
+		node := core.NodeView{Addr: c.addr, Live: &core.Live{}}
 		node.Live.Conns.Store(c.conns)
-		w.Snapshot.Store(&roost.Snapshot{Pools: []roost.PoolView{{Settings: roost.PoolSettings{Source: c.source}, Nodes: []roost.NodeView{node}}}})
+		w.Snapshot.Store(&core.Snapshot{Pools: []core.PoolView{{Settings: core.PoolSettings{Source: c.source}, Nodes: []core.NodeView{node}}}})
 		for _, after := range []time.Duration{0, time.Minute, repeatAfter} {
 			w.check(time.Unix(0, 0).Add(after), 1000, 100)
 		}

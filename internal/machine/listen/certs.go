@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/machine/watch"
 )
@@ -25,7 +25,7 @@ import (
 // client supports is used.
 type Certs struct {
 	current atomic.Pointer[selection]
-	stale   atomic.Pointer[[]roost.StaleFile]
+	stale   atomic.Pointer[[]core.StaleFile]
 	opts    CertOptions
 
 	mu          sync.Mutex // guards the next five fields; handshakes never take it
@@ -45,7 +45,7 @@ type CertOptions struct {
 	// that share it. A signature takes 20 µs to 1 ms of CPU, and handshakes must not take all CPUs
 	// from the event loops. nil means no limit.
 	Permits chan struct{}
-	// Automatic supplies the certificates of a listener with roost.TLS.ACME.
+	// Automatic supplies the certificates of a listener with core.TLS.ACME.
 	Automatic Automatic
 }
 
@@ -67,7 +67,7 @@ type selection struct {
 	all         []*tls.Certificate
 	names       map[string][]*tls.Certificate // keys are lower case; "*.example.com" is ".example.com"
 	automatic   Automatic                     // may be nil
-	status      []roost.CertStatus
+	status      []core.CertStatus
 	authorities *x509.CertPool
 	revoked     pki.Revoked
 	tickets     [][32]byte
@@ -77,7 +77,7 @@ type selection struct {
 // not yet valid certificate is used with a warning, which is better than failing every handshake.
 // An OCSP response that cannot be stapled is omitted, also with a warning. Call Run to reload files
 // when they change.
-func OpenCerts(t *roost.TLS, o CertOptions) (*Certs, error) {
+func OpenCerts(t *core.TLS, o CertOptions) (*Certs, error) {
 	c := &Certs{opts: o, watch: watch.New(o.Log)}
 	if err := c.Replace(t); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func OpenCerts(t *roost.TLS, o CertOptions) (*Certs, error) {
 
 // Replace switches to the files of t, starting with the next handshake. If any file is unusable, it
 // changes nothing.
-func (c *Certs) Replace(t *roost.TLS) error {
+func (c *Certs) Replace(t *core.TLS) error {
 	var automatic Automatic
 	if t.ACME != nil {
 		automatic = c.opts.Automatic
@@ -168,7 +168,7 @@ func (c *Certs) files() []string {
 // Keep the result for the lifetime of the listener so that sessions resume across reloads. Unless
 // ticket keys come from files, crypto/tls generates and rotates them and stores them in the
 // returned Config.
-func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string, ciphers ...uint16) *tls.Config {
+func (c *Certs) TLS(minVersion uint16, auth core.ClientAuth, protocols []string, ciphers ...uint16) *tls.Config {
 	type inner struct {
 		of   *selection
 		conf *tls.Config
@@ -192,7 +192,7 @@ func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string
 // config builds the TLS configuration for handshakes that use s. If the CA of a client's
 // certificate has been removed, the client's session is not resumed, and the client is rejected
 // like any other.
-func (s *selection) config(minVersion uint16, auth roost.ClientAuth, protocols []string) *tls.Config {
+func (s *selection) config(minVersion uint16, auth core.ClientAuth, protocols []string) *tls.Config {
 	conf := &tls.Config{
 		MinVersion:     cmp.Or(minVersion, tls.VersionTLS12),
 		NextProtos:     protocols,
@@ -224,7 +224,7 @@ func (s *selection) challengeConfig(hello *tls.ClientHelloInfo) *tls.Config {
 }
 
 // Status lists the certificates in use, the default first.
-func (c *Certs) Status() []roost.CertStatus { return slices.Clone(c.current.Load().status) }
+func (c *Certs) Status() []core.CertStatus { return slices.Clone(c.current.Load().status) }
 
 var errNoCertificate = errors.New("no certificate has been obtained yet; see 'roost certs'")
 
@@ -321,7 +321,7 @@ func (c *Certs) publish() {
 			name = strings.TrimPrefix(strings.ToLower(name), "*")
 			s.names[name] = append(s.names[name], p.cert)
 		}
-		s.status = append(s.status, roost.CertStatus{File: p.file.Cert, Names: known, Issuer: pki.Issuer(p.cert.Leaf), NotAfter: p.cert.Leaf.NotAfter})
+		s.status = append(s.status, core.CertStatus{File: p.file.Cert, Names: known, Issuer: pki.Issuer(p.cert.Leaf), NotAfter: p.cert.Leaf.NotAfter})
 	}
 	c.current.Store(s)
 }

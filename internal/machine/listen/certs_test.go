@@ -23,7 +23,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
@@ -69,12 +69,12 @@ func write(t *testing.T, file string, data []byte) {
 }
 
 // issue writes a fresh certificate into dir, over one that stands there.
-func issue(t *testing.T, dir string, names ...string) (roost.CertFile, int64) {
+func issue(t *testing.T, dir string, names ...string) (core.CertFile, int64) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	file := roost.CertFile{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key")}
+	file := core.CertFile{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key")}
 	cert, key, serial := material(t, newKey(t), time.Now().Add(24*time.Hour), names...)
 	write(t, file.Cert, cert)
 	write(t, file.Key, key)
@@ -112,9 +112,9 @@ func (j *journal) wait(text string) string {
 	}
 }
 
-func openCerts(t *testing.T, j *journal, files ...roost.CertFile) *Certs {
+func openCerts(t *testing.T, j *journal, files ...core.CertFile) *Certs {
 	t.Helper()
-	c, err := OpenCerts(&roost.TLS{Certificates: files}, CertOptions{Log: j.log()})
+	c, err := OpenCerts(&core.TLS{Certificates: files}, CertOptions{Log: j.log()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestACertificateIsChosenBySNI(t *testing.T) {
 	first, firstSerial := issue(t, filepath.Join(dir, "1"), "default.example")
 	exact, exactSerial := issue(t, filepath.Join(dir, "2"), "a.example.com", "Upper.Example.COM")
 	wild, wildSerial := issue(t, filepath.Join(dir, "3"), "*.example.com")
-	address := serve(t, openCerts(t, newJournal(t), first, exact, wild).TLS(0, roost.ClientAuthOff, nil))
+	address := serve(t, openCerts(t, newJournal(t), first, exact, wild).TLS(0, core.ClientAuthOff, nil))
 	for name, want := range map[string]int64{
 		"default.example":   firstSerial,
 		"a.example.com":     exactSerial,
@@ -217,10 +217,10 @@ func TestCertificateSupportedByClientIsChosen(t *testing.T) {
 	}
 	ec, ecSerial := issue(t, filepath.Join(dir, "ec"), "a.example")
 	cert, keyPEM, rsaSerial := material(t, key, time.Now().Add(time.Hour), "a.example")
-	rsaFile := roost.CertFile{Cert: filepath.Join(dir, "rsa.crt"), Key: filepath.Join(dir, "rsa.key")}
+	rsaFile := core.CertFile{Cert: filepath.Join(dir, "rsa.crt"), Key: filepath.Join(dir, "rsa.key")}
 	write(t, rsaFile.Cert, cert)
 	write(t, rsaFile.Key, keyPEM)
-	address := serve(t, openCerts(t, newJournal(t), ec, rsaFile).TLS(0, roost.ClientAuthOff, nil))
+	address := serve(t, openCerts(t, newJournal(t), ec, rsaFile).TLS(0, core.ClientAuthOff, nil))
 	if got := shown(t, address, "a.example"); got != ecSerial {
 		t.Errorf("a client that can use both sees %d, want the first, %d", got, ecSerial)
 	}
@@ -249,7 +249,7 @@ func TestProtocolsAndVersionsAreNegotiated(t *testing.T) {
 		{[]string{"http/1.1"}, []string{"h2", "http/1.1"}, "http/1.1"},
 		{nil, []string{"mqtt"}, ""},
 	} {
-		state, err := shake(serve(t, c.TLS(0, roost.ClientAuthOff, x.speaks)), &tls.Config{NextProtos: x.offer})
+		state, err := shake(serve(t, c.TLS(0, core.ClientAuthOff, x.speaks)), &tls.Config{NextProtos: x.offer})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -258,10 +258,10 @@ func TestProtocolsAndVersionsAreNegotiated(t *testing.T) {
 		}
 	}
 	old := &tls.Config{MinVersion: tls.VersionTLS11, MaxVersion: tls.VersionTLS11}
-	if _, err := shake(serve(t, c.TLS(0, roost.ClientAuthOff, nil)), old); err == nil {
+	if _, err := shake(serve(t, c.TLS(0, core.ClientAuthOff, nil)), old); err == nil {
 		t.Error("TLS 1.1 was accepted without being asked for")
 	}
-	if _, err := shake(serve(t, c.TLS(tls.VersionTLS13, roost.ClientAuthOff, nil)), &tls.Config{MaxVersion: tls.VersionTLS12}); err == nil {
+	if _, err := shake(serve(t, c.TLS(tls.VersionTLS13, core.ClientAuthOff, nil)), &tls.Config{MaxVersion: tls.VersionTLS12}); err == nil {
 		t.Error("TLS 1.2 was accepted below a minimum of 1.3")
 	}
 }
@@ -275,26 +275,26 @@ func TestErrorsNameTheFileAndTheReason(t *testing.T) {
 	write(t, big, make([]byte, pki.MaxFile+1))
 	missing := filepath.Join(dir, "missing")
 	for _, x := range []struct {
-		file roost.CertFile
+		file core.CertFile
 		want []string
 	}{
-		{roost.CertFile{Cert: missing, Key: good.Key}, []string{"certificate " + missing + ": no such file"}},
-		{roost.CertFile{Cert: good.Cert, Key: missing}, []string{"key " + missing + ": no such file"}},
-		{roost.CertFile{Cert: text, Key: good.Key}, []string{text, "contains neither PEM"}},
-		{roost.CertFile{Cert: good.Cert, Key: text}, []string{text, "contains neither PEM"}},
-		{roost.CertFile{Cert: good.Cert, Key: good.Cert}, []string{good.Cert, "no private key, but a certificate"}},
-		{roost.CertFile{Cert: good.Cert, Key: other.Key}, []string{good.Cert, other.Key, "not the private key of the certificate, which is for a.example"}},
-		{roost.CertFile{Cert: dir, Key: good.Key}, []string{"certificate " + dir + ": not a regular file"}},
-		{roost.CertFile{Cert: big, Key: good.Key}, []string{big, "has 4194305 bytes"}},
+		{core.CertFile{Cert: missing, Key: good.Key}, []string{"certificate " + missing + ": no such file"}},
+		{core.CertFile{Cert: good.Cert, Key: missing}, []string{"key " + missing + ": no such file"}},
+		{core.CertFile{Cert: text, Key: good.Key}, []string{text, "contains neither PEM"}},
+		{core.CertFile{Cert: good.Cert, Key: text}, []string{text, "contains neither PEM"}},
+		{core.CertFile{Cert: good.Cert, Key: good.Cert}, []string{good.Cert, "no private key, but a certificate"}},
+		{core.CertFile{Cert: good.Cert, Key: other.Key}, []string{good.Cert, other.Key, "not the private key of the certificate, which is for a.example"}},
+		{core.CertFile{Cert: dir, Key: good.Key}, []string{"certificate " + dir + ": not a regular file"}},
+		{core.CertFile{Cert: big, Key: good.Key}, []string{big, "has 4194305 bytes"}},
 	} {
-		_, err := OpenCerts(&roost.TLS{Certificates: []roost.CertFile{good, x.file}}, CertOptions{Log: newJournal(t).log()})
+		_, err := OpenCerts(&core.TLS{Certificates: []core.CertFile{good, x.file}}, CertOptions{Log: newJournal(t).log()})
 		for _, want := range x.want {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("error %q does not say %q", err, want)
 			}
 		}
 	}
-	if _, err := OpenCerts(&roost.TLS{}, CertOptions{Log: newJournal(t).log()}); err == nil {
+	if _, err := OpenCerts(&core.TLS{}, CertOptions{Log: newJournal(t).log()}); err == nil {
 		t.Error("no certificate at all was accepted")
 	}
 }
@@ -303,7 +303,7 @@ func TestAnExpiredCertificateIsServedWithAWarning(t *testing.T) {
 	dir := t.TempDir()
 	notAfter := time.Now().Add(-time.Hour).Truncate(time.Second)
 	cert, key, serial := material(t, newKey(t), notAfter)
-	file := roost.CertFile{Cert: filepath.Join(dir, "c"), Key: filepath.Join(dir, "k")}
+	file := core.CertFile{Cert: filepath.Join(dir, "c"), Key: filepath.Join(dir, "k")}
 	write(t, file.Cert, cert)
 	write(t, file.Key, key)
 	j := newJournal(t)
@@ -311,7 +311,7 @@ func TestAnExpiredCertificateIsServedWithAWarning(t *testing.T) {
 	if line := j.wait("certificate has expired"); !strings.Contains(line, file.Cert) {
 		t.Errorf("the warning does not name the file: %s", line)
 	}
-	if got := shown(t, serve(t, c.TLS(0, roost.ClientAuthOff, nil)), ""); got != serial {
+	if got := shown(t, serve(t, c.TLS(0, core.ClientAuthOff, nil)), ""); got != serial {
 		t.Errorf("certificate %d, want %d", got, serial)
 	}
 	status := c.Status()
@@ -326,11 +326,11 @@ func TestReplacedCertificatesServeTheNextHandshake(t *testing.T) {
 	one, _ := issue(t, filepath.Join(dir, "1"), "a.example")
 	two, second := issue(t, filepath.Join(dir, "2"), "a.example")
 	c := openCerts(t, newJournal(t), one)
-	address := serve(t, c.TLS(0, roost.ClientAuthOff, nil))
-	if err := c.Replace(&roost.TLS{Certificates: []roost.CertFile{two}}); err != nil {
+	address := serve(t, c.TLS(0, core.ClientAuthOff, nil))
+	if err := c.Replace(&core.TLS{Certificates: []core.CertFile{two}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Replace(&roost.TLS{Certificates: []roost.CertFile{one, {Cert: filepath.Join(dir, "none"), Key: one.Key}}}); err == nil {
+	if err := c.Replace(&core.TLS{Certificates: []core.CertFile{one, {Cert: filepath.Join(dir, "none"), Key: one.Key}}}); err == nil {
 		t.Error("a missing certificate was accepted")
 	}
 	if got := shown(t, address, "a.example"); got != second {

@@ -11,13 +11,13 @@ import (
 	"log/slog"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
 // pair is a certificate and its key, as last read.
 type pair struct {
-	file   roost.CertFile
+	file   core.CertFile
 	sum    [sha256.Size]byte // hash of both files
 	cert   *tls.Certificate  // includes the OCSP staple while that is valid
 	warned bool              // the warning about its validity period was logged
@@ -26,7 +26,7 @@ type pair struct {
 	stapleProblem fileProblem // why there is no staple
 }
 
-func readPair(f roost.CertFile, permits chan struct{}) (*pair, error) {
+func readPair(f core.CertFile, permits chan struct{}) (*pair, error) {
 	chain, err := readFile(f.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s: %w", f.Cert, err)

@@ -8,25 +8,25 @@ import (
 	"path/filepath"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // OpenSocket describes an existing socket to [MakePlan]. A retired socket is already closed, but
 // keeps its ID until its last connection ends.
 type OpenSocket struct {
-	ID      roost.ListenerID
+	ID      core.ListenerID
 	Address string // as configured
 	Name    string
-	Service roost.ServiceID // the local service that listens here; this process may then have no socket
-	Foreign bool            // another program listens there
+	Service core.ServiceID // the local service that listens here; this process may then have no socket
+	Foreign bool           // another program listens there
 	Retired bool
 }
 
 // Plan describes how to get from the open sockets to the listeners of a configuration.
 type Plan struct {
-	IDs    []roost.ListenerID // ID for each listener
-	Keep   []int              // for each listener, the index of the socket to keep, or -1 to open one
-	Retire []int              // indexes of sockets that are no longer needed
+	IDs    []core.ListenerID // ID for each listener
+	Keep   []int             // for each listener, the index of the socket to keep, or -1 to open one
+	Retire []int             // indexes of sockets that are no longer needed
 }
 
 // maxSockets is the maximum number of sockets, including retired ones. Each needs a view in every
@@ -37,8 +37,8 @@ const maxSockets = math.MaxUint16 / 8
 // MakePlan compares the open sockets with the wanted listeners. Sockets are identified by address,
 // so a listener keeps its socket and ID when it is renamed, moved within the file, or has TLS
 // turned on or off. New sockets get the lowest unused IDs.
-func MakePlan(open []OpenSocket, want []roost.Listener) (Plan, error) {
-	p := Plan{IDs: make([]roost.ListenerID, len(want)), Keep: make([]int, len(want))}
+func MakePlan(open []OpenSocket, want []core.Listener) (Plan, error) {
+	p := Plan{IDs: make([]core.ListenerID, len(want)), Keep: make([]int, len(want))}
 	taken := make([]bool, len(open))
 	keep := func(i int, fits func(s *OpenSocket) bool) bool {
 		for j := range open {
@@ -55,11 +55,11 @@ func MakePlan(open []OpenSocket, want []roost.Listener) (Plan, error) {
 		p.Keep[i] = -1
 		keep(i, func(s *OpenSocket) bool { return s.Name == want[i].Name })
 	}
-	used := map[roost.ListenerID]bool{}
+	used := map[core.ListenerID]bool{}
 	for i := range open {
 		used[open[i].ID] = true
 	}
-	next := roost.ListenerID(0)
+	next := core.ListenerID(0)
 	for i := range want {
 		if p.Keep[i] >= 0 || keep(i, func(*OpenSocket) bool { return true }) {
 			continue

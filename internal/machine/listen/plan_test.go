@@ -7,12 +7,12 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
-func listeners(addresses ...string) (ls []roost.Listener) {
+func listeners(addresses ...string) (ls []core.Listener) {
 	for i, a := range addresses {
-		ls = append(ls, roost.Listener{Name: fmt.Sprint("l", i), Address: a})
+		ls = append(ls, core.Listener{Name: fmt.Sprint("l", i), Address: a})
 	}
 	return ls
 }
@@ -22,19 +22,19 @@ func TestASocketIsKeptByItsAddressWhateverElseChanges(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		held   []OpenSocket
-		want   []roost.Listener
+		want   []core.Listener
 		keep   []int
-		ids    []roost.ListenerID
+		ids    []core.ListenerID
 		retire []int
 	}{
-		{"a start", nil, listeners(":80", ":81"), []int{-1, -1}, []roost.ListenerID{0, 1}, nil},
-		{"the same", held, listeners(":80", ":81", ":82"), []int{0, 1, 2}, []roost.ListenerID{0, 1, 2}, nil},
-		{"renamed and in another order", held, listeners(":82", ":80", ":81"), []int{2, 0, 1}, []roost.ListenerID{2, 0, 1}, nil},
-		{"one gone, one new", held, listeners(":80", ":90", ":82"), []int{0, -1, 2}, []roost.ListenerID{0, 3, 2}, []int{1}},
-		{"a retired one is not kept", []OpenSocket{{ID: 0, Address: ":80", Retired: true}}, listeners(":80"), []int{-1}, []roost.ListenerID{1}, nil},
-		{"every interface has several names", []OpenSocket{{ID: 0, Address: ":80"}, {ID: 1, Address: "[::1]:81"}}, listeners("[::]:80", "[0::1]:81"), []int{0, 1}, []roost.ListenerID{0, 1}, nil},
-		{"an id is free again once its socket is forgotten", []OpenSocket{{ID: 1, Address: ":81"}}, listeners(":81", ":90", ":91"), []int{0, -1, -1}, []roost.ListenerID{1, 0, 2}, nil},
-		{"names tell port 0 apart", []OpenSocket{{ID: 0, Address: ":0", Name: "l1"}, {ID: 1, Address: ":0", Name: "l0"}}, listeners(":0", ":0", ":0"), []int{1, 0, -1}, []roost.ListenerID{1, 0, 2}, nil},
+		{"a start", nil, listeners(":80", ":81"), []int{-1, -1}, []core.ListenerID{0, 1}, nil},
+		{"the same", held, listeners(":80", ":81", ":82"), []int{0, 1, 2}, []core.ListenerID{0, 1, 2}, nil},
+		{"renamed and in another order", held, listeners(":82", ":80", ":81"), []int{2, 0, 1}, []core.ListenerID{2, 0, 1}, nil},
+		{"one gone, one new", held, listeners(":80", ":90", ":82"), []int{0, -1, 2}, []core.ListenerID{0, 3, 2}, []int{1}},
+		{"a retired one is not kept", []OpenSocket{{ID: 0, Address: ":80", Retired: true}}, listeners(":80"), []int{-1}, []core.ListenerID{1}, nil},
+		{"every interface has several names", []OpenSocket{{ID: 0, Address: ":80"}, {ID: 1, Address: "[::1]:81"}}, listeners("[::]:80", "[0::1]:81"), []int{0, 1}, []core.ListenerID{0, 1}, nil},
+		{"an id is free again once its socket is forgotten", []OpenSocket{{ID: 1, Address: ":81"}}, listeners(":81", ":90", ":91"), []int{0, -1, -1}, []core.ListenerID{1, 0, 2}, nil},
+		{"names tell port 0 apart", []OpenSocket{{ID: 0, Address: ":0", Name: "l1"}, {ID: 1, Address: ":0", Name: "l0"}}, listeners(":0", ":0", ":0"), []int{1, 0, -1}, []core.ListenerID{1, 0, 2}, nil},
 	} {
 		p, err := MakePlan(c.held, c.want)
 		if err != nil || !slices.Equal(p.Keep, c.keep) || !slices.Equal(p.IDs, c.ids) || !slices.Equal(p.Retire, c.retire) {
@@ -49,14 +49,14 @@ func TestAPlanKeepsRetiresAndOpensEachSocketExactlyOnce(t *testing.T) {
 		ids := rapid.SliceOfDistinct(rapid.Uint16Range(0, 9), rapid.ID).Draw(t, "ids")
 		var held []OpenSocket
 		for _, id := range ids {
-			held = append(held, OpenSocket{ID: roost.ListenerID(id), Address: address.Draw(t, "held"), Retired: rapid.Bool().Draw(t, "retired")})
+			held = append(held, OpenSocket{ID: core.ListenerID(id), Address: address.Draw(t, "held"), Retired: rapid.Bool().Draw(t, "retired")})
 		}
 		want := listeners(rapid.SliceOfN(address, 0, 6).Draw(t, "want")...)
 		p, err := MakePlan(held, want)
 		if err != nil {
 			t.Fatal(err)
 		}
-		live := map[roost.ListenerID]bool{} // those that stay in use, and the new ones
+		live := map[core.ListenerID]bool{} // those that stay in use, and the new ones
 		for i := range want {
 			if live[p.IDs[i]] {
 				t.Fatalf("id %d is given twice", p.IDs[i])
@@ -74,8 +74,8 @@ func TestAPlanKeepsRetiresAndOpensEachSocketExactlyOnce(t *testing.T) {
 			if !kept && live[s.ID] {
 				t.Fatalf("the id of %+v is used again before it is forgotten", s)
 			}
-			unmet := slices.ContainsFunc(want, func(l roost.Listener) bool {
-				return l.Address == s.Address && p.Keep[slices.IndexFunc(want, func(m roost.Listener) bool { return m.Name == l.Name })] < 0
+			unmet := slices.ContainsFunc(want, func(l core.Listener) bool {
+				return l.Address == s.Address && p.Keep[slices.IndexFunc(want, func(m core.Listener) bool { return m.Name == l.Name })] < 0
 			})
 			if retired && unmet {
 				t.Fatalf("socket %+v is retired although a listener wants its address", s)
@@ -87,7 +87,7 @@ func TestAPlanKeepsRetiresAndOpensEachSocketExactlyOnce(t *testing.T) {
 func TestTooManyRetiredSocketsRefuseANewOne(t *testing.T) {
 	held := make([]OpenSocket, maxSockets)
 	for i := range held {
-		held[i] = OpenSocket{ID: roost.ListenerID(i), Retired: true}
+		held[i] = OpenSocket{ID: core.ListenerID(i), Retired: true}
 	}
 	if _, err := MakePlan(held, listeners(":80")); err == nil {
 		t.Error("it was planned")

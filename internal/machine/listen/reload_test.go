@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestAChangedCertificateIsServedAtOnce(t *testing.T) {
@@ -17,7 +17,7 @@ func TestAChangedCertificateIsServedAtOnce(t *testing.T) {
 	file, want := issue(t, dir, "a.example")
 	c := openCerts(t, j, file)
 	run(t, c)
-	address := serve(t, c.TLS(0, roost.ClientAuthOff, nil))
+	address := serve(t, c.TLS(0, core.ClientAuthOff, nil))
 	// The first change may be seen by the first look; the later ones must be noticed.
 	for range 3 {
 		if got := shown(t, address, "a.example"); got != want {
@@ -38,7 +38,7 @@ func TestABadNewFileLeavesTheOldCertificate(t *testing.T) {
 	j := newJournal(t)
 	c := openCerts(t, j, bad, other)
 	run(t, c)
-	address := serve(t, c.TLS(0, roost.ClientAuthOff, nil))
+	address := serve(t, c.TLS(0, core.ClientAuthOff, nil))
 	before := time.Now()
 	write(t, bad.Cert, []byte("half a certif"))
 	if line := j.wait("changed certificate cannot be used"); !strings.Contains(line, bad.Cert) {
@@ -70,7 +70,7 @@ func TestABadNewFileLeavesTheOldCertificate(t *testing.T) {
 }
 
 // awaitStale waits until n files cannot be used.
-func awaitStale(t *testing.T, c *Certs, n int) []roost.StaleFile {
+func awaitStale(t *testing.T, c *Certs, n int) []core.StaleFile {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -110,12 +110,12 @@ func TestOtherFilesAreWatchedOnceTheyReplaceTheFirst(t *testing.T) {
 	run(t, c)
 	issue(t, filepath.Join(dir, "1"), "a.example")
 	j.wait("certificate reloaded") // the first directory is being watched
-	if err := c.Replace(&roost.TLS{Certificates: []roost.CertFile{two}}); err != nil {
+	if err := c.Replace(&core.TLS{Certificates: []core.CertFile{two}}); err != nil {
 		t.Fatal(err)
 	}
 	_, want := issue(t, filepath.Join(dir, "2"), "a.example")
 	j.wait("certificate reloaded")
-	if got := shown(t, serve(t, c.TLS(0, roost.ClientAuthOff, nil)), "a.example"); got != want {
+	if got := shown(t, serve(t, c.TLS(0, core.ClientAuthOff, nil)), "a.example"); got != want {
 		t.Errorf("certificate %d, want %d", got, want)
 	}
 }
@@ -128,7 +128,7 @@ func TestSessionsResumeAcrossAReload(t *testing.T) {
 			j := newJournal(t)
 			c := openCerts(t, j, file)
 			run(t, c)
-			address := serve(t, c.TLS(0, roost.ClientAuthOff, nil))
+			address := serve(t, c.TLS(0, core.ClientAuthOff, nil))
 			client := &tls.Config{ServerName: "a.example", MaxVersion: version, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 			for i, resumed := range []bool{false, true, true} {
 				if i == 2 {

@@ -18,21 +18,21 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 )
 
 // house is the files of one listener's TLS.
 type house struct {
 	dir string
-	tls roost.TLS
+	tls core.TLS
 	ca  *pkitest.Authority
 }
 
 func newHouse(t *testing.T) *house {
 	t.Helper()
 	h := &house{dir: t.TempDir(), ca: pkitest.New(t, "ca")}
-	h.tls.Certificates = []roost.CertFile{{Cert: h.file("crt"), Key: h.file("key")}}
+	h.tls.Certificates = []core.CertFile{{Cert: h.file("crt"), Key: h.file("key")}}
 	h.issue(t)
 	return h
 }
@@ -67,7 +67,7 @@ func TestClientCertificatesAreRequestedAndVerified(t *testing.T) {
 	c := h.open(t, newJournal(t))
 	good, bad := h.ca.Issue(t, nil, "client"), pkitest.New(t, "another").Issue(t, nil, "client")
 	server := h.ca.Issue(t, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} }, "client")
-	for auth, takes := range map[roost.ClientAuth]string{roost.ClientAuthOff: "none good bad server", roost.ClientAuthOptional: "none good", roost.ClientAuthRequired: "good"} {
+	for auth, takes := range map[core.ClientAuth]string{core.ClientAuthOff: "none good bad server", core.ClientAuthOptional: "none good", core.ClientAuthRequired: "good"} {
 		address := serve(t, c.TLS(0, auth, nil))
 		for version, max := range versions() {
 			for name, show := range map[string]*pkitest.Leaf{"none": nil, "good": &good, "bad": &bad, "server": &server} {
@@ -93,7 +93,7 @@ func TestClientOfRemovedCACannotResumeSession(t *testing.T) {
 			j := newJournal(t)
 			c := h.open(t, j)
 			run(t, c)
-			address := serve(t, c.TLS(0, roost.ClientAuthRequired, nil))
+			address := serve(t, c.TLS(0, core.ClientAuthRequired, nil))
 			with := func(a *pkitest.Authority) *tls.Config {
 				return &tls.Config{ServerName: "a.example", MaxVersion: version, Certificates: []tls.Certificate{a.Issue(t, nil, "client").Pair},
 					ClientSessionCache: tls.NewLRUClientSessionCache(1)}
@@ -133,7 +133,7 @@ func TestRevokedClientCannotResumeSession(t *testing.T) {
 				h.tls.ClientCA, h.tls.ClientCRL = []string{h.file("clients")}, []string{h.file("revoked")}
 				c := h.open(t, j)
 				run(t, c)
-				address := serve(t, c.TLS(0, roost.ClientAuthRequired, nil))
+				address := serve(t, c.TLS(0, core.ClientAuthRequired, nil))
 				client := func(leaf pkitest.Leaf) *tls.Config {
 					conf := &tls.Config{ServerName: "a.example", MaxVersion: version, Certificates: []tls.Certificate{leaf.Pair}, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 					if _, err := shake(address, conf); err != nil {
@@ -178,7 +178,7 @@ func TestSharedTicketKeysResumeSessionsDuringRotation(t *testing.T) {
 			for _, h := range []*house{here, there} {
 				c := h.open(t, j)
 				run(t, c)
-				addresses = append(addresses, serve(t, c.TLS(0, roost.ClientAuthOff, nil)))
+				addresses = append(addresses, serve(t, c.TLS(0, core.ClientAuthOff, nil)))
 			}
 			client := &tls.Config{ServerName: "a.example", MaxVersion: version, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 			at := func(i int, resumed bool) {
@@ -214,7 +214,7 @@ func TestOCSPResponseIsStapledOnlyWhileValid(t *testing.T) {
 	j := newJournal(t)
 	c := h.open(t, j)
 	run(t, c)
-	address := serve(t, c.TLS(0, roost.ClientAuthOff, nil))
+	address := serve(t, c.TLS(0, core.ClientAuthOff, nil))
 	shows := func(want []byte) {
 		t.Helper()
 		state, err := shake(address, &tls.Config{ServerName: "a.example"})
@@ -273,10 +273,10 @@ func TestExpiringStapleIsRemovedInTime(t *testing.T) {
 func TestUnusableAuxiliaryTLSFilesAreReported(t *testing.T) {
 	h := newHouse(t)
 	write(t, h.file("text"), []byte("hello"))
-	for want, set := range map[string]func(*roost.TLS){
-		"client CA " + h.file("text") + ": it contains neither PEM": func(x *roost.TLS) { x.ClientCA = []string{h.file("crt"), h.file("text")} },
-		"client CA " + h.file("none") + ": no such file":            func(x *roost.TLS) { x.ClientCA = []string{h.file("none")} },
-		"ticket key " + h.file("text") + ": it has 5 bytes":         func(x *roost.TLS) { x.TicketKeys = []string{h.file("text")} },
+	for want, set := range map[string]func(*core.TLS){
+		"client CA " + h.file("text") + ": it contains neither PEM": func(x *core.TLS) { x.ClientCA = []string{h.file("crt"), h.file("text")} },
+		"client CA " + h.file("none") + ": no such file":            func(x *core.TLS) { x.ClientCA = []string{h.file("none")} },
+		"ticket key " + h.file("text") + ": it has 5 bytes":         func(x *core.TLS) { x.TicketKeys = []string{h.file("text")} },
 	} {
 		conf := h.tls
 		set(&conf)
@@ -349,7 +349,7 @@ func TestSignaturesTakePermitsAndHandshakesThatWaitHoldNone(t *testing.T) {
 	p := c.pairs[0].cert.PrivateKey.(limitedSigner)
 	slow := counted{p.Signer, new(atomic.Int32), new(atomic.Int32), make(chan struct{}), make(chan struct{})}
 	c.pairs[0].cert.PrivateKey = limitedSigner{slow, permits}
-	address := serveAll(t, c.TLS(0, roost.ClientAuthOff, nil))
+	address := serveAll(t, c.TLS(0, core.ClientAuthOff, nil))
 	for range 5 { // clients that connect and say nothing
 		dial(t, address)
 	}
@@ -386,15 +386,15 @@ func TestKeysOfEveryKindSignWithinPermits(t *testing.T) {
 	}
 	for name, key := range map[string]crypto.Signer{"RSA": rsaKey, "Ed25519": edKey, "ECDSA": newKey(t)} {
 		dir := t.TempDir()
-		file := roost.CertFile{Cert: filepath.Join(dir, "c"), Key: filepath.Join(dir, "k")}
+		file := core.CertFile{Cert: filepath.Join(dir, "c"), Key: filepath.Join(dir, "k")}
 		cert, keyPEM, _ := material(t, key, time.Now().Add(time.Hour), "a.example")
 		write(t, file.Cert, cert)
 		write(t, file.Key, keyPEM)
-		c, err := OpenCerts(&roost.TLS{Certificates: []roost.CertFile{file}}, CertOptions{Log: newJournal(t).log(), Permits: make(chan struct{}, 1)})
+		c, err := OpenCerts(&core.TLS{Certificates: []core.CertFile{file}}, CertOptions{Log: newJournal(t).log(), Permits: make(chan struct{}, 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		address := serve(t, c.TLS(0, roost.ClientAuthOff, nil))
+		address := serve(t, c.TLS(0, core.ClientAuthOff, nil))
 		for version, max := range versions() {
 			if _, err := shake(address, &tls.Config{MaxVersion: max}); err != nil {
 				t.Errorf("%s, %s: %v", name, version, err)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // fileProblem records why files are currently unusable. The zero value means that they are usable.
@@ -28,15 +28,15 @@ func (t *fileProblem) set(err error) (news bool) {
 }
 
 // Stale returns the files whose current contents are unusable. A file is listed until it is fixed.
-func (c *Certs) Stale() []roost.StaleFile { return *c.stale.Load() }
+func (c *Certs) Stale() []core.StaleFile { return *c.stale.Load() }
 
 // updateStale precomputes the result of Stale, which must not wait for a slow disk. The caller
 // holds mu.
 func (c *Certs) updateStale() {
-	stale := []roost.StaleFile{}
+	stale := []core.StaleFile{}
 	add := func(t fileProblem, setting string, files ...string) {
 		if t.reason != "" {
-			stale = append(stale, roost.StaleFile{Setting: setting, File: strings.Join(files, ", "), Since: t.since, Reason: t.reason})
+			stale = append(stale, core.StaleFile{Setting: setting, File: strings.Join(files, ", "), Since: t.since, Reason: t.reason})
 		}
 	}
 	for _, p := range c.pairs {

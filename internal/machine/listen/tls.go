@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // TLSState holds the TLS settings of an open socket. A reload may turn TLS on or off, or change any
@@ -21,7 +21,7 @@ type TLSState struct {
 
 // TLSConfig holds the handshake settings for one configuration. A nil *TLSConfig means plaintext.
 type TLSConfig struct {
-	want      roost.TLS
+	want      core.TLS
 	protocols []string // ALPN protocols
 	certs     *Certs
 	conf      *tls.Config
@@ -57,7 +57,7 @@ func (t *TLSState) inUse() *TLSConfig {
 
 // Prepare loads the files that want needs, but does not put them in effect. If the same files are
 // already in use, they are not reread, because they are reloaded automatically.
-func (t *TLSState) Prepare(want *roost.TLS, protocols []string, o CertOptions) (*TLSConfig, error) {
+func (t *TLSState) Prepare(want *core.TLS, protocols []string, o CertOptions) (*TLSConfig, error) {
 	if want == nil {
 		return nil, nil
 	}
@@ -88,9 +88,9 @@ func (t *TLSState) Reread() {
 
 // Protocols returns the ALPN protocols that a listener offers. It returns nil for raw TCP, where
 // the protocol is up to the node.
-func Protocols(set *roost.ListenerSettings) []string {
+func Protocols(set *core.ListenerSettings) []string {
 	switch {
-	case set.Protocol == roost.ServesTCP:
+	case set.Protocol == core.ServesTCP:
 		return nil
 	case set.HTTP2Only:
 		return []string{"h2"}
@@ -100,7 +100,7 @@ func Protocols(set *roost.ListenerSettings) []string {
 	return []string{"http/1.1"}
 }
 
-func sameFiles(a, b *roost.TLS) bool {
+func sameFiles(a, b *core.TLS) bool {
 	return (a.ACME == nil) == (b.ACME == nil) && slices.Equal(a.Certificates, b.Certificates) && slices.Equal(a.ClientCA, b.ClientCA) && slices.Equal(a.ClientCRL, b.ClientCRL) &&
 		slices.Equal(a.TicketKeys, b.TicketKeys)
 }

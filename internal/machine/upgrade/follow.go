@@ -5,20 +5,20 @@ import (
 	"errors"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // followedPool is the state that an older process keeps for a pool in addition to its view.
 type followedPool struct {
-	stamp   int64            // stamp of the placement in effect
-	behind  bool             // a later placement could not be applied
-	dropped []roost.NodeView // nodes that left the table but still have requests or connections
+	stamp   int64           // stamp of the placement in effect
+	behind  bool            // a later placement could not be applied
+	dropped []core.NodeView // nodes that left the table but still have requests or connections
 }
 
 // place applies p to view. Nodes keep their live counters, which the engine uses to identify their
 // connections. On error, moves are paused, because they would follow a stale table.
-func (f *followedPool) place(view *roost.PoolView, p *Placement, tables Tables) error {
-	view.Pace, view.Minority = roost.Pace{Rate: p.Rate, Paused: p.Paused}, p.Minority
+func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) error {
+	view.Pace, view.Minority = core.Pace{Rate: p.Rate, Paused: p.Paused}, p.Minority
 	view.Settings.Moves.Rate, view.Settings.Moves.LimitsNew = p.PoolRate, p.LimitsNew
 	table, err := p.table(view.Table, tables)
 	f.behind = err != nil
@@ -27,36 +27,36 @@ func (f *followedPool) place(view *roost.PoolView, p *Placement, tables Tables) 
 		return err
 	}
 	before := slices.Concat(view.Nodes, f.dropped)
-	left := make(map[roost.NodeID]*roost.NodeView, len(before))
+	left := make(map[core.NodeID]*core.NodeView, len(before))
 	for i := range before {
 		left[before[i].ID] = &before[i]
 	}
-	view.Table, view.Nodes = table, make([]roost.NodeView, len(p.Nodes))
+	view.Table, view.Nodes = table, make([]core.NodeView, len(p.Nodes))
 	for i, told := range p.Nodes {
-		n := roost.NodeView{ID: table.Roster[i].ID, Addr: told.Address, Barred: told.Barred}
+		n := core.NodeView{ID: table.Roster[i].ID, Addr: told.Address, Barred: told.Barred}
 		if was := left[n.ID]; was != nil {
 			n.Live, n.Addr = was.Live, cmp.Or(n.Addr, was.Addr)
 			delete(left, n.ID)
 		} else {
-			n.Live = &roost.Live{}
+			n.Live = &core.Live{}
 		}
 		if told.Via != "" {
-			n.Via = &roost.Way{Member: told.Via, Pool: view.ID, Node: n.ID}
+			n.Via = &core.Way{Member: told.Via, Pool: view.ID, Node: n.ID}
 		}
 		if told.Public != "" || len(told.Ports) > 0 {
-			n.Ports = &roost.NodePorts{Public: told.Public, Addrs: told.Ports}
+			n.Ports = &core.NodePorts{Public: told.Public, Addrs: told.Ports}
 		}
 		view.Nodes[i] = n
 	}
 	f.stamp = p.Stamp
-	f.dropped = slices.DeleteFunc(before, func(n roost.NodeView) bool {
+	f.dropped = slices.DeleteFunc(before, func(n core.NodeView) bool {
 		return left[n.ID] == nil || n.Live.InFlight.Load() == 0 && n.Live.Conns.Load() == 0
 	})
 	return nil
 }
 
 // table returns the table that p describes, given the process's current table t.
-func (p *Placement) table(t *roost.Table, tables Tables) (_ *roost.Table, err error) {
+func (p *Placement) table(t *core.Table, tables Tables) (_ *core.Table, err error) {
 	switch {
 	case t.Digest == p.Digest:
 	case p.Table != nil:

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Link connects an older process, which was replaced but still has connections, to the latest
@@ -49,16 +49,16 @@ type Open struct {
 	Listeners []OpenListener `json:"listeners,omitempty"`
 	Nodes     []OpenNode     `json:"nodes,omitempty"`
 	Pools     []OpenPool     `json:"pools,omitempty"`
-	Census    []roost.Census `json:"census,omitempty"`
+	Census    []core.Census  `json:"census,omitempty"`
 }
 
 // OpenPool is a pool for which an older process accepts placements.
 type OpenPool struct {
-	Pool   roost.PoolID `json:"pool"`
-	Owners bool         `json:"owners,omitempty"` // the pool is exclusive in the process's table
-	Table  roost.Digest `json:"table"`
-	Stamp  int64        `json:"stamp,omitempty"` // stamp of the placement in effect
-	Moved  uint64       `json:"moved,omitempty"` // connections that the process has moved to another node
+	Pool   core.PoolID `json:"pool"`
+	Owners bool        `json:"owners,omitempty"` // the pool is exclusive in the process's table
+	Table  core.Digest `json:"table"`
+	Stamp  int64       `json:"stamp,omitempty"` // stamp of the placement in effect
+	Moved  uint64      `json:"moved,omitempty"` // connections that the process has moved to another node
 }
 
 // OpenListener is a listener whose clients are still connected.
@@ -70,21 +70,21 @@ type OpenListener struct {
 
 // OpenNode is a node that still has requests or connections.
 type OpenNode struct {
-	Pool        roost.PoolID `json:"pool"`
-	Node        roost.NodeID `json:"node"`
-	Address     string       `json:"address"`
-	InFlight    int64        `json:"in_flight,omitempty"`
-	Connections int64        `json:"connections,omitempty"`
+	Pool        core.PoolID `json:"pool"`
+	Node        core.NodeID `json:"node"`
+	Address     string      `json:"address"`
+	InFlight    int64       `json:"in_flight,omitempty"`
+	Connections int64       `json:"connections,omitempty"`
 }
 
 // Ruling is the state of a node as decided by the latest process.
 type Ruling struct {
-	Pool   roost.PoolID `json:"pool"`
-	Node   roost.NodeID `json:"node"`
-	Closed bool         `json:"closed,omitempty"` // the node gets no new traffic
-	Cut    bool         `json:"cut,omitempty"`    // its remaining connections are closed
-	CutAt  int64        `json:"cut_at,omitempty"` // when they will be closed, in Unix nanoseconds
-	Dead   bool         `json:"dead,omitempty"`   // the node is unhealthy
+	Pool   core.PoolID `json:"pool"`
+	Node   core.NodeID `json:"node"`
+	Closed bool        `json:"closed,omitempty"` // the node gets no new traffic
+	Cut    bool        `json:"cut,omitempty"`    // its remaining connections are closed
+	CutAt  int64       `json:"cut_at,omitempty"` // when they will be closed, in Unix nanoseconds
+	Dead   bool        `json:"dead,omitempty"`   // the node is unhealthy
 	// Lost means that the node's machine is unreachable. The older process closes its connections
 	// to the node, unless it still receives traffic from the node.
 	Lost bool `json:"lost,omitempty"`

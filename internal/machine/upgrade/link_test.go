@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // twoEnds is a link whose both ends are here.
@@ -66,7 +66,7 @@ func TestLinkDoesNotBlockIndefinitely(t *testing.T) {
 	defer latest.Close()
 	m := Message{Rules: new([]Ruling)}
 	for range 5_000 {
-		*m.Rules = append(*m.Rules, Ruling{Pool: "fn", Node: roost.NodeID("a node with a name that is not short"), Cut: true})
+		*m.Rules = append(*m.Rules, Ruling{Pool: "fn", Node: core.NodeID("a node with a name that is not short"), Cut: true})
 	}
 	for range 100 {
 		if err := older.Send(m); err != nil {

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -35,7 +35,7 @@ type OlderProcesses struct {
 
 	mu    sync.Mutex // guards all and the state that the processes reported
 	all   []*olderProcess
-	moved map[roost.PoolID]uint64 // connections moved by older processes since this one started
+	moved map[core.PoolID]uint64 // connections moved by older processes since this one started
 }
 
 type olderProcess struct {
@@ -44,7 +44,7 @@ type olderProcess struct {
 	firstMessage chan struct{} // closed after its first message, or when it exits
 	stop         func()        // stops receiving from the process
 
-	sent map[roost.PoolID]*sentPool // used only by tell
+	sent map[core.PoolID]*sentPool // used only by tell
 }
 
 func (o *OlderProcesses) list() []*olderProcess {
@@ -79,9 +79,9 @@ func (o *OlderProcesses) open(all []*olderProcess) []Open {
 func (o *OlderProcesses) Meet(links []*Link, start func(string, func(context.Context) error) (stop func())) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.start, o.moved = start, map[roost.PoolID]uint64{}
+	o.start, o.moved = start, map[core.PoolID]uint64{}
 	for _, l := range links {
-		o.all = append(o.all, &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[roost.PoolID]*sentPool{}})
+		o.all = append(o.all, &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[core.PoolID]*sentPool{}})
 	}
 	if len(o.all) > 0 {
 		o.parent = o.all[0]
@@ -137,8 +137,8 @@ func (o *OlderProcesses) countMoves(before, now []OpenPool) {
 
 // InForce gives access to the state that the latest process sends to older ones.
 type InForce struct {
-	Snapshot *atomic.Pointer[roost.Snapshot]
-	Status   func() roost.Status // provides the drain deadlines
+	Snapshot *atomic.Pointer[core.Snapshot]
+	Status   func() core.Status // provides the drain deadlines
 	Tables   Tables
 }
 
@@ -201,7 +201,7 @@ func (o *OlderProcesses) sendUpdates(ctx context.Context, current InForce) {
 }
 
 // AddCensus adds the long connections of older processes to those of this one.
-func (o *OlderProcesses) AddCensus(own []roost.Census) []roost.Census {
+func (o *OlderProcesses) AddCensus(own []core.Census) []core.Census {
 	all := slices.Clip(own)
 	for _, open := range o.open(o.list()) {
 		all = append(all, open.Census...)
@@ -209,11 +209,11 @@ func (o *OlderProcesses) AddCensus(own []roost.Census) []roost.Census {
 	if len(all) == len(own) {
 		return own
 	}
-	return roost.SumCensuses(all)
+	return core.SumCensuses(all)
 }
 
 // AddMoves adds the connections that older processes have moved since this process started.
-func (o *OlderProcesses) AddMoves(pools []roost.PoolStatus) {
+func (o *OlderProcesses) AddMoves(pools []core.PoolStatus) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i := range pools {
@@ -227,19 +227,19 @@ func (o *OlderProcesses) AddMoves(pools []roost.PoolStatus) {
 
 // AddNodes adds the requests and connections of older processes to the nodes in pools. A node that
 // has left the table is listed as long as an older process still uses it.
-func (o *OlderProcesses) AddNodes(pools []roost.PoolStatus) {
+func (o *OlderProcesses) AddNodes(pools []core.PoolStatus) {
 	for _, open := range o.open(o.list()) {
 		for _, n := range open.Nodes {
-			i := slices.IndexFunc(pools, func(p roost.PoolStatus) bool { return p.ID == n.Pool })
+			i := slices.IndexFunc(pools, func(p core.PoolStatus) bool { return p.ID == n.Pool })
 			if i < 0 {
 				continue
 			}
 			p := &pools[i]
-			j := slices.IndexFunc(p.Nodes, func(s roost.NodeStatus) bool { return s.ID == n.Node })
+			j := slices.IndexFunc(p.Nodes, func(s core.NodeStatus) bool { return s.ID == n.Node })
 			if j < 0 {
 				j = len(p.Nodes)
-				p.Nodes = append(p.Nodes, roost.NodeStatus{ID: n.Node, Address: n.Address, Sources: []string{}, Duty: roost.DutyDown.String(),
-					AdminState: roost.DutyDown.String(), Verdict: roost.Unproven.String(), Health: roost.Unproven.Health(),
+				p.Nodes = append(p.Nodes, core.NodeStatus{ID: n.Node, Address: n.Address, Sources: []string{}, Duty: core.DutyDown.String(),
+					AdminState: core.DutyDown.String(), Verdict: core.Unproven.String(), Health: core.Unproven.Health(),
 					Reason: "removed, with requests or connections still there"})
 			}
 			p.InFlight += n.InFlight
@@ -251,13 +251,13 @@ func (o *OlderProcesses) AddNodes(pools []roost.PoolStatus) {
 
 // AddListeners adds the client connections of older processes to ls. A removed listener is listed
 // as long as it has connections.
-func (o *OlderProcesses) AddListeners(ls []roost.ListenerStatus) []roost.ListenerStatus {
+func (o *OlderProcesses) AddListeners(ls []core.ListenerStatus) []core.ListenerStatus {
 	for _, open := range o.open(o.list()) {
 		for _, l := range open.Listeners {
-			i := slices.IndexFunc(ls, func(s roost.ListenerStatus) bool { return s.Name == l.Name && s.Address == l.Address })
+			i := slices.IndexFunc(ls, func(s core.ListenerStatus) bool { return s.Name == l.Name && s.Address == l.Address })
 			if i < 0 {
 				i = len(ls)
-				ls = append(ls, roost.ListenerStatus{Name: l.Name, Address: l.Address, Retired: true})
+				ls = append(ls, core.ListenerStatus{Name: l.Name, Address: l.Address, Retired: true})
 			}
 			ls[i].Connections += l.Connections
 		}

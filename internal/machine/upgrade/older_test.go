@@ -5,52 +5,52 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A snapshot goes through what one process says and another obeys, and means the same there.
 func TestOlderProcessesApplyCurrentRules(t *testing.T) {
-	table := &roost.Table{Pool: "fn"}
-	for _, id := range []roost.NodeID{"up", "draining", "down", "dead", "agreed", "removed"} {
-		table.Roster = append(table.Roster, roost.RosterNode{ID: id, Share: roost.WeightOne})
+	table := &core.Table{Pool: "fn"}
+	for _, id := range []core.NodeID{"up", "draining", "down", "dead", "agreed", "removed"} {
+		table.Roster = append(table.Roster, core.RosterNode{ID: id, Share: core.WeightOne})
 	}
-	snapshot := func(change func(n *roost.NodeView)) *roost.Snapshot {
-		p := roost.PoolView{ID: "fn", Table: table, Liveness: &roost.Liveness{Dead: []uint64{1 << 4}}}
+	snapshot := func(change func(n *core.NodeView)) *core.Snapshot {
+		p := core.PoolView{ID: "fn", Table: table, Liveness: &core.Liveness{Dead: []uint64{1 << 4}}}
 		for _, r := range table.Roster {
-			n := roost.NodeView{ID: r.ID, Addr: "a:1", Weight: roost.WeightOne, Verdict: roost.Well, Live: &roost.Live{}}
+			n := core.NodeView{ID: r.ID, Addr: "a:1", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}
 			change(&n)
 			p.Nodes = append(p.Nodes, n)
 		}
-		return &roost.Snapshot{Seq: 7, Pools: []roost.PoolView{p}}
+		return &core.Snapshot{Seq: 7, Pools: []core.PoolView{p}}
 	}
-	latest := snapshot(func(n *roost.NodeView) {
+	latest := snapshot(func(n *core.NodeView) {
 		switch n.ID {
 		case "draining":
-			n.Duty, n.Weight = roost.DutyDraining, 0
+			n.Duty, n.Weight = core.DutyDraining, 0
 		case "down":
-			n.Duty, n.Weight, n.Cut = roost.DutyDown, 0, true
+			n.Duty, n.Weight, n.Cut = core.DutyDown, 0, true
 		case "dead":
-			n.Verdict, n.Weight = roost.Dead, 0
+			n.Verdict, n.Weight = core.Dead, 0
 		case "removed":
-			n.Duty, n.Weight = roost.DutyDown, 0
+			n.Duty, n.Weight = core.DutyDown, 0
 		}
 	})
 	deadline := time.Unix(100, 0)
-	status := func() roost.Status {
-		return roost.Status{Pools: []roost.PoolStatus{{ID: "fn", Nodes: []roost.NodeStatus{{ID: "draining", Held: &roost.Held{Deadline: &deadline}}}}}}
+	status := func() core.Status {
+		return core.Status{Pools: []core.PoolStatus{{ID: "fn", Nodes: []core.NodeStatus{{ID: "draining", Held: &core.Held{Deadline: &deadline}}}}}}
 	}
 	rules := Rules(latest, status)
-	older := snapshot(func(n *roost.NodeView) { n.Weight = 0; n.Verdict = roost.Dead }) // all has changed since
+	older := snapshot(func(n *core.NodeView) { n.Weight = 0; n.Verdict = core.Dead }) // all has changed since
 	got := applyRules(older, rules, 8)
 	p := got.Pools[0]
-	if got.Seq != 8 || p.Weight != 2*roost.WeightOne || p.Takers != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
+	if got.Seq != 8 || p.Weight != 2*core.WeightOne || p.Takers != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
 		t.Errorf("%+v", p)
 	}
 	for i, n := range p.Nodes {
 		want := latest.Pools[0].Nodes[i]
 		want.Live = older.Pools[0].Nodes[i].Live
 		if n.ID == "removed" { // both take nothing new, and neither is cut
-			want.Duty = roost.DutyDraining
+			want.Duty = core.DutyDraining
 		}
 		if n != want {
 			t.Errorf("%+v\nwant %+v", n, want)
@@ -93,12 +93,12 @@ func TestCountsOfOlderProcessesAreAddedToStatus(t *testing.T) {
 		Nodes: []OpenNode{{Pool: "fn", Node: "n", InFlight: 1, Connections: 2}, {Pool: "fn", Node: "gone", Address: "b:1", Connections: 1},
 			{Pool: "no more", Node: "n", Connections: 1}},
 	}}, {open: Open{Nodes: []OpenNode{{Pool: "fn", Node: "n", Connections: 4}}}}}}
-	pools := []roost.PoolStatus{{ID: "fn", InFlight: 5, Nodes: []roost.NodeStatus{{ID: "n", InFlight: 5, Connections: 6}}}}
+	pools := []core.PoolStatus{{ID: "fn", InFlight: 5, Nodes: []core.NodeStatus{{ID: "n", InFlight: 5, Connections: 6}}}}
 	o.AddNodes(pools)
 	if p := pools[0]; p.InFlight != 6 || p.Nodes[0].InFlight != 6 || p.Nodes[0].Connections != 12 || len(p.Nodes) != 2 || p.Nodes[1].ID != "gone" || p.Nodes[1].Connections != 1 {
 		t.Errorf("%+v", p)
 	}
-	ls := o.AddListeners([]roost.ListenerStatus{{Name: "web", Address: "a:80", Connections: 1}})
+	ls := o.AddListeners([]core.ListenerStatus{{Name: "web", Address: "a:80", Connections: 1}})
 	if len(ls) != 2 || ls[0].Connections != 4 || ls[1].Name != "gone" || !ls[1].Retired || ls[1].Connections != 1 {
 		t.Errorf("%+v", ls)
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // In an exclusive pool, an older process needs the current owner of every key, so that its engine
@@ -14,19 +14,19 @@ import (
 
 // Tables holds the functions of package place that encode and decode tables.
 type Tables struct {
-	Encode func(*roost.Table) []byte
-	Decode func([]byte) (*roost.Table, error)
-	Delta  func(old, next *roost.Table) []byte
-	Patch  func(old *roost.Table, delta []byte) (*roost.Table, error)
+	Encode func(*core.Table) []byte
+	Decode func([]byte) (*core.Table, error)
+	Delta  func(old, next *core.Table) []byte
+	Patch  func(old *core.Table, delta []byte) (*core.Table, error)
 }
 
 // Placement describes which nodes own the keys of a pool. Node failures and drains are in the Rules
 // of the same message.
 type Placement struct {
-	Pool  roost.PoolID `json:"pool"`
-	Stamp int64        `json:"stamp"` // echoed in OpenPool as the acknowledgment
+	Pool  core.PoolID `json:"pool"`
+	Stamp int64       `json:"stamp"` // echoed in OpenPool as the acknowledgment
 
-	Digest roost.Digest `json:"digest"`          // digest of the table
+	Digest core.Digest  `json:"digest"`          // digest of the table
 	Table  []byte       `json:"table,omitempty"` // the full table, if sent
 	Delta  []byte       `json:"delta,omitempty"` // otherwise the changes, if any
 	Nodes  []PlacedNode `json:"nodes,omitempty"` // in the order of the table's roster
@@ -35,7 +35,7 @@ type Placement struct {
 	Paused   bool `json:"paused,omitempty"`
 	Minority bool `json:"minority,omitempty"`
 
-	// PoolRate and LimitsNew are the fields of roost.MoveSettings that the engine needs.
+	// PoolRate and LimitsNew are the fields of core.MoveSettings that the engine needs.
 	PoolRate  int  `json:"pool_rate,omitempty"`
 	LimitsNew bool `json:"limits_new,omitempty"`
 }
@@ -46,7 +46,7 @@ type PlacedNode struct {
 	Ports   map[string]string `json:"ports,omitempty"`
 	Public  string            `json:"public,omitempty"`
 	Barred  bool              `json:"barred,omitempty"`
-	Via     roost.MemberID    `json:"via,omitempty"`
+	Via     core.MemberID     `json:"via,omitempty"`
 }
 
 // The acknowledgment timeout doubles from confirmWithin up to maxConfirmWait, because an older
@@ -58,7 +58,7 @@ const (
 
 // sentPool is the state of a pool that was last sent to an older process.
 type sentPool struct {
-	view     roost.PoolView
+	view     core.PoolView
 	stamp    int64
 	patience time.Duration
 	resendAt time.Time
@@ -66,7 +66,7 @@ type sentPool struct {
 
 // placements returns the placements to send to p. open is the state that p reported, and all holds
 // the states of all older processes.
-func (p *olderProcess) placements(s *roost.Snapshot, open *Open, all []Open, tables Tables, now time.Time) (news []Placement) {
+func (p *olderProcess) placements(s *core.Snapshot, open *Open, all []Open, tables Tables, now time.Time) (news []Placement) {
 	for _, has := range open.Pools {
 		i := poolIndex(s, has.Pool)
 		if i < 0 || !has.Owners && !hasOwners(&s.Pools[i]) {
@@ -86,17 +86,17 @@ func (p *olderProcess) placements(s *roost.Snapshot, open *Open, all []Open, tab
 
 // rateShare returns one older process's share of the balancer's move rate, which is divided among
 // the older processes that have connections to move.
-func rateShare(view *roost.PoolView, open *Open, all []Open) int {
+func rateShare(view *core.PoolView, open *Open, all []Open) int {
 	parts := 1
 	for i := range all {
-		if &all[i] != open && slices.ContainsFunc(all[i].Census, func(c roost.Census) bool { return c.Pool == view.ID && c.Strays > 0 }) {
+		if &all[i] != open && slices.ContainsFunc(all[i].Census, func(c core.Census) bool { return c.Pool == view.ID && c.Strays > 0 }) {
 			parts++
 		}
 	}
 	return (view.Pace.Rate + parts - 1) / parts
 }
 
-func (s *sentPool) next(view *roost.PoolView, has OpenPool, tables Tables, now time.Time) (_ Placement, ok bool) {
+func (s *sentPool) next(view *core.PoolView, has OpenPool, tables Tables, now time.Time) (_ Placement, ok bool) {
 	if s.stamp != 0 && has.Stamp == s.stamp {
 		s.patience, s.resendAt = confirmWithin, now.Add(confirmWithin)
 	}
@@ -122,14 +122,14 @@ func (s *sentPool) next(view *roost.PoolView, has OpenPool, tables Tables, now t
 	return next, true
 }
 
-func samePlacement(a, b *roost.PoolView) bool {
+func samePlacement(a, b *core.PoolView) bool {
 	return a.Table.Digest == b.Table.Digest && a.Pace == b.Pace && a.Minority == b.Minority && a.Settings.Moves == b.Settings.Moves &&
-		slices.EqualFunc(a.Nodes, b.Nodes, func(a, b roost.NodeView) bool {
+		slices.EqualFunc(a.Nodes, b.Nodes, func(a, b core.NodeView) bool {
 			return a.Addr == b.Addr && a.Ports == b.Ports && a.Barred == b.Barred && a.Via == b.Via
 		})
 }
 
-func placementOf(view *roost.PoolView) Placement {
+func placementOf(view *core.PoolView) Placement {
 	p := Placement{Pool: view.ID, Digest: view.Table.Digest, Nodes: make([]PlacedNode, len(view.Nodes)), Rate: view.Pace.Rate,
 		Paused: view.Pace.Paused, Minority: view.Minority, PoolRate: view.Settings.Moves.Rate, LimitsNew: view.Settings.Moves.LimitsNew}
 	for i, n := range view.Nodes {
@@ -144,9 +144,9 @@ func placementOf(view *roost.PoolView) Placement {
 	return p
 }
 
-func hasOwners(p *roost.PoolView) bool { return p.Table.Policy.Owner != roost.Shared }
+func hasOwners(p *core.PoolView) bool { return p.Table.Policy.Owner != core.Shared }
 
-func poolIndex(s *roost.Snapshot, id roost.PoolID) int {
+func poolIndex(s *core.Snapshot, id core.PoolID) int {
 	for i := range s.Pools {
 		if s.Pools[i].ID == id {
 			return i

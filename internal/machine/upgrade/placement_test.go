@@ -12,27 +12,27 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // tableOf has a node for each letter. The letters are its digest, and its bytes.
-func tableOf(nodes string) *roost.Table {
-	t := &roost.Table{Pool: "fleet", Policy: roost.Policy{Owner: roost.Available}}
+func tableOf(nodes string) *core.Table {
+	t := &core.Table{Pool: "fleet", Policy: core.Policy{Owner: core.Available}}
 	copy(t.Digest[:], nodes)
 	for _, id := range nodes {
-		t.Roster = append(t.Roster, roost.RosterNode{ID: roost.NodeID(id), Share: roost.WeightOne})
+		t.Roster = append(t.Roster, core.RosterNode{ID: core.NodeID(id), Share: core.WeightOne})
 	}
 	return t
 }
 
-func letters(t *roost.Table) string { return strings.TrimRight(string(t.Digest[:]), "\x00") }
+func letters(t *core.Table) string { return strings.TrimRight(string(t.Digest[:]), "\x00") }
 
 func letterTables() Tables {
 	return Tables{
-		Encode: func(t *roost.Table) []byte { return []byte(letters(t)) },
-		Decode: func(b []byte) (*roost.Table, error) { return tableOf(string(b)), nil },
-		Delta:  func(old, next *roost.Table) []byte { return []byte(letters(old) + ">" + letters(next)) },
-		Patch: func(old *roost.Table, b []byte) (*roost.Table, error) {
+		Encode: func(t *core.Table) []byte { return []byte(letters(t)) },
+		Decode: func(b []byte) (*core.Table, error) { return tableOf(string(b)), nil },
+		Delta:  func(old, next *core.Table) []byte { return []byte(letters(old) + ">" + letters(next)) },
+		Patch: func(old *core.Table, b []byte) (*core.Table, error) {
 			if next, ok := strings.CutPrefix(string(b), letters(old)+">"); ok {
 				return tableOf(next), nil
 			}
@@ -41,22 +41,22 @@ func letterTables() Tables {
 	}
 }
 
-func fleet(nodes string) *roost.Snapshot {
-	p := roost.PoolView{ID: "fleet", Table: tableOf(nodes), Liveness: &roost.Liveness{}, Live: &roost.PoolLive{}, Pace: roost.Pace{Rate: 100}}
+func fleet(nodes string) *core.Snapshot {
+	p := core.PoolView{ID: "fleet", Table: tableOf(nodes), Liveness: &core.Liveness{}, Live: &core.PoolLive{}, Pace: core.Pace{Rate: 100}}
 	for _, r := range p.Table.Roster {
-		p.Nodes = append(p.Nodes, roost.NodeView{ID: r.ID, Addr: string(r.ID) + ":1", Live: &roost.Live{}})
+		p.Nodes = append(p.Nodes, core.NodeView{ID: r.ID, Addr: string(r.ID) + ":1", Live: &core.Live{}})
 	}
-	return &roost.Snapshot{Pools: []roost.PoolView{p}}
+	return &core.Snapshot{Pools: []core.PoolView{p}}
 }
 
-func holding(s *roost.Snapshot) *atomic.Pointer[roost.Snapshot] {
-	p := new(atomic.Pointer[roost.Snapshot])
+func holding(s *core.Snapshot) *atomic.Pointer[core.Snapshot] {
+	p := new(atomic.Pointer[core.Snapshot])
 	p.Store(s)
 	return p
 }
 
-func replacedWith(s *roost.Snapshot, census ...roost.Census) *Replaced {
-	return &Replaced{Snapshot: holding(s), Listeners: func() []roost.ListenerStatus { return nil }, Census: func() []roost.Census { return census },
+func replacedWith(s *core.Snapshot, census ...core.Census) *Replaced {
+	return &Replaced{Snapshot: holding(s), Listeners: func() []core.ListenerStatus { return nil }, Census: func() []core.Census { return census },
 		StopPlan: func() {}, Tables: letterTables(), Log: slog.New(slog.DiscardHandler)}
 }
 
@@ -67,17 +67,17 @@ type pair struct {
 	now   time.Time
 }
 
-func pairOf(s *roost.Snapshot) *pair {
-	return &pair{older: replacedWith(s), peer: olderProcess{sent: map[roost.PoolID]*sentPool{}}, now: time.Unix(1, 0)}
+func pairOf(s *core.Snapshot) *pair {
+	return &pair{older: replacedWith(s), peer: olderProcess{sent: map[core.PoolID]*sentPool{}}, now: time.Unix(1, 0)}
 }
 
-func (p *pair) news(s *roost.Snapshot) []Placement {
+func (p *pair) news(s *core.Snapshot) []Placement {
 	p.now = p.now.Add(LookEvery)
 	open := p.older.open(nil)
 	return p.peer.placements(s, &open, nil, letterTables(), p.now)
 }
 
-func (p *pair) deliver(news []Placement) *roost.PoolView {
+func (p *pair) deliver(news []Placement) *core.PoolView {
 	p.older.place(news)
 	p.older.Snapshot.Store(applyRules(p.older.placed, nil, 1))
 	return &p.older.Snapshot.Load().Pools[0]
@@ -119,7 +119,7 @@ func TestLostPlacementPausesMovesAndIsResent(t *testing.T) {
 
 func TestResendsBackOffWhenTablesCannotBeDecoded(t *testing.T) {
 	p, latest, sent := pairOf(fleet("a")), fleet("ab"), 0
-	p.older.Tables.Decode = func([]byte) (*roost.Table, error) { return nil, errors.New("of another version") }
+	p.older.Tables.Decode = func([]byte) (*core.Table, error) { return nil, errors.New("of another version") }
 	for range 2 * time.Minute / LookEvery {
 		news := p.news(latest)
 		sent += len(news)
@@ -149,7 +149,7 @@ func TestANodeThatLeftTheTableIsCountedAndMayReturn(t *testing.T) {
 }
 
 func TestAPoolIsPlacedIfEitherProcessHasOwners(t *testing.T) {
-	for _, c := range [][2]roost.Ownership{{roost.Shared, roost.Strict}, {roost.Available, roost.Shared}, {roost.Shared, roost.Shared}} {
+	for _, c := range [][2]core.Ownership{{core.Shared, core.Strict}, {core.Available, core.Shared}, {core.Shared, core.Shared}} {
 		own, latest := fleet("a"), fleet("ab")
 		own.Pools[0].Nodes[0].Live.Conns.Store(1)
 		own.Pools[0].Table.Policy.Owner, latest.Pools[0].Table.Policy.Owner = c[0], c[1]
@@ -178,7 +178,7 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 		running.Go(func() { run(ctx) })
 		return stop
 	}
-	census := roost.Census{Pool: "fleet", Slots: []uint32{1, 2}, Strays: 1}
+	census := core.Census{Pool: "fleet", Slots: []uint32{1, 2}, Strays: 1}
 	parent, first := replacedWith(fleet("ab"), census), replacedWith(fleet("b"), census)
 	own := first.Snapshot.Load().Pools[0]
 	own.Live.Moved.Store(50)
@@ -189,12 +189,12 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 
 	s := fleet("abc")
 	want := &s.Pools[0]
-	want.Minority, want.Liveness.Dead, want.Settings.Moves = true, []uint64{1}, roost.MoveSettings{Rate: 300, LimitsNew: true}
-	want.Nodes[2].Ports = &roost.NodePorts{Public: "c.example", Addrs: map[string]string{"mqtt": "c:1883"}}
+	want.Minority, want.Liveness.Dead, want.Settings.Moves = true, []uint64{1}, core.MoveSettings{Rate: 300, LimitsNew: true}
+	want.Nodes[2].Ports = &core.NodePorts{Public: "c.example", Addrs: map[string]string{"mqtt": "c:1883"}}
 	var o OlderProcesses
 	o.Meet([]*Link{toParent, toFirst}, start)
 	<-o.parent.firstMessage
-	if sum := o.AddCensus([]roost.Census{census}); len(sum) != 1 || sum[0].Strays != 3 || !slices.Equal(sum[0].Slots, []uint32{3, 6}) {
+	if sum := o.AddCensus([]core.Census{census}); len(sum) != 1 || sum[0].Strays != 3 || !slices.Equal(sum[0].Slots, []uint32{3, 6}) {
 		t.Errorf("before it serves: %+v", sum)
 	}
 	o.Lead(InForce{Snapshot: holding(s), Tables: letterTables()})
@@ -213,7 +213,7 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 	own.Live.Moved.Add(4)
 	endFirst()
 	soon(t, "nothing is counted any more", func() bool { return o.AddCensus(nil) == nil })
-	pools := []roost.PoolStatus{{ID: "fleet", Moves: &roost.MovesStatus{Moved: 1}}}
+	pools := []core.PoolStatus{{ID: "fleet", Moves: &core.MovesStatus{Moved: 1}}}
 	if o.AddMoves(pools); pools[0].Moves.Moved != 5 {
 		t.Errorf("%d were moved", pools[0].Moves.Moved)
 	}
@@ -235,7 +235,7 @@ func FuzzPlacements(f *testing.F) {
 func TestOlderProcessReceivesRelayRouteToNode(t *testing.T) {
 	p := pairOf(fleet("ab"))
 	p.deliver(p.news(fleet("ab")))
-	latest, way := fleet("ab"), roost.Way{Member: "lb2", Pool: "fleet", Node: "b"}
+	latest, way := fleet("ab"), core.Way{Member: "lb2", Pool: "fleet", Node: "b"}
 	latest.Pools[0].Nodes[1].Via = &way
 	if got := p.deliver(p.news(latest)).Nodes[1].Via; got == nil || *got != way {
 		t.Errorf("%+v", got)

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // countAfter is how often the census is taken.
@@ -17,17 +17,17 @@ const countAfter = 3 // in rounds of LookEvery
 
 // Replaced holds the state of this process after an upgrade has replaced it.
 type Replaced struct {
-	Snapshot  *atomic.Pointer[roost.Snapshot]
-	Listeners func() []roost.ListenerStatus
-	Census    func() []roost.Census // counts the connections of this process only
-	StopPlan  func()                // stops the other writers of Snapshot
+	Snapshot  *atomic.Pointer[core.Snapshot]
+	Listeners func() []core.ListenerStatus
+	Census    func() []core.Census // counts the connections of this process only
+	StopPlan  func()               // stops the other writers of Snapshot
 	Tables    Tables
 	Log       *slog.Logger
 
 	// placed is this process's own last snapshot, with all placements since then applied. It is nil
 	// until the first rules arrive.
-	placed *roost.Snapshot
-	pools  map[roost.PoolID]followedPool
+	placed *core.Snapshot
+	pools  map[core.PoolID]followedPool
 }
 
 // Follow applies the rules and placements from the latest process, and reports this process's open
@@ -94,7 +94,7 @@ func (r *Replaced) place(all []Placement) {
 		r.StopPlan()
 		own := *r.Snapshot.Load()
 		own.Pools = slices.Clone(own.Pools)
-		r.placed, r.pools = &own, map[roost.PoolID]followedPool{}
+		r.placed, r.pools = &own, map[core.PoolID]followedPool{}
 	}
 	for _, p := range all {
 		i := poolIndex(r.placed, p.Pool)
@@ -109,7 +109,7 @@ func (r *Replaced) place(all []Placement) {
 	}
 }
 
-func (r *Replaced) open(census []roost.Census) Open {
+func (r *Replaced) open(census []core.Census) Open {
 	s := r.Snapshot.Load()
 	open := StillOpen(s, r.Listeners(), census)
 	for i := range open.Pools {
@@ -122,7 +122,7 @@ func (r *Replaced) open(census []roost.Census) Open {
 }
 
 // StillOpen returns the open connections and requests of this process, excluding older processes.
-func StillOpen(s *roost.Snapshot, ls []roost.ListenerStatus, census []roost.Census) Open {
+func StillOpen(s *core.Snapshot, ls []core.ListenerStatus, census []core.Census) Open {
 	open := Open{Census: census}
 	for _, l := range ls {
 		if l.Connections > 0 {
@@ -139,7 +139,7 @@ func StillOpen(s *roost.Snapshot, ls []roost.ListenerStatus, census []roost.Cens
 	return open
 }
 
-func (o *Open) addNodes(pool roost.PoolID, nodes []roost.NodeView) {
+func (o *Open) addNodes(pool core.PoolID, nodes []core.NodeView) {
 	for i := range nodes {
 		n := &nodes[i]
 		if requests, conns := n.Live.InFlight.Load(), n.Live.Conns.Load(); requests > 0 || conns > 0 {

@@ -4,16 +4,16 @@ import (
 	"cmp"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Rules returns a Ruling for each node that is not in normal use. status provides the drain
 // deadlines.
-func Rules(s *roost.Snapshot, status func() roost.Status) []Ruling {
+func Rules(s *core.Snapshot, status func() core.Status) []Ruling {
 	deadlines := map[[2]string]int64{}
-	drains := func(n roost.NodeView) bool { return n.Duty == roost.DutyDraining }
+	drains := func(n core.NodeView) bool { return n.Duty == core.DutyDraining }
 	// status is expensive, so call it only if a node is draining.
-	if slices.ContainsFunc(s.Pools, func(p roost.PoolView) bool { return slices.ContainsFunc(p.Nodes, drains) }) {
+	if slices.ContainsFunc(s.Pools, func(p core.PoolView) bool { return slices.ContainsFunc(p.Nodes, drains) }) {
 		for _, p := range status().Pools {
 			for _, n := range p.Nodes {
 				if n.Held != nil && n.Held.Deadline != nil {
@@ -27,9 +27,9 @@ func Rules(s *roost.Snapshot, status func() roost.Status) []Ruling {
 		p := &s.Pools[i]
 		for j := range p.Nodes {
 			n := &p.Nodes[j]
-			r := Ruling{Pool: p.ID, Node: n.ID, Closed: n.Duty >= roost.DutyDraining, Cut: n.Cut,
-				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Dead: n.Verdict == roost.Dead, Lost: n.Live.Lost.Load() != 0,
-				Agreed: p.Liveness.IsDead(roost.NodeRef(j))}
+			r := Ruling{Pool: p.ID, Node: n.ID, Closed: n.Duty >= core.DutyDraining, Cut: n.Cut,
+				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Dead: n.Verdict == core.Dead, Lost: n.Live.Lost.Load() != 0,
+				Agreed: p.Liveness.IsDead(core.NodeRef(j))}
 			if r.Closed || r.Cut || r.Dead || r.Lost || r.Agreed {
 				all = append(all, r)
 			}
@@ -40,12 +40,12 @@ func Rules(s *roost.Snapshot, status func() roost.Status) []Ruling {
 
 // markLost marks nodes from which neither the latest process nor this one receives anything, so
 // that the engine closes their connections.
-func markLost(s *roost.Snapshot, rules []Ruling, now int64) {
+func markLost(s *core.Snapshot, rules []Ruling, now int64) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
 		for j := range p.Nodes {
 			n := &p.Nodes[j]
-			lost := n.Verdict == roost.Dead && now-n.Live.Heard.Load() >= int64(lostAfter) &&
+			lost := n.Verdict == core.Dead && now-n.Live.Heard.Load() >= int64(lostAfter) &&
 				slices.ContainsFunc(rules, func(r Ruling) bool { return r.Lost && r.Pool == p.ID && r.Node == n.ID })
 			if was := n.Live.Lost.Load() != 0; lost && !was {
 				n.Live.Lost.Store(now)
@@ -71,10 +71,10 @@ func cutDue(rules []Ruling, now int64) []Ruling {
 
 // applyRules returns a copy of s with the node states from rules. Nodes without a rule are in
 // normal use.
-func applyRules(s *roost.Snapshot, rules []Ruling, seq uint64) *roost.Snapshot {
+func applyRules(s *core.Snapshot, rules []Ruling, seq uint64) *core.Snapshot {
 	type nodeKey struct {
-		pool roost.PoolID
-		node roost.NodeID
+		pool core.PoolID
+		node core.NodeID
 	}
 	by := make(map[nodeKey]*Ruling, len(rules))
 	for i := range rules {
@@ -85,22 +85,22 @@ func applyRules(s *roost.Snapshot, rules []Ruling, seq uint64) *roost.Snapshot {
 	for i := range out.Pools {
 		p := &out.Pools[i]
 		p.Nodes, p.Weight, p.Takers = slices.Clone(p.Nodes), 0, 0
-		dead := &roost.Liveness{Rev: p.Liveness.Rev + seq, Dead: make([]uint64, (len(p.Nodes)+63)/64)}
+		dead := &core.Liveness{Rev: p.Liveness.Rev + seq, Dead: make([]uint64, (len(p.Nodes)+63)/64)}
 		p.Liveness = dead
 		for j := range p.Nodes {
 			n, r := &p.Nodes[j], cmp.Or(by[nodeKey{p.ID, p.Nodes[j].ID}], &Ruling{})
-			n.Duty, n.Cut, n.Verdict, n.Weight = roost.Up, r.Cut, roost.Well, p.Table.Roster[j].Share
+			n.Duty, n.Cut, n.Verdict, n.Weight = core.Up, r.Cut, core.Well, p.Table.Roster[j].Share
 			if n.Addr == "" || n.Barred {
 				n.Weight = 0
 			}
 			if r.Closed {
-				n.Duty, n.Weight = roost.DutyDraining, 0
+				n.Duty, n.Weight = core.DutyDraining, 0
 			}
 			if r.Cut {
-				n.Duty = roost.DutyDown
+				n.Duty = core.DutyDown
 			}
 			if r.Dead {
-				n.Verdict, n.Weight = roost.Dead, 0
+				n.Verdict, n.Weight = core.Dead, 0
 			}
 			if r.Agreed {
 				dead.Dead[j>>6] |= 1 << (j & 63)

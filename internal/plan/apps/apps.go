@@ -18,7 +18,7 @@ import (
 	"strings"
 	"unicode"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 
 // Application is an announced service in the form in which balancers serve it.
 type Application struct {
-	Name     roost.ServiceID
+	Name     core.ServiceID
 	Domains  []string // sorted
 	Protocol string
 	Key      string
@@ -45,7 +45,7 @@ type Application struct {
 // a rejection, or "".
 type Checker interface {
 	// Check validates the syntax of the name, domains, protocol and key.
-	Check(*roost.Announcement) string
+	Check(*core.Announcement) string
 	// Reach checks that requests for a domain that a rule allows would reach an announced service.
 	Reach(domain, protocol string) string
 	// Add admits an application. Applications are added oldest first, so that a new one cannot
@@ -56,17 +56,17 @@ type Checker interface {
 // Outcome is the result of evaluating all announcements.
 type Outcome struct {
 	Applications []Application // sorted by name
-	Nodes        map[roost.ServiceID][]roost.Node
-	Status       []roost.AnnouncedStatus // sorted by name
+	Nodes        map[core.ServiceID][]core.Node
+	Status       []core.AnnouncedStatus // sorted by name
 }
 
 // Listings returns a listing for each pool whose nodes differ from those in before.
-func (o *Outcome) Listings(before *Outcome) (changed []roost.Listing) {
+func (o *Outcome) Listings(before *Outcome) (changed []core.Listing) {
 	all := slices.AppendSeq(slices.Collect(maps.Keys(o.Nodes)), maps.Keys(before.Nodes))
 	slices.Sort(all)
 	for _, id := range slices.Compact(all) {
 		if !reflect.DeepEqual(o.Nodes[id], before.Nodes[id]) {
-			changed = append(changed, roost.Listing{Source: roost.Source{Kind: "agent"}, Pool: roost.PoolID(id), Nodes: o.Nodes[id]})
+			changed = append(changed, core.Listing{Source: core.Source{Kind: "agent"}, Pool: core.PoolID(id), Nodes: o.Nodes[id]})
 		}
 	}
 	return changed
@@ -74,8 +74,8 @@ func (o *Outcome) Listings(before *Outcome) (changed []roost.Listing) {
 
 // offer is an announcement that has passed the checks.
 type offer struct {
-	*roost.Announcement
-	from    *roost.Announcer
+	*core.Announcement
+	from    *core.Announcer
 	index   int      // position among its agent's announcements
 	allowed []string // the domains that passed the checks
 
@@ -86,15 +86,15 @@ type offer struct {
 type decision struct {
 	rules     *Rules
 	checker   Checker
-	status    map[roost.ServiceID]*roost.AnnouncedStatus
-	owners    map[ownedName]roost.ServiceID
+	status    map[core.ServiceID]*core.AnnouncedStatus
+	owners    map[ownedName]core.ServiceID
 	atAddress map[string][]claim
 }
 
 // claim is an announcement of an address, whether or not it was admitted.
 type claim struct {
-	*roost.Announcement
-	from *roost.Announcer
+	*core.Announcement
+	from *core.Announcer
 }
 
 // ownedName is a domain that belongs to one service. HTTP and raw TCP arrive on different
@@ -105,9 +105,9 @@ type ownedName struct {
 }
 
 // Decide evaluates all announcements and returns the applications to serve.
-func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
-	d := decision{rules, checker, map[roost.ServiceID]*roost.AnnouncedStatus{}, map[ownedName]roost.ServiceID{}, map[string][]claim{}}
-	offers := map[roost.ServiceID][]offer{}
+func Decide(rules *Rules, checker Checker, all []core.Announcer) Outcome {
+	d := decision{rules, checker, map[core.ServiceID]*core.AnnouncedStatus{}, map[ownedName]core.ServiceID{}, map[string][]claim{}}
+	offers := map[core.ServiceID][]offer{}
 	for i := range all {
 		for j := range all[i].Services {
 			a := &all[i].Services[j]
@@ -122,7 +122,7 @@ func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
 		services = append(services, d.settle(of))
 	}
 	slices.SortFunc(services, func(a, b group) int { return compareAge(a[0], b[0]) })
-	out := Outcome{Nodes: map[roost.ServiceID][]roost.Node{}}
+	out := Outcome{Nodes: map[core.ServiceID][]core.Node{}}
 	for _, g := range services {
 		if app, ok := d.admit(g); ok {
 			out.Applications, out.Nodes[app.Name] = append(out.Applications, app), d.nodes(g)
@@ -131,7 +131,7 @@ func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
 	slices.SortFunc(out.Applications, func(a, b Application) int { return cmp.Compare(a.Name, b.Name) })
 	for _, id := range slices.Sorted(maps.Keys(d.status)) {
 		s := d.status[id]
-		slices.SortFunc(s.LeftOut, func(a, b roost.LeftOut) int {
+		slices.SortFunc(s.LeftOut, func(a, b core.LeftOut) int {
 			return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From), cmp.Compare(a.Reason, b.Reason))
 		})
 		s.LeftOut = slices.Compact(s.LeftOut)
@@ -142,7 +142,7 @@ func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
 }
 
 // check returns those of one member's announcements that are valid in isolation.
-func (d *decision) check(from *roost.Announcer) (offers []offer) {
+func (d *decision) check(from *core.Announcer) (offers []offer) {
 	for i := range from.Services {
 		o := offer{Announcement: &from.Services[i], from: from, index: i, signedFor: map[int]bool{}}
 		if i == MaxServices {
@@ -182,9 +182,9 @@ func (d *decision) problem(o offer) string {
 		return o.Mistake
 	case len(o.Domains) == 0 || len(o.Domains) > MaxDomains:
 		return fmt.Sprintf("the service has %d domains; must be 1 to %d", len(o.Domains), MaxDomains)
-	case o.Weight < 1 || o.Weight > roost.MaxWeight:
-		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", o.Weight, roost.MaxWeight)
-	case roost.Forbidden(ip):
+	case o.Weight < 1 || o.Weight > core.MaxWeight:
+		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", o.Weight, core.MaxWeight)
+	case core.Forbidden(ip):
 		return o.Addr + " is a link-local or metadata address, which could expose credentials"
 	case err != nil || addr.String() != o.Addr || addr.Port() == 0 || ip.Is4In6() || ip.Zone() != "" || !ip.IsGlobalUnicast() && !ip.IsLoopback():
 		return fmt.Sprintf("%.60q is not a unicast IP address with a port", o.Addr)
@@ -227,7 +227,7 @@ func (d *decision) admit(g group) (app Application, ok bool) {
 
 // nodes returns the nodes of a service, sorted by address. Nodes that are down are omitted, so that
 // they return with fresh health state.
-func (d *decision) nodes(g group) (nodes []roost.Node) {
+func (d *decision) nodes(g group) (nodes []core.Node) {
 	// A machine may have a new agent while the old agent's last announcement is still in effect.
 	g = slices.SortedFunc(slices.Values(g), func(a, b offer) int {
 		return cmp.Or(cmp.Compare(a.Addr, b.Addr), trueFirst(a.from.Heard, b.from.Heard), compareAge(a, b))
@@ -236,14 +236,14 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 	anyStays := slices.ContainsFunc(g, func(o offer) bool { return o.Down == "" && o.Draining == 0 && d.takenOver(o) == "" })
 	s := d.statusOf(g[0].Service)
 	for _, o := range g {
-		status := roost.AnnouncedNode{Address: o.Addr, From: o.from.Member.ID, State: "up"}
+		status := core.AnnouncedNode{Address: o.Addr, From: o.from.Member.ID, State: "up"}
 		// While the agent is unreachable, only probes can detect that the machine of a sleeping
 		// service is gone.
-		n := roost.Node{ID: roost.NodeID(o.Addr), Addr: o.Addr, Weight: o.Weight, Sleeps: o.Sleeps && o.from.Heard}
+		n := core.Node{ID: core.NodeID(o.Addr), Addr: o.Addr, Weight: o.Weight, Sleeps: o.Sleeps && o.from.Heard}
 		if o.Draining != 0 {
 			status.State = "draining"
 			if anyStays { // if all nodes are draining, they keep serving
-				n.Holds = []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: uint64(o.Draining), By: status.From}}}
+				n.Holds = []core.Hold{{Kind: core.Draining, Cause: "agent", Since: core.Stamp{Wall: uint64(o.Draining), By: status.From}}}
 			}
 		}
 		if down := cmp.Or(o.Down, d.takenOver(o)); down != "" {
@@ -263,7 +263,7 @@ func (d *decision) takenOver(o offer) string {
 	if o.from.Heard {
 		return ""
 	}
-	var later []roost.ServiceID
+	var later []core.ServiceID
 	for _, c := range d.atAddress[o.Addr] {
 		// The successor's agent may be unreachable too.
 		if c.from.Member.ID != o.from.Member.ID && (c.from.Heard || c.Since > o.Since) {
@@ -276,10 +276,10 @@ func (d *decision) takenOver(o offer) string {
 	return fmt.Sprintf("its agent is silent, and its address now belongs to service %s", slices.Min(later))
 }
 
-func (d *decision) statusOf(id roost.ServiceID) *roost.AnnouncedStatus {
-	id = roost.ServiceID(shown(string(id)))
+func (d *decision) statusOf(id core.ServiceID) *core.AnnouncedStatus {
+	id = core.ServiceID(shown(string(id)))
 	if d.status[id] == nil {
-		d.status[id] = &roost.AnnouncedStatus{ID: id, State: "left_out"}
+		d.status[id] = &core.AnnouncedStatus{ID: id, State: "left_out"}
 	}
 	return d.status[id]
 }
@@ -289,7 +289,7 @@ func (d *decision) statusOf(id roost.ServiceID) *roost.AnnouncedStatus {
 func (d *decision) leaveOut(o offer, name, why string) {
 	if o.Draining == 0 {
 		s := d.statusOf(o.Service)
-		s.LeftOut = append(s.LeftOut, roost.LeftOut{Name: shown(name), From: o.from.Member.ID, Reason: shown(why)})
+		s.LeftOut = append(s.LeftOut, core.LeftOut{Name: shown(name), From: o.from.Member.ID, Reason: shown(why)})
 	}
 }
 

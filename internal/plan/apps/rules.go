@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Sign returns the signature of an announcement. It covers the address, so a copied signature
 // cannot redirect traffic.
-func Sign(a *roost.Announcement, cluster string, token roost.Secret) []byte {
+func Sign(a *core.Announcement, cluster string, token core.Secret) []byte {
 	mac := hmac.New(sha256.New, token)
 	for _, part := range append([]string{"roost announcement", cluster, string(a.Service), a.Protocol, a.Key, a.Addr}, a.Domains...) {
 		fmt.Fprintf(mac, "%d:%s", len(part), part)
@@ -23,13 +23,13 @@ func Sign(a *roost.Announcement, cluster string, token roost.Secret) []byte {
 // Rules determines which domains may be announced, and which need a token.
 type Rules struct {
 	cluster  string
-	all      []roost.AnnounceRule
+	all      []core.AnnounceRule
 	byDomain map[string]int
 	guarded  []string // the domains of rules with tokens
 }
 
 // NewRules indexes the rules of a configuration.
-func NewRules(cfg *roost.Config) *Rules {
+func NewRules(cfg *core.Config) *Rules {
 	r := &Rules{cluster: cfg.Cluster, all: cfg.Announced, byDomain: map[string]int{}}
 	for i := range r.all {
 		for _, domain := range r.all[i].Domains {
@@ -91,7 +91,7 @@ func (r *Rules) signed(o offer, rule int) bool {
 	}
 	ok, known := o.signedFor[rule]
 	if !known {
-		ok = slices.ContainsFunc(tokens, func(t roost.Secret) bool { return hmac.Equal(o.Signature, Sign(o.Announcement, r.cluster, t)) })
+		ok = slices.ContainsFunc(tokens, func(t core.Secret) bool { return hmac.Equal(o.Signature, Sign(o.Announcement, r.cluster, t)) })
 		o.signedFor[rule] = ok
 	}
 	return ok

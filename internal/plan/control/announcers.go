@@ -4,14 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Announcements holds the services that an agent announces. Package control keeps them as long as
 // the member's Lists, but does not interpret them. Those that pass the rules come back as pools in
 // the configuration, with listings.
 type Announcements struct {
-	Services []roost.Announcement `json:"Services"`
+	Services []core.Announcement `json:"Services"`
 }
 
 // announceTimeout is how long a restarted member has to announce its services again. Older releases
@@ -21,7 +21,7 @@ const announceTimeout = time.Minute
 // reportAnnouncers emits an Announced action if the announcements have changed.
 func (w *World) reportAnnouncers(now int64) {
 	c := &w.cluster
-	var all []roost.Announcer
+	var all []core.Announcer
 	for _, id := range c.knownMembers() {
 		p := c.peers[id]
 		// A member with a duplicate name that is unreachable has exited or been renamed.
@@ -35,9 +35,9 @@ func (w *World) reportAnnouncers(now int64) {
 			}
 			c.setTimer(deadline)
 		}
-		all = append(all, roost.Announcer{Member: p.member, Heard: p.heard, Services: p.announced})
+		all = append(all, core.Announcer{Member: p.member, Heard: p.heard, Services: p.announced})
 	}
-	same := func(a, b roost.Announcer) bool {
+	same := func(a, b core.Announcer) bool {
 		return a.Member == b.Member && a.Heard == b.Heard && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0]
 	}
 	if !slices.EqualFunc(all, w.announcers, same) {
@@ -59,7 +59,7 @@ func (c *clusterState) noteIsolation(now int64) {
 // givenUpAt returns the time at which an unreachable member is dropped. A balancer that reaches no
 // member may itself be cut off, and would lose all announced services at once, so time spent in
 // isolation does not count against agents that announce services.
-func (c *clusterState) givenUpAt(id roost.MemberID) int64 {
+func (c *clusterState) givenUpAt(id core.MemberID) int64 {
 	p := c.peers[id]
 	if len(p.announced) > 0 && !c.willNotReturn(id) {
 		return max(p.since, c.isolatedAt) + int64(voterSilence)
@@ -69,14 +69,14 @@ func (c *clusterState) givenUpAt(id roost.MemberID) int64 {
 
 // unknownPools returns, for each agent, the pools in which it lists nodes but that no balancer has
 // configured. all holds the pools of all balancers.
-func (c *clusterState) unknownPools(all *roost.Config) (unknown map[roost.MemberID][]roost.PoolID) {
-	var configured map[roost.PoolID]bool
+func (c *clusterState) unknownPools(all *core.Config) (unknown map[core.MemberID][]core.PoolID) {
+	var configured map[core.PoolID]bool
 	for id, p := range c.peers {
-		if p.lists == nil || p.member.Roles&roost.Balancer != 0 {
+		if p.lists == nil || p.member.Roles&core.Balancer != 0 {
 			continue
 		}
 		if configured == nil {
-			configured = make(map[roost.PoolID]bool, len(all.Pools))
+			configured = make(map[core.PoolID]bool, len(all.Pools))
 			for i := range all.Pools {
 				configured[all.Pools[i].ID] = !all.Pools[i].Announced
 			}
@@ -84,7 +84,7 @@ func (c *clusterState) unknownPools(all *roost.Config) (unknown map[roost.Member
 		for _, l := range p.lists.Listings {
 			if !configured[l.Pool] {
 				if unknown == nil {
-					unknown = map[roost.MemberID][]roost.PoolID{}
+					unknown = map[core.MemberID][]core.PoolID{}
 				}
 				unknown[id] = append(unknown[id], l.Pool)
 			}

@@ -5,16 +5,16 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
 func TestAnnouncementExpiry(t *testing.T) {
-	self, other := roost.Member{ID: "lb", Roles: roost.Balancer, Incarnation: roost.Incarnation{1}}, roost.Member{ID: "other", Roles: roost.Agent, Incarnation: roost.Incarnation{2}}
-	app := roost.Member{ID: "app", Roles: roost.Agent, Incarnation: roost.Incarnation{3}}
+	self, other := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}}, core.Member{ID: "other", Roles: core.Agent, Incarnation: core.Incarnation{2}}
+	app := core.Member{ID: "app", Roles: core.Agent, Incarnation: core.Incarnation{3}}
 	restarted := app
 	restarted.Incarnation[0]++
-	hears := func(ms ...roost.Member) Event { return MembersChanged{append(ms, self)} }
+	hears := func(ms ...core.Member) Event { return MembersChanged{append(ms, self)} }
 	const restart = "the balancer is restarted"
 	for name, steps := range map[string][]any{ // events, time that passes, and whether it counts then
 		"silent":           {hears(other), 9 * time.Minute, true, 2 * time.Minute, false},
@@ -32,7 +32,7 @@ func TestAnnouncementExpiry(t *testing.T) {
 				}
 			}
 		}
-		begin := []any{Configured{twoNodes(1)}, hears(app, other), PeerMessage{app, Announcements{[]roost.Announcement{{Service: "shop"}}}}, true}
+		begin := []any{Configured{twoNodes(1)}, hears(app, other), PeerMessage{app, Announcements{[]core.Announcement{{Service: "shop"}}}}, true}
 		for i, s := range append(begin, steps...) {
 			switch s := s.(type) {
 			case Event:
@@ -55,34 +55,34 @@ func TestAnnouncementExpiry(t *testing.T) {
 
 // Else "roost agent --pool pay" would get around the token.
 func TestAnAnnouncedPoolTakesNoNodesFromOthers(t *testing.T) {
-	self, app := roost.Member{ID: "lb", Roles: roost.Balancer, Incarnation: roost.Incarnation{1}}, roost.Member{ID: "app", Roles: roost.Agent, Incarnation: roost.Incarnation{2}}
+	self, app := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}}, core.Member{ID: "app", Roles: core.Agent, Incarnation: core.Incarnation{2}}
 	cfg := twoNodes(1)
 	cfg.Pools[0].Announced = true
-	id, nodes := cfg.Pools[0].ID, []roost.Node{{ID: "stranger", Addr: "10.9.9.9:80", Weight: roost.WeightOne, Sources: []roost.Source{{Kind: "file"}}}}
+	id, nodes := cfg.Pools[0].ID, []core.Node{{ID: "stranger", Addr: "10.9.9.9:80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "file"}}}}
 	w := NewWorld(Origin{Self: self})
-	snap, _ := steps(t, w, Configured{cfg}, MembersChanged{[]roost.Member{self, app}},
-		PeerMessage{app, Lists{Pools: []PoolList{{id, roost.Intent{Nodes: nodes}}}, Listings: []roost.Listing{{Pool: id, Nodes: nodes}, {Pool: "typo", Nodes: nodes}}}},
-		Edited{&roost.Edits{Pools: map[roost.PoolID]roost.PoolEdits{id: {Nodes: nodes}}}})
+	snap, _ := steps(t, w, Configured{cfg}, MembersChanged{[]core.Member{self, app}},
+		PeerMessage{app, Lists{Pools: []PoolList{{id, core.Intent{Nodes: nodes}}}, Listings: []core.Listing{{Pool: id, Nodes: nodes}, {Pool: "typo", Nodes: nodes}}}},
+		Edited{&core.Edits{Pools: map[core.PoolID]core.PoolEdits{id: {Nodes: nodes}}}})
 	if len(snap.Pools[0].Nodes) != 2 {
 		t.Errorf("nodes: %+v", snap.Pools[0].Nodes)
 	}
-	if got := w.facts.status.Members.Members[0].UnknownPools; !slices.Equal(got, []roost.PoolID{id, "typo"}) {
+	if got := w.facts.status.Members.Members[0].UnknownPools; !slices.Equal(got, []core.PoolID{id, "typo"}) {
 		t.Errorf("the agent lists in vain in %v", got)
 	}
 }
 
 // While nobody leads, the table keeps the nodes of a service that a signed one of the same name has replaced.
 func TestANodeThatIsNoLongerAnnouncedIsNoLastResort(t *testing.T) {
-	for _, owner := range []roost.Ownership{roost.Shared, roost.Available} {
+	for _, owner := range []core.Ownership{core.Shared, core.Available} {
 		cfg, w := twoNodes(1), NewWorld(Origin{})
 		cfg.Pools[0].Announced, cfg.Pools[0].Intent.Policy.Owner = true, owner
 		steps(t, w, Configured{cfg})
 		p, signed := w.pools[0], cfg.Pools[0]
-		signed.Intent.Nodes = []roost.Node{{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne}}
+		signed.Intent.Nodes = []core.Node{{ID: "c", Addr: "10.0.0.3:80", Weight: core.WeightOne}}
 		p.configure(&signed)
 		w.updatePool(2, p, nil)
-		for _, key := range []*roost.Key{nil, {Hash: 1}} {
-			if a, refusal := pick.Begin(&p.view, key, &roost.Tried{}, 1, 2); refusal == roost.NotRefused {
+		for _, key := range []*core.Key{nil, {Hash: 1}} {
+			if a, refusal := pick.Begin(&p.view, key, &core.Tried{}, 1, 2); refusal == core.NotRefused {
 				t.Errorf("owner %v, key %v: the request goes to %s", owner, key, a.Addr)
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // thousand is a world with one pool of a thousand nodes, settled.
@@ -13,7 +13,7 @@ func thousand(b *testing.B) (*World, int64) {
 	p := &cfg.Pools[0]
 	p.Intent.Nodes = nil
 	for i := range 1000 {
-		p.Intent.Nodes = append(p.Intent.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprintf("n%d", i)), Addr: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), Weight: roost.WeightOne})
+		p.Intent.Nodes = append(p.Intent.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%d", i)), Addr: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), Weight: core.WeightOne})
 	}
 	w := NewWorld(newOrigin(1))
 	w.Step(0, Configured{cfg})
@@ -30,7 +30,7 @@ func BenchmarkTickOf1000Nodes(b *testing.B) {
 
 func BenchmarkProbeThatChangesNothing(b *testing.B) {
 	w, now := thousand(b)
-	e := Probed{roost.ProbeResult{Pool: "fn", Node: "n7", Addr: "10.0.0.7:80", OK: true}}
+	e := Probed{core.ProbeResult{Pool: "fn", Node: "n7", Addr: "10.0.0.7:80", OK: true}}
 	w.Step(now, e)
 	for b.Loop() {
 		w.Step(now, e)
@@ -39,7 +39,7 @@ func BenchmarkProbeThatChangesNothing(b *testing.B) {
 
 func BenchmarkDeathAndReturnOf1000Nodes(b *testing.B) {
 	w, now := thousand(b)
-	e := Probed{roost.ProbeResult{Pool: "fn", Node: "n7", Addr: "10.0.0.7:80", Reason: "connect: connection refused"}}
+	e := Probed{core.ProbeResult{Pool: "fn", Node: "n7", Addr: "10.0.0.7:80", Reason: "connect: connection refused"}}
 	for b.Loop() {
 		now += int64(routineGap)
 		e.OK = !e.OK
@@ -51,24 +51,24 @@ func BenchmarkDeathAndReturnOf1000Nodes(b *testing.B) {
 func BenchmarkEditAmong1000Nodes(b *testing.B) {
 	w, now := thousand(b)
 	for i := 0; b.Loop(); i++ {
-		w.Step(now, Edited{holding(i, roost.Draining)})
+		w.Step(now, Edited{holding(i, core.Draining)})
 	}
 }
 
 // BenchmarkDeadlineAmong1000Nodes takes a drained node down and back: no table changes.
 func BenchmarkDeadlineAmong1000Nodes(b *testing.B) {
 	w, now := thousand(b)
-	w.Step(now, Edited{holding(0, roost.Draining)})
+	w.Step(now, Edited{holding(0, core.Draining)})
 	for i := 0; b.Loop(); i++ {
-		w.Step(now, Edited{holding(0, roost.Draining+roost.HoldKind(i%2))})
+		w.Step(now, Edited{holding(0, core.Draining+core.HoldKind(i%2))})
 	}
 }
 
 // holding are edits that hold a node, every other time.
-func holding(i int, kind roost.HoldKind) *roost.Edits {
-	e := &roost.Edits{Rev: uint64(i), Pools: map[roost.PoolID]roost.PoolEdits{}}
+func holding(i int, kind core.HoldKind) *core.Edits {
+	e := &core.Edits{Rev: uint64(i), Pools: map[core.PoolID]core.PoolEdits{}}
 	if i%2 == 0 {
-		e.Pools["fn"] = roost.PoolEdits{Holds: map[roost.NodeID]roost.Hold{"n7": {Kind: kind, Cause: "operator"}}}
+		e.Pools["fn"] = core.PoolEdits{Holds: map[core.NodeID]core.Hold{"n7": {Kind: kind, Cause: "operator"}}}
 	}
 	return e
 }
@@ -77,7 +77,7 @@ func BenchmarkTickOf3000PoolsOfWhichOneHasRequests(b *testing.B) {
 	cfg := twoNodes(1)
 	for i := 1; i < 3000; i++ {
 		p := cfg.Pools[0]
-		p.ID = roost.PoolID(fmt.Sprint("fn", i))
+		p.ID = core.PoolID(fmt.Sprint("fn", i))
 		cfg.Pools = append(cfg.Pools, p)
 	}
 	w, now := NewWorld(newOrigin(1)), int64(routineGap)

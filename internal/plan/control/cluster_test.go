@@ -8,54 +8,54 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // testCluster is some worlds that hear each other at once, or not at all.
 type testCluster struct {
 	t            *testing.T
 	now          int64
-	balancers    map[roost.MemberID]*testBalancer
-	split        func(a, b roost.MemberID) bool // nil: all hear all
+	balancers    map[core.MemberID]*testBalancer
+	split        func(a, b core.MemberID) bool // nil: all hear all
 	log          []string
-	relay        roost.RelayUse                           // of the pool
-	expectErrors bool                                     // errors are expected
-	knownAs      func(by, of roost.MemberID) roost.Member // nil: each by its name
+	relay        core.RelayUse                          // of the pool
+	expectErrors bool                                   // errors are expected
+	knownAs      func(by, of core.MemberID) core.Member // nil: each by its name
 }
 
 type testBalancer struct {
-	roost.Member
+	core.Member
 	w         *World
 	disk      disk
-	snap      *roost.Snapshot
+	snap      *core.Snapshot
 	moved     int // keys whose home changed, over all snapshots
-	urged     []roost.NodeID
+	urged     []core.NodeID
 	condition Condition
 }
 
-func newTestCluster(t *testing.T, ids ...roost.MemberID) *testCluster {
-	c := &testCluster{t: t, balancers: map[roost.MemberID]*testBalancer{}}
+func newTestCluster(t *testing.T, ids ...core.MemberID) *testCluster {
+	c := &testCluster{t: t, balancers: map[core.MemberID]*testBalancer{}}
 	for i, id := range ids {
-		m := roost.Member{ID: id, Incarnation: roost.Incarnation{byte(i + 1)}, Roles: roost.Balancer, Addr: string(id) + ":7946"}
+		m := core.Member{ID: id, Incarnation: core.Incarnation{byte(i + 1)}, Roles: core.Balancer, Addr: string(id) + ":7946"}
 		c.balancers[id] = &testBalancer{Member: m, w: NewWorld(Origin{Self: m})}
 	}
 	return c
 }
 
 // memberAs is how one hears another.
-func (c *testCluster) memberAs(by, of roost.MemberID) roost.Member {
+func (c *testCluster) memberAs(by, of core.MemberID) core.Member {
 	if c.knownAs != nil {
 		return c.knownAs(by, of)
 	}
 	return c.balancers[of].Member
 }
 
-func (c *testCluster) hears(a, b roost.MemberID) bool {
+func (c *testCluster) hears(a, b core.MemberID) bool {
 	return a == b || c.split == nil || !c.split(a, b)
 }
 
-func (c *testCluster) ids() []roost.MemberID {
-	var ids []roost.MemberID
+func (c *testCluster) ids() []core.MemberID {
+	var ids []core.MemberID
 	for id := range c.balancers {
 		ids = append(ids, id)
 	}
@@ -66,7 +66,7 @@ func (c *testCluster) ids() []roost.MemberID {
 // gossip tells all who is heard.
 func (c *testCluster) gossip() {
 	for _, id := range c.ids() {
-		var heard []roost.Member
+		var heard []core.Member
 		for _, other := range c.ids() {
 			if c.hears(id, other) {
 				heard = append(heard, c.memberAs(id, other))
@@ -76,7 +76,7 @@ func (c *testCluster) gossip() {
 	}
 }
 
-func (c *testCluster) step(id roost.MemberID, e Event) {
+func (c *testCluster) step(id core.MemberID, e Event) {
 	me := c.balancers[id]
 	for _, a := range me.w.Step(c.now, e) {
 		switch a := a.(type) {
@@ -138,7 +138,7 @@ func (c *testCluster) run(ticks int) {
 }
 
 // agreed fails unless all serve by one manifest, and returns it.
-func (c *testCluster) agreed() *roost.Manifest {
+func (c *testCluster) agreed() *core.Manifest {
 	c.t.Helper()
 	first := c.balancers[c.ids()[0]].w.cluster.manifest
 	for _, id := range c.ids() {
@@ -150,29 +150,29 @@ func (c *testCluster) agreed() *roost.Manifest {
 }
 
 // moved counts slots whose home is another.
-func moved(a, b *roost.Table) (n int) {
+func moved(a, b *core.Table) (n int) {
 	for slot := range uint32(a.Slots()) {
 		x, y := a.Row(slot)[0], b.Row(slot << (b.SlotBits - a.SlotBits))[0]
-		if x == roost.NoNode || y == roost.NoNode || a.Roster[x].ID != b.Roster[y].ID {
+		if x == core.NoNode || y == core.NoNode || a.Roster[x].ID != b.Roster[y].ID {
 			n++
 		}
 	}
 	return n
 }
 
-func (c *testCluster) configure(nodes map[roost.MemberID][]string) {
+func (c *testCluster) configure(nodes map[core.MemberID][]string) {
 	for _, id := range c.ids() {
 		cfg := twoNodes(1)
 		cfg.Pools[0].Intent.Nodes, cfg.Pools[0].Settings.Relay = nil, c.relay
 		for _, n := range nodes[id] {
-			cfg.Pools[0].Intent.Nodes = append(cfg.Pools[0].Intent.Nodes, roost.Node{ID: roost.NodeID(n), Addr: n + ":80", Weight: roost.WeightOne,
-				Sources: []roost.Source{{Kind: "flag"}}})
+			cfg.Pools[0].Intent.Nodes = append(cfg.Pools[0].Intent.Nodes, core.Node{ID: core.NodeID(n), Addr: n + ":80", Weight: core.WeightOne,
+				Sources: []core.Source{{Kind: "flag"}}})
 		}
 		c.step(id, Configured{cfg})
 	}
 }
 
-func names(t *roost.Table) string {
+func names(t *core.Table) string {
 	var all []string
 	for _, n := range t.Roster {
 		if n.Share > 0 {
@@ -185,7 +185,7 @@ func names(t *roost.Table) string {
 
 func TestBalancersBootedAtOnceWithDifferentNodesEndWithOneTable(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c")
-	c.configure(map[roost.MemberID][]string{"a": {"n1", "n2"}, "b": {"n2", "n3"}, "c": {"n4"}})
+	c.configure(map[core.MemberID][]string{"a": {"n1", "n2"}, "b": {"n2", "n3"}, "c": {"n4"}})
 	c.gossip()
 	c.resendAll()
 	c.run(100)
@@ -204,23 +204,23 @@ func TestBalancersBootedAtOnceWithDifferentNodesEndWithOneTable(t *testing.T) {
 func TestMajorityPartitionWinsAndItsKeysDoNotMove(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c", "d", "e")
 	all := []string{"n1", "n2", "n3", "n4"}
-	c.configure(map[roost.MemberID][]string{"a": all, "b": all, "c": all, "d": all, "e": all})
+	c.configure(map[core.MemberID][]string{"a": all, "b": all, "c": all, "d": all, "e": all})
 	c.gossip()
 	c.resendAll()
 	c.run(100)
 	c.agreed()
 	before := c.balancers["a"].disk.table("fn")
 
-	small := func(id roost.MemberID) bool { return id == "a" || id == "b" }
-	c.split = func(x, y roost.MemberID) bool { return small(x) != small(y) }
+	small := func(id core.MemberID) bool { return id == "a" || id == "b" }
+	c.split = func(x, y core.MemberID) bool { return small(x) != small(y) }
 	c.gossip()
 	c.run(10)
-	edits := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Holds: map[roost.NodeID]roost.Hold{"n1": {Kind: roost.Draining}}}}}
+	edits := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Holds: map[core.NodeID]core.Hold{"n1": {Kind: core.Draining}}}}}
 	for range 5 { // the minority is busy
 		c.step("a", Edited{edits})
 		c.step("b", Edited{edits})
-		c.step("a", Edited{&roost.Edits{Rev: 1}})
-		c.step("b", Edited{&roost.Edits{Rev: 1}})
+		c.step("a", Edited{&core.Edits{Rev: 1}})
+		c.step("b", Edited{&core.Edits{Rev: 1}})
 	}
 	for _, id := range c.ids() {
 		c.balancers[id].moved = 0
@@ -245,22 +245,22 @@ func TestMajorityPartitionWinsAndItsKeysDoNotMove(t *testing.T) {
 
 func TestBalancerLosingPeersOneByOneGainsNoMajority(t *testing.T) {
 	all := []string{"n1", "n2", "n3", "n4"}
-	for _, lost := range []roost.MemberID{"a", "b", "c"} { // one of them leads
+	for _, lost := range []core.MemberID{"a", "b", "c"} { // one of them leads
 		c := newTestCluster(t, "a", "b", "c")
-		c.configure(map[roost.MemberID][]string{"a": all, "b": all, "c": all})
+		c.configure(map[core.MemberID][]string{"a": all, "b": all, "c": all})
 		c.gossip()
 		c.resendAll()
 		c.run(100)
 		c.agreed()
-		c.split = func(x, y roost.MemberID) bool { return (x == lost) != (y == lost) }
-		rest := slices.DeleteFunc(c.ids(), func(id roost.MemberID) bool { return id == lost })
+		c.split = func(x, y core.MemberID) bool { return (x == lost) != (y == lost) }
+		rest := slices.DeleteFunc(c.ids(), func(id core.MemberID) bool { return id == lost })
 		one, two, alone := c.balancers[rest[0]].Member, c.balancers[rest[1]].Member, c.balancers[lost].Member
-		c.step(lost, MembersChanged{[]roost.Member{alone, two}}) // it has not noticed yet that it does not hear this one either
+		c.step(lost, MembersChanged{[]core.Member{alone, two}}) // it has not noticed yet that it does not hear this one either
 		c.run(10)
 		for _, id := range rest {
-			c.step(id, MembersChanged{[]roost.Member{one, two}})
+			c.step(id, MembersChanged{[]core.Member{one, two}})
 		}
-		c.step(lost, MembersChanged{[]roost.Member{alone}})
+		c.step(lost, MembersChanged{[]core.Member{alone}})
 		c.run(10)
 		if a, b := c.balancers[lost].w.cluster.manifest.Epoch, c.balancers[rest[0]].w.cluster.manifest.Epoch; a.Term >= b.Term {
 			t.Errorf("%s, which is alone, is at %v, the others at %v", lost, a, b)
@@ -271,17 +271,17 @@ func TestBalancerLosingPeersOneByOneGainsNoMajority(t *testing.T) {
 func TestBalancersAgreeOnNodeFailure(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c")
 	all := []string{"n1", "n2", "n3", "n4"}
-	c.configure(map[roost.MemberID][]string{"a": all, "b": all, "c": all})
+	c.configure(map[core.MemberID][]string{"a": all, "b": all, "c": all})
 	c.gossip()
 	c.resendAll()
-	probe := func(id roost.MemberID, node string, ok, refused bool) {
-		c.step(id, Probed{roost.ProbeResult{Pool: "fn", Node: roost.NodeID(node), Addr: node + ":80", OK: ok, Refused: refused, Reason: "it"}})
+	probe := func(id core.MemberID, node string, ok, refused bool) {
+		c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: core.NodeID(node), Addr: node + ":80", OK: ok, Refused: refused, Reason: "it"}})
 	}
-	dead := func(id roost.MemberID, node string) bool {
+	dead := func(id core.MemberID, node string) bool {
 		p := &c.balancers[id].snap.Pools[0]
 		for i := range p.Nodes {
 			if string(p.Nodes[i].ID) == node {
-				return p.Liveness.IsDead(roost.NodeRef(i))
+				return p.Liveness.IsDead(core.NodeRef(i))
 			}
 		}
 		t.Fatal("no node", node)
@@ -329,12 +329,12 @@ func TestBalancersAgreeOnNodeFailure(t *testing.T) {
 }
 
 func TestNewLeaseHolderPublishesItsOwnEpoch(t *testing.T) {
-	self := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}
-	w := NewWorld(Origin{Self: self, Store: roost.StoreID{1}})
-	w.Step(1, MembersChanged{[]roost.Member{self}})
+	self := core.Member{ID: "a", Incarnation: core.Incarnation{1}, Roles: core.Balancer}
+	w := NewWorld(Origin{Self: self, Store: core.StoreID{1}})
+	w.Step(1, MembersChanged{[]core.Member{self}})
 	w.Step(1, Configured{twoNodes(1)})
 	var epochs []string
-	var last roost.Epoch
+	var last core.Epoch
 	for _, term := range []uint64{1, 1, 3} { // the second time it is renewed, as far as control can tell
 		for _, a := range w.Step(2, LeaseChanged{Term: term, Epoch: last}) {
 			if p, ok := a.(Propose); ok {
@@ -350,24 +350,24 @@ func TestNewLeaseHolderPublishesItsOwnEpoch(t *testing.T) {
 }
 
 func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
-	a, b := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}, roost.Member{ID: "b", Incarnation: roost.Incarnation{2}, Roles: roost.Balancer}
-	lists := func(ids ...roost.NodeID) Event {
+	a, b := core.Member{ID: "a", Incarnation: core.Incarnation{1}, Roles: core.Balancer}, core.Member{ID: "b", Incarnation: core.Incarnation{2}, Roles: core.Balancer}
+	lists := func(ids ...core.NodeID) Event {
 		l := PoolList{ID: "fn"}
 		for _, id := range ids {
-			l.Intent.Nodes = append(l.Intent.Nodes, roost.Node{ID: id, Addr: string(id) + ":80", Weight: roost.WeightOne, Sources: []roost.Source{{Kind: "file", From: "b"}}})
+			l.Intent.Nodes = append(l.Intent.Nodes, core.Node{ID: id, Addr: string(id) + ":80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "file", From: "b"}}})
 		}
 		return PeerMessage{b, Lists{Pools: []PoolList{l}}}
 	}
 	w := NewWorld(Origin{Self: a})
-	hold := roost.Hold{Kind: roost.Draining, Since: roost.Stamp{Wall: 1}, Deadline: time.Second}
-	snap, _ := steps(t, w, Configured{twoNodes(1)}, MembersChanged{[]roost.Member{a, b}}, lists(),
-		Edited{&roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Holds: map[roost.NodeID]roost.Hold{"a": hold}}}}})
-	if snap.Pools[0].Nodes[0].Duty != roost.DutyDraining {
+	hold := core.Hold{Kind: core.Draining, Since: core.Stamp{Wall: 1}, Deadline: time.Second}
+	snap, _ := steps(t, w, Configured{twoNodes(1)}, MembersChanged{[]core.Member{a, b}}, lists(),
+		Edited{&core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Holds: map[core.NodeID]core.Hold{"a": hold}}}}})
+	if snap.Pools[0].Nodes[0].Duty != core.DutyDraining {
 		t.Fatalf("it does not drain: %+v", snap.Pools[0].Nodes[0])
 	}
 	table := w.cluster.tables["fn"]
 	roster := table.Roster
-	table.Roster = append(slices.Clone(roster), make([]roost.RosterNode, roost.MaxNodes-len(roster))...) // no name more has a place
+	table.Roster = append(slices.Clone(roster), make([]core.RosterNode, core.MaxNodes-len(roster))...) // no name more has a place
 	if _, log := steps(t, w, lists("c")); len(log) != 1 {
 		t.Fatalf("log: %q", log)
 	}
@@ -384,13 +384,13 @@ func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
 }
 
 func TestLeavingAgentIsNoStoreMismatch(t *testing.T) {
-	a := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}
-	ag := roost.Member{ID: "ag", Incarnation: roost.Incarnation{2}, Roles: roost.Agent}
-	w := NewWorld(Origin{Self: a, Store: roost.StoreID{1}})
-	if _, log := steps(t, w, MembersChanged{[]roost.Member{a, ag}}, PeerMessage{ag, State{Leaving: true}}); len(log) > 0 {
+	a := core.Member{ID: "a", Incarnation: core.Incarnation{1}, Roles: core.Balancer}
+	ag := core.Member{ID: "ag", Incarnation: core.Incarnation{2}, Roles: core.Agent}
+	w := NewWorld(Origin{Self: a, Store: core.StoreID{1}})
+	if _, log := steps(t, w, MembersChanged{[]core.Member{a, ag}}, PeerMessage{ag, State{Leaving: true}}); len(log) > 0 {
 		t.Errorf("log: %q", log)
 	}
-	if steps(t, w, MembersChanged{[]roost.Member{a}}); !w.cluster.willNotReturn("ag") {
+	if steps(t, w, MembersChanged{[]core.Member{a}}); !w.cluster.willNotReturn("ag") {
 		t.Error("it is waited for")
 	}
 }
@@ -399,14 +399,14 @@ func TestLeavingAgentIsNoStoreMismatch(t *testing.T) {
 // whoever leads afterwards.
 func TestNodeListsOfSilentMembersExpire(t *testing.T) {
 	for _, of := range []struct {
-		role   roost.Roles
-		others []roost.MemberID
-	}{{roost.Balancer, []roost.MemberID{"a"}}, {roost.Balancer, []roost.MemberID{"a", "b", "c"}}, {roost.Agent, []roost.MemberID{"a", "b", "c"}}} {
+		role   core.Roles
+		others []core.MemberID
+	}{{core.Balancer, []core.MemberID{"a"}}, {core.Balancer, []core.MemberID{"a", "b", "c"}}, {core.Agent, []core.MemberID{"a", "b", "c"}}} {
 		c, role := newTestCluster(t, append(of.others, "d")...), of.role
 		c.balancers["d"].Roles = role
 		c.gossip()
-		c.configure(map[roost.MemberID][]string{"a": {"n0", "n1"}, "b": {"n0", "n1"}, "c": {"n0", "n1"}, "d": {"n0", "n1", "n2"}})
-		for _, split := range []func(a, b roost.MemberID) bool{func(x, y roost.MemberID) bool { return (x == "a") != (y == "a") && len(of.others) > 1 }, nil} {
+		c.configure(map[core.MemberID][]string{"a": {"n0", "n1"}, "b": {"n0", "n1"}, "c": {"n0", "n1"}, "d": {"n0", "n1", "n2"}})
+		for _, split := range []func(a, b core.MemberID) bool{func(x, y core.MemberID) bool { return (x == "a") != (y == "a") && len(of.others) > 1 }, nil} {
 			c.split = split // so that b leads, and a looks first
 			c.gossip()
 			c.resendAll()
@@ -418,7 +418,7 @@ func TestNodeListsOfSilentMembersExpire(t *testing.T) {
 		delete(c.balancers, "d")
 		c.gossip()
 		c.run(10)
-		c.step("a", Probed{roost.ProbeResult{Pool: "fn", Node: "n1", Addr: "n1:80", Reason: "it"}}) // something to look at soon
+		c.step("a", Probed{core.ProbeResult{Pool: "fn", Node: "n1", Addr: "n1:80", Reason: "it"}}) // something to look at soon
 		c.run(int(voterSilence/tickEvery) - 100)
 		if all := names(c.balancers["a"].disk.table("fn")); all != "n0 n1 n2" {
 			t.Errorf("%v: %s within ten minutes", role, all)
@@ -440,17 +440,17 @@ func TestNodeListsOfSilentMembersExpire(t *testing.T) {
 func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 	c := newTestCluster(t, "a", "b")
 	c.gossip()
-	c.configure(map[roost.MemberID][]string{"a": {"n0", "n1"}, "b": {"n0", "n1"}})
+	c.configure(map[core.MemberID][]string{"a": {"n0", "n1"}, "b": {"n0", "n1"}})
 	c.resendAll()
 	c.run(100)
 	for _, id := range c.ids() {
-		c.step(id, Probed{roost.ProbeResult{Pool: "fn", Node: "n1", Addr: "n1:80", Reason: "it"}})
+		c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: "n1", Addr: "n1:80", Reason: "it"}})
 	}
 	c.run(20)
 	if n := len(c.balancers["a"].w.cluster.suspects); n != 1 {
 		t.Fatalf("%d nodes are doubted", n)
 	}
-	c.configure(map[roost.MemberID][]string{"a": {"n0"}, "b": {"n0"}})
+	c.configure(map[core.MemberID][]string{"a": {"n0"}, "b": {"n0"}})
 	c.run(20)
 	for _, id := range c.ids() {
 		w := c.balancers[id].w
@@ -463,16 +463,16 @@ func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 }
 
 func TestLeavingAgentIsNotAFailure(t *testing.T) {
-	self := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}
-	agent := roost.Member{ID: "b", Incarnation: roost.Incarnation{2}, Roles: roost.Agent}
-	w := NewWorld(Origin{Self: self, Store: roost.StoreID{1}})
-	w.Step(1, MembersChanged{[]roost.Member{self, agent}})
+	self := core.Member{ID: "a", Incarnation: core.Incarnation{1}, Roles: core.Balancer}
+	agent := core.Member{ID: "b", Incarnation: core.Incarnation{2}, Roles: core.Agent}
+	w := NewWorld(Origin{Self: self, Store: core.StoreID{1}})
+	w.Step(1, MembersChanged{[]core.Member{self, agent}})
 	for _, a := range w.Step(1, PeerMessage{agent, State{Leaving: true}}) {
 		if l, ok := a.(Log); ok {
 			t.Errorf("%s", l.Message)
 		}
 	}
-	w.Step(2, MembersChanged{[]roost.Member{self}})
+	w.Step(2, MembersChanged{[]core.Member{self}})
 	if all := w.cluster.knownMembers(); len(all) != 1 {
 		t.Errorf("members are %v", all)
 	}
@@ -490,7 +490,7 @@ func TestReadOnlyBalancerDoesNotLead(t *testing.T) {
 	first := c.balancers["a"].w.cluster.leader()
 	c.balancers[first].condition.ReadOnly = true
 	c.run(2)
-	edits := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}}
+	edits := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 2}}}
 	for _, id := range c.ids() {
 		if id != first {
 			c.step(id, Edited{edits})
@@ -501,7 +501,7 @@ func TestReadOnlyBalancerDoesNotLead(t *testing.T) {
 		if l := c.balancers[id].w.cluster.leader(); l == first {
 			t.Errorf("%s still follows %s, which takes no changes", id, first)
 		}
-		if id != first && !c.balancers[id].w.inForce(roost.SetHomes{Pool: "fn"}) {
+		if id != first && !c.balancers[id].w.inForce(core.SetHomes{Pool: "fn"}) {
 			t.Errorf("a change is not in force at %s", id)
 		}
 	}
@@ -519,27 +519,27 @@ func TestReadOnlyBalancerDoesNotLead(t *testing.T) {
 // TestSilentVotersNodesStayInTableAfterRestart restarts two balancers after the third fell silent, so that neither knows what that one lists.
 func TestSilentVotersNodesStayInTableAfterRestart(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c")
-	c.configure(map[roost.MemberID][]string{"a": {"n1", "n2"}, "b": {"n1", "n2"}, "c": {"n1", "n2", "n3"}})
+	c.configure(map[core.MemberID][]string{"a": {"n1", "n2"}, "b": {"n1", "n2"}, "c": {"n1", "n2", "n3"}})
 	c.gossip()
 	c.resendAll()
 	c.run(100)
 	c.agreed()
-	c.split = func(a, b roost.MemberID) bool { return a == "c" || b == "c" }
+	c.split = func(a, b core.MemberID) bool { return a == "c" || b == "c" }
 	c.gossip()
 	c.run(30)
-	for i, id := range []roost.MemberID{"a", "b"} {
+	for i, id := range []core.MemberID{"a", "b"} {
 		me := c.balancers[id]
-		me.Member.Incarnation = roost.Incarnation{byte(10 + i)}
+		me.Member.Incarnation = core.Incarnation{byte(10 + i)}
 		o := me.disk.origin(byte(10 + i))
 		o.Self = me.Member
 		me.w = NewWorld(o)
 	}
 	c.gossip()
-	c.configure(map[roost.MemberID][]string{"a": {"n1", "n2"}, "b": {"n1", "n2"}, "c": {"n1", "n2", "n3"}})
+	c.configure(map[core.MemberID][]string{"a": {"n1", "n2"}, "b": {"n1", "n2"}, "c": {"n1", "n2", "n3"}})
 	c.resendAll()
 	c.run(100)
-	for _, id := range []roost.MemberID{"a", "b"} {
-		if w := c.balancers[id].w; !w.inForce(roost.SetWeight{Pool: "fn", Node: "n1"}) || names(w.cluster.tables["fn"]) != "n1 n2 n3" {
+	for _, id := range []core.MemberID{"a", "b"} {
+		if w := c.balancers[id].w; !w.inForce(core.SetWeight{Pool: "fn", Node: "n1"}) || names(w.cluster.tables["fn"]) != "n1 n2 n3" {
 			t.Errorf("%s serves by %s, and says that a change is missing: each would be waited for", id, names(w.cluster.tables["fn"]))
 		}
 	}
@@ -556,21 +556,21 @@ func TestPreviewWorksWhileConfigurationsDiffer(t *testing.T) {
 	c.resendAll()
 	c.run(100)
 	lead := c.balancers["a"].w.cluster.leader()
-	follow := map[roost.MemberID]roost.MemberID{"a": "b", "b": "a"}[lead]
+	follow := map[core.MemberID]core.MemberID{"a": "b", "b": "a"}[lead]
 	leader, follower := c.balancers[lead], c.balancers[follow]
 	cfg := twoNodes(2)
-	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "/x", Nodes: []roost.NodeID{"a"}}}
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "/x", Nodes: []core.NodeID{"a"}}}
 	cfg.Pools[0].Intent.Policy.Homes++
 	c.step(follow, Configured{cfg})
-	pins := func(keys ...string) *roost.Edits {
-		e := roost.PoolEdits{Weights: map[roost.NodeID]uint32{"a": 2 * roost.WeightOne}}
+	pins := func(keys ...string) *core.Edits {
+		e := core.PoolEdits{Weights: map[core.NodeID]uint32{"a": 2 * core.WeightOne}}
 		for _, k := range keys {
-			e.Pins = append(e.Pins, roost.PinIntent{Key: k, Nodes: []roost.NodeID{"b"}})
+			e.Pins = append(e.Pins, core.PinIntent{Key: k, Nodes: []core.NodeID{"b"}})
 		}
-		return &roost.Edits{Rev: uint64(len(keys)), Pools: map[roost.PoolID]roost.PoolEdits{"fn": e}}
+		return &core.Edits{Rev: uint64(len(keys)), Pools: map[core.PoolID]core.PoolEdits{"fn": e}}
 	}
 	c.step(follow, Edited{pins("/mine", "/other")})
-	mine := []roost.Change{roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "/mine"}}, roost.SetWeight{Pool: "fn", Node: "a"}}
+	mine := []core.Change{core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "/mine"}}, core.SetWeight{Pool: "fn", Node: "a"}}
 	for _, ch := range mine {
 		if follower.w.inForce(ch) {
 			t.Errorf("%T is shown before anybody made it", ch)
@@ -582,10 +582,10 @@ func TestPreviewWorksWhileConfigurationsDiffer(t *testing.T) {
 			t.Errorf("%T is in force, and not shown", ch)
 		}
 	}
-	if follower.w.inForce(roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "/other"}}) {
+	if follower.w.inForce(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "/other"}}) {
 		t.Error("a change is shown that is not in force")
 	}
-	gone := roost.RemovePin{Pool: "fn", Key: "/mine"}
+	gone := core.RemovePin{Pool: "fn", Key: "/mine"}
 	c.step(follow, Edited{pins("/other", "/third", "/fourth")})
 	if follower.w.inForce(gone) {
 		t.Error("a pin is taken back before it is")

@@ -19,7 +19,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/loads"
 )
 
@@ -27,73 +27,73 @@ import (
 type Event interface{ event() }
 
 // Configured carries a new configuration, which must not be modified afterwards.
-type Configured struct{ *roost.Config }
+type Configured struct{ *core.Config }
 
 // ConfiguredAndListed carries a configuration and listings that take effect together.
 type ConfiguredAndListed struct {
 	Configured
-	Listed []roost.Listing
+	Listed []core.Listing
 }
 
 // Edited carries the complete set of operator edits, which must not be modified afterwards.
-type Edited struct{ *roost.Edits }
+type Edited struct{ *core.Edits }
 
 // Listed carries a node source's current listing for one pool, which must not be modified
 // afterwards.
-type Listed struct{ roost.Listing }
+type Listed struct{ core.Listing }
 
 // Probed carries the result of a probe.
-type Probed struct{ roost.ProbeResult }
+type Probed struct{ core.ProbeResult }
 
 // MembersChanged carries the members that are reachable by gossip, including this one.
-type MembersChanged struct{ Members []roost.Member }
+type MembersChanged struct{ Members []core.Member }
 
 // PeerMessage carries a message that a peer has published. Body is a [State], [Lists],
-// [Announcements], [Groups], [Histories], or a slice of [NodeReport] or [roost.MemoryReport]. It
+// [Announcements], [Groups], [Histories], or a slice of [NodeReport] or [core.MemoryReport]. It
 // must not be modified afterwards.
 type PeerMessage struct {
-	From roost.Member
+	From core.Member
 	Body any
 }
 
 // LoadReported carries a load report from another balancer.
 type LoadReported struct {
-	From   roost.Incarnation
+	From   core.Incarnation
 	Report loads.Report
 }
 
 // ManifestReceived carries a manifest that is in effect on another balancer or in the store,
 // together with those of its tables that are not in effect here.
 type ManifestReceived struct {
-	*roost.Manifest
-	Tables []*roost.Table
+	*core.Manifest
+	Tables []*core.Table
 }
 
 // LeaseChanged reports the term of the store's lease that this balancer now holds, or 0 if it holds
 // none. Epoch is the epoch of the manifest in the store.
 type LeaseChanged struct {
 	Term  uint64
-	Epoch roost.Epoch
+	Epoch core.Epoch
 }
 
 // ProposalFailed reports that the store did not accept a proposal.
-type ProposalFailed struct{ roost.Epoch }
+type ProposalFailed struct{ core.Epoch }
 
 // MemberForgotten reports that an operator has removed a balancer permanently. The balancer loses
 // its vote.
-type MemberForgotten struct{ Member roost.MemberID }
+type MemberForgotten struct{ Member core.MemberID }
 
 // Leaving reports that this balancer will not return after it shuts down.
 type Leaving struct{}
 
 // Counted carries the census of this balancer's long connections, including those still held by
 // processes that it replaced. It must not be modified afterwards.
-type Counted struct{ Pools []roost.Census }
+type Counted struct{ Pools []core.Census }
 
 // RebalanceAsked reports that an operator has started a rebalance of a pool, or has stopped
 // rebalancing until it is started again.
 type RebalanceAsked struct {
-	Pool roost.PoolID
+	Pool core.PoolID
 	Stop bool
 }
 
@@ -128,10 +128,10 @@ func (Leaving) event()          {}
 type Action interface{ action() }
 
 // Listeners reports the listeners of the next snapshot, indexed by ID, when they have changed.
-type Listeners struct{ Views []roost.ListenerView }
+type Listeners struct{ Views []core.ListenerView }
 
 // Publish makes a snapshot visible to requests.
-type Publish struct{ *roost.Snapshot }
+type Publish struct{ *core.Snapshot }
 
 // Show sets the Facts that Loop.Status uses.
 type Show struct{ *Facts }
@@ -139,8 +139,8 @@ type Show struct{ *Facts }
 // Keep stores the manifest now in effect, for the next process and for peers that fetch it. Tables
 // holds the tables that were not in the previous manifest.
 type Keep struct {
-	*roost.Manifest
-	Tables []*roost.Table
+	*core.Manifest
+	Tables []*core.Table
 }
 
 // Tell publishes a message to all peers, replacing the previous message of the same type. Body is a
@@ -152,25 +152,25 @@ type ReportLoad struct{ Report loads.Report }
 
 // Fetch requests another balancer's current manifest and tables. They arrive as a ManifestReceived
 // event.
-type Fetch struct{ From roost.MemberID }
+type Fetch struct{ From core.MemberID }
 
 // Propose submits a manifest and its new tables to the store under this balancer's lease. Success
 // and failure both arrive as events. The manifest takes effect once the store has accepted it.
 type Propose struct {
-	*roost.Manifest
-	Tables []*roost.Table
+	*core.Manifest
+	Tables []*core.Table
 }
 
 // Announced reports the services that members currently announce.
-type Announced struct{ By []roost.Announcer }
+type Announced struct{ By []core.Announcer }
 
 // Targets sets the nodes to probe.
-type Targets struct{ Nodes []roost.Target }
+type Targets struct{ Nodes []core.Target }
 
 // Urge requests an immediate probe of a node that appears to be failing.
 type Urge struct {
-	Pool roost.PoolID
-	Node roost.NodeID
+	Pool core.PoolID
+	Node core.NodeID
 }
 
 // Refuse reports that the event was rejected and that nothing has changed.
@@ -199,13 +199,13 @@ func (Log) action()        {}
 
 // Assemble returns the snapshot that a standalone balancer would publish when started with only cfg
 // and listed. It runs the same code as a real start. Each listener's ID is its index in cfg.
-func Assemble(cfg *roost.Config, listed ...roost.Listing) (*roost.Snapshot, error) {
+func Assemble(cfg *core.Config, listed ...core.Listing) (*core.Snapshot, error) {
 	numbered := *cfg
 	numbered.Listeners = slices.Clone(cfg.Listeners)
 	for i := range numbered.Listeners {
-		numbered.Listeners[i].ID = roost.ListenerID(i)
+		numbered.Listeners[i].ID = core.ListenerID(i)
 	}
-	var snap *roost.Snapshot
+	var snap *core.Snapshot
 	for _, a := range NewWorld(Origin{}).Step(0, ConfiguredAndListed{Configured{&numbered}, listed}) {
 		switch a := a.(type) {
 		case Publish:

@@ -5,19 +5,19 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // crowd is one of fifty balancers with a pool of a thousand nodes, all well.
-func crowd(tb testing.TB) (w *World, now int64, others []roost.Member) {
+func crowd(tb testing.TB) (w *World, now int64, others []core.Member) {
 	cfg := twoNodes(1)
 	p := &cfg.Pools[0]
-	p.Intent.Nodes, p.Intent.Policy.Owner = nil, roost.Available
+	p.Intent.Nodes, p.Intent.Policy.Owner = nil, core.Available
 	for i := range 1000 {
-		p.Intent.Nodes = append(p.Intent.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprintf("n%d", i)), Addr: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), Weight: roost.WeightOne})
+		p.Intent.Nodes = append(p.Intent.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%d", i)), Addr: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), Weight: core.WeightOne})
 	}
 	for i := range 50 {
-		others = append(others, roost.Member{ID: roost.MemberID(fmt.Sprintf("lb%02d", i)), Incarnation: roost.Incarnation{byte(i + 1)}, Roles: roost.Balancer})
+		others = append(others, core.Member{ID: core.MemberID(fmt.Sprintf("lb%02d", i)), Incarnation: core.Incarnation{byte(i + 1)}, Roles: core.Balancer})
 	}
 	w = NewWorld(Origin{Self: others[0]})
 	now = int64(time.Hour)
@@ -27,7 +27,7 @@ func crowd(tb testing.TB) (w *World, now int64, others []roost.Member) {
 		w.Step(now, PeerMessage{m, w.cluster.ownLists(cfg, nil)})
 	}
 	for _, n := range p.Intent.Nodes {
-		w.Step(now, Probed{roost.ProbeResult{Pool: "fn", Node: n.ID, Addr: n.Addr, OK: true}})
+		w.Step(now, Probed{core.ProbeResult{Pool: "fn", Node: n.ID, Addr: n.Addr, OK: true}})
 	}
 	now += int64(time.Minute)
 	w.Step(now, Tick{})
@@ -38,7 +38,7 @@ func crowd(tb testing.TB) (w *World, now int64, others []roost.Member) {
 func lose(w *World, now int64) (told int) {
 	for _, n := range w.pools[0].nodes {
 		for range w.pools[0].conf.Health.Fall {
-			for _, a := range w.Step(now, Probed{roost.ProbeResult{Pool: "fn", Node: n.conf.ID, Addr: n.conf.Addr, Reason: "no answer"}}) {
+			for _, a := range w.Step(now, Probed{core.ProbeResult{Pool: "fn", Node: n.conf.ID, Addr: n.conf.Addr, Reason: "no answer"}}) {
 				if t, ok := a.(Tell); ok {
 					if _, ok := t.Body.([]NodeReport); ok {
 						told++
@@ -81,7 +81,7 @@ func TestFailureReportsOfFiftyBalancersAreMergedOnce(t *testing.T) {
 
 // Balancers with another store, or without the pool, say nothing of its nodes: whoever left probes to them would never miss one.
 func TestProbesAreNotLeftToPeersThatDoNotReport(t *testing.T) {
-	for _, say := range []any{State{Store: roost.StoreID{1}}, Lists{}} {
+	for _, say := range []any{State{Store: core.StoreID{1}}, Lists{}} {
 		w, now, others := crowd(t)
 		before, after := len(w.probeTargets()), 0
 		for _, m := range others[1:] {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A node failure moves the node's keys in these steps:
@@ -26,8 +26,8 @@ import (
 
 // nodeKey identifies a node across the cluster.
 type nodeKey struct {
-	pool roost.PoolID
-	node roost.NodeID
+	pool core.PoolID
+	node core.NodeID
 }
 
 // Reach is the result of one balancer's attempts to reach a node.
@@ -47,9 +47,9 @@ func (r Reach) String() string { return [...]string{"unknown", "reached", "silen
 
 // NodeReport is one balancer's report on one node.
 type NodeReport struct {
-	Pool  roost.PoolID `json:"Pool"`
-	Node  roost.NodeID `json:"Node"`
-	Reach Reach        `json:"Is"`
+	Pool  core.PoolID `json:"Pool"`
+	Node  core.NodeID `json:"Node"`
+	Reach Reach       `json:"Is"`
 	// Serving is true if the node fails its health checks but its long connections from this
 	// balancer are alive.
 	Serving bool `json:"Serving,omitempty"`
@@ -70,13 +70,13 @@ const (
 // reach returns this balancer's Reach for n.
 func (n *node) reach(p *pool) Reach {
 	switch {
-	case !n.listed || n.health.Verdict == roost.Unproven || n.health.Verdict == roost.Ailing:
+	case !n.listed || n.health.Verdict == core.Unproven || n.health.Verdict == core.Ailing:
 		return Unknown
-	case n.health.Verdict == roost.Dead && !n.deadByResponses && n.refuses:
+	case n.health.Verdict == core.Dead && !n.deadByResponses && n.refuses:
 		return Refused
-	case n.health.Verdict == roost.Dead && !n.deadByResponses:
+	case n.health.Verdict == core.Dead && !n.deadByResponses:
 		return Silent
-	case p.healthSettings(n).Kind == roost.HealthNone:
+	case p.healthSettings(n).Kind == core.HealthNone:
 		return Unknown // without probes the current state is unknown
 	}
 	return Reached
@@ -176,7 +176,7 @@ func (n *node) report(p *pool) NodeReport {
 
 // knowsPool reports whether a balancer's reports on a pool's nodes count. A balancer with a
 // different store may have different nodes in that pool.
-func (c *clusterState) knowsPool(p *peer, pool roost.PoolID) bool {
+func (c *clusterState) knowsPool(p *peer, pool core.PoolID) bool {
 	if p.state != (State{}) && p.state.Store != c.store {
 		return false
 	}
@@ -187,7 +187,7 @@ func (c *clusterState) knowsPool(p *peer, pool roost.PoolID) bool {
 // is the case if this balancer lacks a majority and has lost more than 30% of the nodes, because it
 // is then probably cut off itself.
 func (w *World) frozen(now int64, p *pool, n *node) bool {
-	if p.conf.Intent.Policy.Owner == roost.Shared || now-n.health.Since >= int64(freezeTimeout) || w.cluster.hasMajority() {
+	if p.conf.Intent.Policy.Owner == core.Shared || now-n.health.Since >= int64(freezeTimeout) || w.cluster.hasMajority() {
 		return false
 	}
 	lost, listed := 0, 0
@@ -235,7 +235,7 @@ func (w *World) recheckNodes(now int64, chosen func(nodeKey) bool) {
 			w.agreeOnDeath(now, p, n)
 			n.via = w.findRelay(p, n)
 			p.checkView(now, n)
-			if !before && w.cluster.isSuspect(key) && !mine.unreachable() && p.healthSettings(n).Kind != roost.HealthNone {
+			if !before && w.cluster.isSuspect(key) && !mine.unreachable() && p.healthSettings(n).Kind != core.HealthNone {
 				w.do(Urge{p.conf.ID, n.conf.ID})
 			}
 		}
@@ -257,12 +257,12 @@ func (w *World) nodeReports() []NodeReport {
 }
 
 // probeTargets returns the nodes that this balancer probes.
-func (w *World) probeTargets() []roost.Target {
-	var targets []roost.Target
+func (w *World) probeTargets() []core.Target {
+	var targets []core.Target
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
-			if n.listed && p.healthSettings(n).Kind != roost.HealthNone && w.shouldProbe(p, n) {
-				targets = append(targets, roost.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health})
+			if n.listed && p.healthSettings(n).Kind != core.HealthNone && w.shouldProbe(p, n) {
+				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health})
 			}
 		}
 	}
@@ -277,7 +277,7 @@ func (w *World) shouldProbe(p *pool, n *node) bool {
 	if len(c.balancers) <= probersPerNode {
 		return true
 	}
-	if c.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) || n.health.Verdict == roost.Dead || n.health.Verdict == roost.Ailing {
+	if c.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) || n.health.Verdict == core.Dead || n.health.Verdict == core.Ailing {
 		return true
 	}
 	better, mine := 0, score(n.conf.ID, c.self.ID)
@@ -292,7 +292,7 @@ func (w *World) shouldProbe(p *pool, n *node) bool {
 }
 
 // score ranks balancers for a node by rendezvous hashing. The highest score wins.
-func score(node roost.NodeID, member roost.MemberID) uint64 {
+func score(node core.NodeID, member core.MemberID) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(node))
 	h.Write([]byte{0})

@@ -4,18 +4,18 @@ import (
 	"maps"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // disk keeps what Keep asks to be kept, as the next process finds it.
 type disk struct {
-	manifest *roost.Manifest
-	tables   map[roost.Digest]*roost.Table
+	manifest *core.Manifest
+	tables   map[core.Digest]*core.Table
 }
 
-func (s *disk) keep(m *roost.Manifest, tables []*roost.Table) {
+func (s *disk) keep(m *core.Manifest, tables []*core.Table) {
 	if s.tables == nil {
-		s.tables = map[roost.Digest]*roost.Table{}
+		s.tables = map[core.Digest]*core.Table{}
 	}
 	for _, t := range tables {
 		s.tables[t.Digest] = t
@@ -24,7 +24,7 @@ func (s *disk) keep(m *roost.Manifest, tables []*roost.Table) {
 }
 
 // table is what is kept of a pool, or nil.
-func (s *disk) table(id roost.PoolID) *roost.Table {
+func (s *disk) table(id core.PoolID) *core.Table {
 	if s.manifest == nil {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (s *disk) table(id roost.PoolID) *roost.Table {
 
 // origin is where a process begins that finds what is kept.
 func (s *disk) origin(incarnation byte) Origin {
-	o := Origin{Self: roost.Member{Incarnation: roost.Incarnation{incarnation}}, Manifest: s.manifest}
+	o := Origin{Self: core.Member{Incarnation: core.Incarnation{incarnation}}, Manifest: s.manifest}
 	if s.manifest != nil {
 		for _, id := range slices.Sorted(maps.Keys(s.manifest.Tables)) {
 			o.Tables = append(o.Tables, s.table(id))

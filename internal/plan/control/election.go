@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // voterSilence is how long a voter may be unreachable before it is removed. Rebooting or upgrading
@@ -30,8 +30,8 @@ func (c *clusterState) leads(now int64) bool {
 // author of the current manifest if it is reachable, otherwise the first reachable voter, otherwise
 // the first balancer. It skips balancers that must yield, and read-only balancers, whose tables
 // would lack new changes. No clock is involved, so balancers that can reach each other agree.
-func (c *clusterState) leader() roost.MemberID {
-	candidates := slices.DeleteFunc(slices.Clone(c.balancers), func(id roost.MemberID) bool { return c.readOnly(id) || c.yields(id) })
+func (c *clusterState) leader() core.MemberID {
+	candidates := slices.DeleteFunc(slices.Clone(c.balancers), func(id core.MemberID) bool { return c.readOnly(id) || c.yields(id) })
 	if len(candidates) == 0 {
 		candidates = c.balancers
 	}
@@ -51,14 +51,14 @@ func (c *clusterState) leader() roost.MemberID {
 }
 
 // readOnly reports whether a balancer accepts no changes.
-func (c *clusterState) readOnly(id roost.MemberID) bool {
+func (c *clusterState) readOnly(id core.MemberID) bool {
 	return id == c.self.ID && c.condition.ReadOnly || id != c.self.ID && c.peers[id].state.ReadOnly
 }
 
 // yields reports whether a balancer must not lead because another balancer had its name first and
 // is not shutting down.
-func (c *clusterState) yields(id roost.MemberID) bool {
-	return c.peers[id].member.NameTaken && slices.ContainsFunc(c.balancers, func(other roost.MemberID) bool {
+func (c *clusterState) yields(id core.MemberID) bool {
+	return c.peers[id].member.NameTaken && slices.ContainsFunc(c.balancers, func(other core.MemberID) bool {
 		p := c.peers[other]
 		return other != id && other.Name() == id.Name() && !p.member.NameTaken && !c.readOnly(other) && !p.state.Draining
 	})
@@ -80,7 +80,7 @@ func (c *clusterState) peersSynced(now int64) bool {
 }
 
 // hasStore reports whether the balancers share a store, whose lease determines the leader.
-func (c *clusterState) hasStore() bool { return c.store != (roost.StoreID{}) }
+func (c *clusterState) hasStore() bool { return c.store != (core.StoreID{}) }
 
 // leaseChanged records whether this balancer holds the store's lease.
 func (w *World) leaseChanged(now int64, e LeaseChanged) {
@@ -96,7 +96,7 @@ func (w *World) leaseChanged(now int64, e LeaseChanged) {
 // hasMajority reports whether a majority of voters is reachable, so that this side of a partition
 // may decide for the cluster.
 func (c *clusterState) hasMajority() bool {
-	return c.mostVoters(func(id roost.MemberID) bool { return slices.Contains(c.balancers, id) })
+	return c.mostVoters(func(id core.MemberID) bool { return slices.Contains(c.balancers, id) })
 }
 
 // majorityConfirmed reports whether a majority of voters agree on which voters are unreachable. A
@@ -104,13 +104,13 @@ func (c *clusterState) hasMajority() bool {
 // for a while.
 func (c *clusterState) majorityConfirmed() bool {
 	unheard := c.unheardVoters()
-	return c.mostVoters(func(id roost.MemberID) bool {
+	return c.mostVoters(func(id core.MemberID) bool {
 		return id == c.self.ID || slices.Contains(c.balancers, id) && c.peers[id].state.UnheardVoters == unheard
 	})
 }
 
 // mostVoters reports whether more than half of the voters match. The first voter breaks a tie.
-func (c *clusterState) mostVoters(match func(roost.MemberID) bool) bool {
+func (c *clusterState) mostVoters(match func(core.MemberID) bool) bool {
 	if c.manifest == nil {
 		return true
 	}
@@ -126,7 +126,7 @@ func (c *clusterState) mostVoters(match func(roost.MemberID) bool) bool {
 
 // unheardVoters returns a hash of the unreachable voters, or 0 if there are none.
 func (c *clusterState) unheardVoters() uint64 {
-	if c.manifest == nil || !slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) }) {
+	if c.manifest == nil || !slices.ContainsFunc(c.manifest.Voters, func(id core.MemberID) bool { return !slices.Contains(c.balancers, id) }) {
 		return 0
 	}
 	h := fnv.New64a()
@@ -142,11 +142,11 @@ func (c *clusterState) unheardVoters() uint64 {
 // nextVoters returns the new list of voters, and the unreachable ones among them. Every reachable
 // balancer becomes a voter. A voter is removed if it has been unreachable for voterSilence or will
 // not return.
-func (c *clusterState) nextVoters(now int64, voters []roost.MemberID) (elected, silent []roost.MemberID) {
+func (c *clusterState) nextVoters(now int64, voters []core.MemberID) (elected, silent []core.MemberID) {
 	for _, id := range voters {
 		p := c.peers[id]
 		if p == nil { // never seen by this process
-			p = &peer{member: roost.Member{ID: id}, since: now}
+			p = &peer{member: core.Member{ID: id}, since: now}
 			c.peers[id] = p
 		}
 		if !slices.Contains(c.balancers, id) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A node holds the sessions and messages of its groups, so a failed health check does not move the
@@ -30,7 +30,7 @@ const (
 type failure struct {
 	since     int64
 	graceFrom int64  // start of the grace time: since, or when the node last served connections
-	kept      string // see roost.NodeLoad.Unhealthy
+	kept      string // see core.NodeLoad.Unhealthy
 }
 
 func (f *failure) begin(now int64) {
@@ -43,7 +43,7 @@ func (f *failure) begin(now int64) {
 // again, it gets no second grace time.
 func (n *node) recover(p *pool) {
 	n.dead, n.failure.kept = false, ""
-	if n.health.Verdict != roost.Unproven || p.healthSettings(n).Kind != roost.HealthNone {
+	if n.health.Verdict != core.Unproven || p.healthSettings(n).Kind != core.HealthNone {
 		n.failure = failure{}
 	}
 }
@@ -56,7 +56,7 @@ func (w *World) isServing(now int64, p *pool, n *node) bool {
 		return false
 	}
 	// The census includes the connections of replaced processes.
-	counted := func(c roost.Census) bool { return c.Pool == p.conf.ID && c.Nodes[n.conf.ID] > 0 }
+	counted := func(c core.Census) bool { return c.Pool == p.conf.ID && c.Nodes[n.conf.ID] > 0 }
 	if n.live.Conns.Load() == 0 && !slices.ContainsFunc(w.census, counted) {
 		return false
 	}
@@ -84,9 +84,9 @@ func (w *World) keepsGroups(now int64, p *pool, n *node, serving, refused bool) 
 	hasGroups := p.mover.HasGroups(n.conf.ID) || now < w.censusBy
 	switch {
 	case serving && now-f.since >= int64(fullAfter):
-		f.kept = roost.UnhealthyServing
+		f.kept = core.UnhealthyServing
 	case serving || hasGroups && now-f.graceFrom < int64(grace):
-		f.kept = roost.UnhealthyInGrace
+		f.kept = core.UnhealthyInGrace
 	}
 	if f.kept != was {
 		w.logGraceState(p, n)
@@ -97,10 +97,10 @@ func (w *World) keepsGroups(now int64, p *pool, n *node, serving, refused bool) 
 func (w *World) logGraceState(p *pool, n *node) {
 	attrs, grace := n.logAttrs(p), p.conf.Settings.Moves.Grace
 	switch {
-	case n.failure.kept == roost.UnhealthyServing:
+	case n.failure.kept == core.UnhealthyServing:
 		w.log(slog.LevelWarn, "node fails its health checks but serves its connections; it keeps its groups and gets no new ones", attrs...)
 	case grace == 0 || !p.mover.HasGroups(n.conf.ID):
-	case n.failure.kept == roost.UnhealthyInGrace:
+	case n.failure.kept == core.UnhealthyInGrace:
 		w.log(slog.LevelWarn, "node has failed; its groups wait for it to return", append(attrs, slog.Duration("grace", grace))...)
 	default:
 		w.log(slog.LevelWarn, "node did not return within moves.grace; its groups move to other nodes", attrs...)

@@ -6,22 +6,22 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const testGrace = 10 * time.Second
 
-func graceConfig(owner roost.Ownership, nodes string) Configured {
+func graceConfig(owner core.Ownership, nodes string) Configured {
 	cfg := fleetConfig(owner, nodes)
 	cfg.Pools[0].Settings.Moves.Grace, cfg.Pools[0].Settings.Moves.Remember = testGrace, time.Hour
 	return Configured{cfg}
 }
 
 // newGraceFleet has nodes a and b, and no connections yet.
-func newGraceFleet(t *testing.T, ids ...roost.MemberID) *testCluster {
+func newGraceFleet(t *testing.T, ids ...core.MemberID) *testCluster {
 	c := newTestCluster(t, ids...)
 	c.gossip()
-	c.all(graceConfig(roost.Available, "ab"))
+	c.all(graceConfig(core.Available, "ab"))
 	c.runFor(6 * time.Second)
 	return c
 }
@@ -30,12 +30,12 @@ func (c *testCluster) runFor(d time.Duration) { c.run(int(d / tickEvery)) }
 
 func (c *testCluster) failA(refused bool) {
 	for range 3 {
-		c.all(Probed{roost.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: refused, Reason: "failed"}})
+		c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: refused, Reason: "failed"}})
 		c.run(1)
 	}
 }
 
-func (c *testCluster) pool(id roost.MemberID) *roost.PoolView { return &c.balancers[id].snap.Pools[0] }
+func (c *testCluster) pool(id core.MemberID) *core.PoolView { return &c.balancers[id].snap.Pools[0] }
 
 func (c *testCluster) wantDeadA(when string, want bool) {
 	c.t.Helper()
@@ -53,7 +53,7 @@ func TestFailedNodeKeepsItsGroupsForTheGraceTime(t *testing.T) {
 	c.failA(true)
 	c.runFor(testGrace - time.Second)
 	c.wantDeadA("within the grace time", false)
-	if n := c.moves("lb3").Nodes[0]; n.Unhealthy != roost.UnhealthyInGrace || n.Connections == 0 || n.Full {
+	if n := c.moves("lb3").Nodes[0]; n.Unhealthy != core.UnhealthyInGrace || n.Connections == 0 || n.Full {
 		t.Errorf("status: %+v", n)
 	}
 	c.runFor(2 * time.Second)
@@ -81,7 +81,7 @@ func TestNodeWithLiveConnectionsIsFullNotDead(t *testing.T) {
 			c.runFor(testGrace)
 		}
 		c.wantDeadA("with connections", false)
-		if n := c.moves("lb1").Nodes[0]; n.Unhealthy != roost.UnhealthyServing || !n.Full {
+		if n := c.moves("lb1").Nodes[0]; n.Unhealthy != core.UnhealthyServing || !n.Full {
 			t.Errorf("refused %v: status %+v", refused, n)
 		}
 		live.Conns.Store(0)
@@ -102,7 +102,7 @@ func TestOpenConnectionsDoNotKeepASilentNodeAlive(t *testing.T) {
 }
 
 // sleepers are keys whose only connection was too short for a census.
-func sleepers(p *roost.PoolView) (keys []roost.KeyHash) {
+func sleepers(p *core.PoolView) (keys []core.KeyHash) {
 	for i := range 100 {
 		keys = append(keys, p.Table.Hash.Sum([]byte{byte(i)}))
 		p.Live.NoteUse(keys[i])
@@ -110,7 +110,7 @@ func sleepers(p *roost.PoolView) (keys []roost.KeyHash) {
 	return keys
 }
 
-func (c *testCluster) owners(id roost.MemberID, keys []roost.KeyHash) (owners []roost.NodeRef) {
+func (c *testCluster) owners(id core.MemberID, keys []core.KeyHash) (owners []core.NodeRef) {
 	for _, k := range keys {
 		owners = append(owners, c.pool(id).Table.Owner(nil, k))
 	}
@@ -128,10 +128,10 @@ func TestSleepersSurviveReplacingEveryBalancer(t *testing.T) {
 		c.balancers[id] = &testBalancer{Member: m, w: NewWorld(Origin{Self: m})}
 		c.gossip()
 		c.resendAll()
-		c.step(id, graceConfig(roost.Available, "ab"))
+		c.step(id, graceConfig(core.Available, "ab"))
 		c.runFor(time.Minute)
 	}
-	c.all(graceConfig(roost.Available, "abc"))
+	c.all(graceConfig(core.Available, "abc"))
 	c.runFor(time.Minute)
 	if got := c.owners("lb1", keys); !slices.Equal(got, began) || c.pool("lb1").Takers != 3 {
 		t.Errorf("owners were %v, and are %v", began, got)
@@ -146,7 +146,7 @@ func TestSleepersSurviveARestartWithOtherNodes(t *testing.T) {
 	origin := b.disk.origin(9)
 	origin.Self.ID, origin.Histories = "lb1", b.w.Histories(c.now)
 	b.w = NewWorld(origin)
-	c.all(graceConfig(roost.Available, "acd"))
+	c.all(graceConfig(core.Available, "acd"))
 	c.runFor(time.Minute)
 	for i, owner := range c.owners("lb1", keys) {
 		if began[i] == 0 && owner != 0 {
@@ -160,9 +160,9 @@ func TestStrictBalancerWithoutStateWaitsForASeed(t *testing.T) {
 	for _, b := range c.balancers {
 		b.w = NewWorld(Origin{Self: b.Member, HasSeeds: true})
 	}
-	c.split = func(a, b roost.MemberID) bool { return true }
+	c.split = func(a, b core.MemberID) bool { return true }
 	c.gossip()
-	c.all(graceConfig(roost.Strict, "ab"))
+	c.all(graceConfig(core.Strict, "ab"))
 	c.runFor(time.Minute)
 	if !c.pool("lb1").Minority || c.balancers["lb1"].w.cluster.manifest != nil || !strings.Contains(strings.Join(c.log, "\n"), "leave out gossip.join") {
 		t.Errorf("alone: refuses %v, log %q", c.pool("lb1").Minority, c.log)
@@ -177,16 +177,16 @@ func TestStrictBalancerWithoutStateWaitsForASeed(t *testing.T) {
 }
 
 func TestRecoveringNodeKeepsItsIdleConnections(t *testing.T) {
-	c, cfg := newGraceFleet(t, "lb1"), graceConfig(roost.Available, "ab")
+	c, cfg := newGraceFleet(t, "lb1"), graceConfig(core.Available, "ab")
 	cfg.Pools[0].Health.Rise = 2
 	c.all(cfg)
 	c.all(fleetCensus())
 	c.pool("lb1").Nodes[0].Live.Conns.Store(100)
 	c.runFor(time.Second)
 	c.failA(true)
-	c.all(Probed{roost.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", OK: true}})
+	c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", OK: true}})
 	c.runFor(2 * testGrace)
-	if got := c.pool("lb1").Nodes[0].Verdict; got != roost.Dead {
+	if got := c.pool("lb1").Nodes[0].Verdict; got != core.Dead {
 		t.Fatalf("after one passed probe the node is %v", got)
 	}
 	c.wantDeadA("while it recovers", false)

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/moves"
 )
 
 // Groups is the message in which a balancer reports its long connections to its peers.
 type Groups struct {
-	Pools      []roost.Census             `json:"Pools,omitempty"`
-	Memory     []roost.MemoryReport       `json:"Memory,omitempty"` // from the sender's probes
-	Rebalances map[roost.PoolID]Rebalance `json:"Rebalances,omitempty"`
+	Pools      []core.Census             `json:"Pools,omitempty"`
+	Memory     []core.MemoryReport       `json:"Memory,omitempty"` // from the sender's probes
+	Rebalances map[core.PoolID]Rebalance `json:"Rebalances,omitempty"`
 }
 
 // Rebalance is the rebalance state of a pool. Any balancer may change it. All balancers republish
@@ -58,16 +58,16 @@ func (w *World) sendGroups(now int64) {
 			continue
 		}
 		if ranges := p.mover.recent.all; len(ranges) > 0 {
-			g.Pools = append(slices.Clip(g.Pools), roost.Census{Pool: p.conf.ID, Ranges: ranges})
+			g.Pools = append(slices.Clip(g.Pools), core.Census{Pool: p.conf.ID, Ranges: ranges})
 		}
 		for _, n := range p.nodes {
 			if used := w.probedMemory(p, n); used > 0 {
-				g.Memory = append(g.Memory, roost.MemoryReport{Pool: p.conf.ID, Node: n.conf.ID, Used: used})
+				g.Memory = append(g.Memory, core.MemoryReport{Pool: p.conf.ID, Node: n.conf.ID, Used: used})
 			}
 		}
 		if p.mover.rebalance.Rev > 0 {
 			if g.Rebalances == nil {
-				g.Rebalances = map[roost.PoolID]Rebalance{}
+				g.Rebalances = map[core.PoolID]Rebalance{}
 			}
 			g.Rebalances[p.conf.ID] = p.mover.rebalance
 		}
@@ -85,14 +85,14 @@ func (w *World) sendGroups(now int64) {
 }
 
 func (g *Groups) equal(o *Groups) bool {
-	return slices.EqualFunc(g.Pools, o.Pools, roost.Census.Equal) && slices.Equal(g.Memory, o.Memory) && maps.Equal(g.Rebalances, o.Rebalances)
+	return slices.EqualFunc(g.Pools, o.Pools, core.Census.Equal) && slices.Equal(g.Memory, o.Memory) && maps.Equal(g.Rebalances, o.Rebalances)
 }
 
-// recentUse holds the key ranges that the engine recorded in roost.PoolLive.Used. Each range is
+// recentUse holds the key ranges that the engine recorded in core.PoolLive.Used. Each range is
 // kept for one to two periods, so that peers receive it even if one message is superseded by the
 // next.
 type recentUse struct {
-	current, all roost.KeyRanges // current covers this period; all adds the previous one
+	current, all core.KeyRanges // current covers this period; all adds the previous one
 	began        int64
 }
 
@@ -106,12 +106,12 @@ func (w *World) collectUse(now int64, p *pool) {
 }
 
 // has reports whether the balancer has open or waiting long connections in a pool.
-func (g *Groups) has(pool roost.PoolID) bool {
-	return slices.ContainsFunc(g.Pools, func(c roost.Census) bool { return c.Pool == pool && (c.Slots != nil || c.Waiting > 0) })
+func (g *Groups) has(pool core.PoolID) bool {
+	return slices.ContainsFunc(g.Pools, func(c core.Census) bool { return c.Pool == pool && (c.Slots != nil || c.Waiting > 0) })
 }
 
 // partners yields the other reachable balancers that serve a pool with the same tables.
-func (c *clusterState) partners(pool roost.PoolID) func(func(*peer) bool) {
+func (c *clusterState) partners(pool core.PoolID) func(func(*peer) bool) {
 	return func(yield func(*peer) bool) {
 		for _, id := range c.balancers {
 			if p := c.peers[id]; id != c.self.ID && c.knowsPool(p, pool) && !yield(p) {
@@ -122,9 +122,9 @@ func (c *clusterState) partners(pool roost.PoolID) func(func(*peer) bool) {
 }
 
 // sumCensus returns the census of a pool, summed over all balancers.
-func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
-	all := []roost.Census{{Pool: pool, Ranges: m.recent.all}}
-	add := func(counts []roost.Census) {
+func (w *World) sumCensus(pool core.PoolID, m *mover) core.Census {
+	all := []core.Census{{Pool: pool, Ranges: m.recent.all}}
+	add := func(counts []core.Census) {
 		for _, c := range counts {
 			if c.Pool == pool {
 				all = append(all, c)
@@ -135,8 +135,8 @@ func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
 	for p := range w.cluster.partners(pool) {
 		add(p.groups.Pools)
 	}
-	if !slices.EqualFunc(all, m.counts, func(a, b roost.Census) bool { return a.Equal(b) && len(a.Names) == len(b.Names) }) {
-		m.sum = roost.SumCensuses(all)[0]
+	if !slices.EqualFunc(all, m.counts, func(a, b core.Census) bool { return a.Equal(b) && len(a.Names) == len(b.Names) }) {
+		m.sum = core.SumCensuses(all)[0]
 	}
 	m.counts = all
 	return m.sum
@@ -145,7 +145,7 @@ func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
 // probedMemory returns the memory use that n reports to this balancer's probes, as a fraction
 // rounded to whole percent, or 0 if unknown.
 func (w *World) probedMemory(p *pool, n *node) float64 {
-	if n.memory == 0 || !n.listed || p.healthSettings(n).Kind != roost.HealthHTTP || !w.shouldProbe(p, n) {
+	if n.memory == 0 || !n.listed || p.healthSettings(n).Kind != core.HealthHTTP || !w.shouldProbe(p, n) {
 		return 0
 	}
 	return math.Round(n.memory*100) / 100
@@ -153,9 +153,9 @@ func (w *World) probedMemory(p *pool, n *node) float64 {
 
 // memoryOf returns the memory use of a pool's nodes. Probe results take precedence over agents'
 // reports, because a program has better information about its own limit.
-func (w *World) memoryOf(p *pool) map[roost.NodeID]float64 {
-	probed, told := map[roost.NodeID]float64{}, map[roost.NodeID]float64{}
-	add := func(to map[roost.NodeID]float64, reports []roost.MemoryReport) {
+func (w *World) memoryOf(p *pool) map[core.NodeID]float64 {
+	probed, told := map[core.NodeID]float64{}, map[core.NodeID]float64{}
+	add := func(to map[core.NodeID]float64, reports []core.MemoryReport) {
 		for _, r := range reports {
 			if r.Pool == p.conf.ID {
 				to[r.Node] = max(to[r.Node], min(r.Used, 1))

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/moves"
 )
 
@@ -16,8 +16,8 @@ import (
 type Histories struct {
 	// For lists the intended recipients. Gossip also delivers a member's last message to processes
 	// that start later, for which it is stale.
-	For   []roost.Incarnation `json:"For"`
-	Pools []moves.History     `json:"Pools"`
+	For   []core.Incarnation `json:"For"`
+	Pools []moves.History    `json:"Pools"`
 }
 
 // newcomerFor is how long a balancer counts as new. It stays among the recipients of histories that
@@ -74,7 +74,7 @@ func (w *World) receiveHistories(now int64, from *peer, h Histories) {
 }
 
 // restoreHistories gives a pool's planner the histories that were saved or received for it.
-func (w *World) restoreHistories(pool roost.PoolID, m *mover) {
+func (w *World) restoreHistories(pool core.PoolID, m *mover) {
 	c := &w.cluster
 	for _, id := range c.balancers {
 		p := c.peers[id]
@@ -86,7 +86,7 @@ func (w *World) restoreHistories(pool roost.PoolID, m *mover) {
 	}
 }
 
-func (w *World) dropHistories(pool roost.PoolID) {
+func (w *World) dropHistories(pool core.PoolID) {
 	for _, id := range w.cluster.balancers {
 		p := w.cluster.peers[id]
 		if len(p.histories) > 0 {

@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/health"
 )
 
 // judgeProbe updates a node's health with a probe result. It ignores results for removed nodes and
 // for outdated addresses.
-func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
+func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 	p := w.poolOf(r.Pool)
 	if p == nil {
 		return
@@ -24,7 +24,7 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	}
 	before := n.health
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
-	if !r.OK && before.Verdict == roost.Well {
+	if !r.OK && before.Verdict == core.Well {
 		// It takes several failed probes to declare a node dead. Do not wait a full interval for
 		// each.
 		w.do(Urge{r.Pool, r.Node})
@@ -67,8 +67,8 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 		trouble := passive.ConnectFail+passive.Broken > 0
 		silent := p.adjustPassive(&passive, settings)
 		n.health.RequestsEnded(settings, now, passive)
-		n.deadByResponses = !silent && (n.deadByResponses || before.Verdict != roost.Dead)
-		if trouble && before.Verdict != roost.Dead && settings.Kind != roost.HealthNone {
+		n.deadByResponses = !silent && (n.deadByResponses || before.Verdict != core.Dead)
+		if trouble && before.Verdict != core.Dead && settings.Kind != core.HealthNone {
 			w.do(Urge{p.conf.ID, n.conf.ID})
 		}
 	}
@@ -98,7 +98,7 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 		return
 	}
 	p.facts = nil
-	if before.Verdict == roost.Dead {
+	if before.Verdict == core.Dead {
 		n.live.Back.Store(now)
 		n.live.HoldUntil.Store(0) // requests may wait for the node
 	}
@@ -109,13 +109,13 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 	}
 	level := slog.LevelInfo
 	switch {
-	case n.health.Verdict == roost.Dead || n.health.Verdict == roost.Ailing:
+	case n.health.Verdict == core.Dead || n.health.Verdict == core.Ailing:
 		level = slog.LevelWarn
-	case before.Verdict == roost.Unproven:
+	case before.Verdict == core.Unproven:
 		level = slog.LevelDebug // at startup every node becomes healthy
 	}
 	message := "node is " + n.health.Verdict.Health()
-	if n.health.Verdict == roost.Unproven {
+	if n.health.Verdict == core.Unproven {
 		message = "node is being checked"
 	}
 	w.log(level, message, attrs...)
@@ -123,17 +123,17 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 
 // healthSettings returns the health settings for n. A node that may sleep is not probed, because a
 // probe would wake it or find it dead.
-func (p *pool) healthSettings(n *node) *roost.HealthSettings {
+func (p *pool) healthSettings(n *node) *core.HealthSettings {
 	if n.conf.Sleeps {
 		return &p.unprobedHealth
 	}
 	return &p.conf.Health
 }
 
-// counters are the cumulative counts of a roost.Live.
+// counters are the cumulative counts of a core.Live.
 type counters struct{ requests, connectFail, broken, errors, doubleEnds uint64 }
 
-func readCounters(l *roost.Live) counters {
+func readCounters(l *core.Live) counters {
 	return counters{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load(), l.DoubleEnds.Load()}
 }
 
@@ -164,7 +164,7 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 }
 
 // takeDialError returns and clears the cause of a node's last failed connection, or returns "".
-func takeDialError(l *roost.Live) string {
+func takeDialError(l *core.Live) string {
 	if cause := l.DialError.Swap(nil); cause != nil {
 		return *cause
 	}
@@ -173,22 +173,22 @@ func takeDialError(l *roost.Live) string {
 
 // takeKeys returns and clears a set that requests fill. Most sets are usually empty, so it avoids
 // the write in that case.
-func takeKeys(from *atomic.Uint64) roost.KeySet {
+func takeKeys(from *atomic.Uint64) core.KeySet {
 	if from.Load() == 0 {
 		return 0
 	}
-	return roost.KeySet(from.Swap(0))
+	return core.KeySet(from.Swap(0))
 }
 
 // adjustPassive prepares a node's request outcomes for package health, and reports whether the node
 // was silent. A failed connection attempt counts as silence. A broken or timed-out connection may
 // be caused by a single function that crashes or hangs, so that case is left to the immediate probe
 // that follows.
-func (p *pool) adjustPassive(passive *health.Passive, settings *roost.HealthSettings) (silent bool) {
+func (p *pool) adjustPassive(passive *health.Passive, settings *core.HealthSettings) (silent bool) {
 	if passive.Errors+passive.Broken == 0 {
 		return passive.ConnectFail > 0
 	}
-	probed := settings.Kind != roost.HealthNone
+	probed := settings.Kind != core.HealthNone
 	silent = passive.ConnectFail > 0 || passive.Broken > 0 && !probed
 	if !silent && p.countDeadByResponses() >= p.maxDeadByResponses() {
 		passive.Errors, passive.Broken, passive.Failing = 0, 0, 0
@@ -203,7 +203,7 @@ func (p *pool) adjustPassive(passive *health.Passive, settings *roost.HealthSett
 func (p *pool) countDeadByResponses() int {
 	n := 0
 	for _, o := range p.nodes {
-		if o.listed && o.health.Verdict == roost.Dead && o.deadByResponses {
+		if o.listed && o.health.Verdict == core.Dead && o.deadByResponses {
 			n++
 		}
 	}
@@ -234,7 +234,7 @@ const (
 )
 
 // trackSilence records whether a probe got any response, successful or not.
-func (n *node) trackSilence(r *roost.ProbeResult, now int64) {
+func (n *node) trackSilence(r *core.ProbeResult, now int64) {
 	switch {
 	case r.OK || r.Refused:
 		n.silence.from = 0

@@ -4,22 +4,22 @@ import (
 	"net"
 	"net/netip"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // listenerViews returns the listener views, indexed by ID. The views share the configuration's
 // routes, because other code identifies routes by pointer. A listener removed from the
 // configuration stays as a retired view for its remaining connections. Those use the routes of the
 // listener that took over its address, as when ":80" becomes "10.0.0.1:80".
-func listenerViews(old []roost.ListenerView, cfg *roost.Config) []roost.ListenerView {
+func listenerViews(old []core.ListenerView, cfg *core.Config) []core.ListenerView {
 	n := len(old)
 	for i := range cfg.Listeners {
 		n = max(n, int(cfg.Listeners[i].ID)+1)
 	}
-	views := make([]roost.ListenerView, n)
-	refs := make(map[roost.PoolID]roost.PoolRef, len(cfg.Pools))
+	views := make([]core.ListenerView, n)
+	refs := make(map[core.PoolID]core.PoolRef, len(cfg.Pools))
 	for i := range cfg.Pools {
-		refs[cfg.Pools[i].ID] = roost.PoolRef(i)
+		refs[cfg.Pools[i].ID] = core.PoolRef(i)
 	}
 	for i := range old {
 		if old[i].Name != "" {
@@ -28,7 +28,7 @@ func listenerViews(old []roost.ListenerView, cfg *roost.Config) []roost.Listener
 	}
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		views[l.ID] = roost.ListenerView{Name: l.Name, Address: l.Address, Retry: l.Retry, Settings: l.Settings, Routes: l.Routes, ByHost: l.ByHost, Want: l.Want, Hello: l.Hello}
+		views[l.ID] = core.ListenerView{Name: l.Name, Address: l.Address, Retry: l.Retry, Settings: l.Settings, Routes: l.Routes, ByHost: l.ByHost, Want: l.Want, Hello: l.Hello}
 	}
 	return views
 }
@@ -36,7 +36,7 @@ func listenerViews(old []roost.ListenerView, cfg *roost.Config) []roost.Listener
 // retiredView returns the view of a listener that was removed from the configuration. If another
 // listener took over its address, the view uses that listener's routes. Otherwise it keeps its own
 // routes, updated to the current pool indexes and without those whose pool is gone.
-func retiredView(v roost.ListenerView, now []roost.Listener, refs map[roost.PoolID]roost.PoolRef) roost.ListenerView {
+func retiredView(v core.ListenerView, now []core.Listener, refs map[core.PoolID]core.PoolRef) core.ListenerView {
 	v.Retired = true
 	for i := range now {
 		if heir := &now[i]; heir.Service == "" && overlap(heir.Address, v.Address) && heir.Settings.Protocol == v.Settings.Protocol {
@@ -46,13 +46,13 @@ func retiredView(v roost.ListenerView, now []roost.Listener, refs map[roost.Pool
 			return v
 		}
 	}
-	routes := make([]*roost.Route, 0, len(v.Routes))
+	routes := make([]*core.Route, 0, len(v.Routes))
 	for _, r := range v.Routes {
 		ref, ok := refs[r.PoolID]
 		switch {
 		case r.Reply != nil:
-		case !ok && r.Allow != nil && v.Settings.Protocol == roost.ServesHTTP: // its requests must not reach a later route
-			r = &roost.Route{Name: r.Name, Match: r.Match, Reply: &roost.Reply{Status: 404}}
+		case !ok && r.Allow != nil && v.Settings.Protocol == core.ServesHTTP: // its requests must not reach a later route
+			r = &core.Route{Name: r.Name, Match: r.Match, Reply: &core.Reply{Status: 404}}
 		case !ok:
 			continue
 		case ref != r.Pool: // copy the route, since earlier snapshots still use it

@@ -5,24 +5,24 @@ import (
 	"fmt"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Lists holds the pools and nodes from one member's configuration and node sources. The leader
 // builds tables from the lists of all members.
 type Lists struct {
-	Pools    []PoolList      `json:"Pools"`
-	Listings []roost.Listing `json:"Listed"`
+	Pools    []PoolList     `json:"Pools"`
+	Listings []core.Listing `json:"Listed"`
 	// KnowsPorts is true if the balancer can read edits with Node.Ports and Node.Public.
 	KnowsPorts bool `json:"KnowsPorts,omitempty"`
 
-	poolIDs map[roost.PoolID]bool // index of Pools, built by hasPool
+	poolIDs map[core.PoolID]bool // index of Pools, built by hasPool
 }
 
 // hasPool reports whether Pools has the given pool.
-func (l *Lists) hasPool(id roost.PoolID) bool {
+func (l *Lists) hasPool(id core.PoolID) bool {
 	if l.poolIDs == nil {
-		l.poolIDs = make(map[roost.PoolID]bool, len(l.Pools))
+		l.poolIDs = make(map[core.PoolID]bool, len(l.Pools))
 		for i := range l.Pools {
 			l.poolIDs[l.Pools[i].ID] = true
 		}
@@ -32,12 +32,12 @@ func (l *Lists) hasPool(id roost.PoolID) bool {
 
 // PoolList is a pool as defined in one balancer's configuration.
 type PoolList struct {
-	ID     roost.PoolID `json:"ID"`
-	Intent roost.Intent `json:"Intent"`
+	ID     core.PoolID `json:"ID"`
+	Intent core.Intent `json:"Intent"`
 }
 
 // ownLists returns the Lists for this balancer's configuration and node sources.
-func (c *clusterState) ownLists(cfg *roost.Config, listings []roost.Listing) Lists {
+func (c *clusterState) ownLists(cfg *core.Config, listings []core.Listing) Lists {
 	l := Lists{KnowsPorts: true}
 	for i := range cfg.Pools {
 		in := cfg.Pools[i].Intent
@@ -52,13 +52,13 @@ func (c *clusterState) ownLists(cfg *roost.Config, listings []roost.Listing) Lis
 
 // checkPeers rejects a change that a balancer running an older release cannot read. That balancer
 // would reject all later changes too.
-func (w *World) checkPeers(change roost.Change) error {
-	if add, ok := change.(roost.AddNode); !ok || len(add.Node.Ports) == 0 && add.Node.Public == "" {
+func (w *World) checkPeers(change core.Change) error {
+	if add, ok := change.(core.AddNode); !ok || len(add.Node.Ports) == 0 && add.Node.Public == "" {
 		return nil
 	}
 	for _, id := range w.cluster.knownMembers() {
-		if p := w.cluster.peers[id]; p.member.Roles&roost.Balancer != 0 && p.lists != nil && !p.lists.KnowsPorts {
-			return &roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("balancer %s is too old for nodes with ports or a public host: upgrade it first", id)}
+		if p := w.cluster.peers[id]; p.member.Roles&core.Balancer != 0 && p.lists != nil && !p.lists.KnowsPorts {
+			return &core.ChangeError{Code: core.CodeBadChange, Text: fmt.Sprintf("balancer %s is too old for nodes with ports or a public host: upgrade it first", id)}
 		}
 	}
 	return nil
@@ -66,19 +66,19 @@ func (w *World) checkPeers(change roost.Change) error {
 
 // addPeerLists adds the nodes that other members list, and the pools that only they have. Local
 // entries are tagged with this balancer's name, so that all balancers compute the same result.
-func (c *clusterState) addPeerLists(cfg *roost.Config, listings []roost.Listing) (*roost.Config, []roost.Listing) {
+func (c *clusterState) addPeerLists(cfg *core.Config, listings []core.Listing) (*core.Config, []core.Listing) {
 	if c.self.ID == "" {
 		return cfg, listings
 	}
 	all := *cfg
-	all.Pools = make([]roost.Pool, len(cfg.Pools))
-	known, announced := map[roost.PoolID]bool{}, map[roost.PoolID]bool{}
+	all.Pools = make([]core.Pool, len(cfg.Pools))
+	known, announced := map[core.PoolID]bool{}, map[core.PoolID]bool{}
 	for i := range cfg.Pools {
 		all.Pools[i] = cfg.Pools[i]
 		all.Pools[i].Intent.Nodes = nodesFrom(cfg.Pools[i].Intent.Nodes, c.self.ID)
 		known[cfg.Pools[i].ID], announced[cfg.Pools[i].ID] = true, cfg.Pools[i].Announced
 	}
-	var sources []roost.Listing
+	var sources []core.Listing
 	for _, l := range listings {
 		sources = append(sources, listingFrom(l, c.self.ID))
 	}
@@ -94,20 +94,20 @@ func (c *clusterState) addPeerLists(cfg *roost.Config, listings []roost.Listing)
 		for _, l := range lists.Pools {
 			if !known[l.ID] {
 				known[l.ID] = true
-				all.Pools = append(all.Pools, roost.Pool{ID: l.ID, Intent: l.Intent})
+				all.Pools = append(all.Pools, core.Pool{ID: l.ID, Intent: l.Intent})
 				continue
 			}
 			if announced[l.ID] {
 				continue
 			}
-			byKind := map[string][]roost.Node{}
+			byKind := map[string][]core.Node{}
 			for _, n := range l.Intent.Nodes {
 				for _, s := range n.Sources {
 					byKind[s.Kind] = append(byKind[s.Kind], n)
 				}
 			}
 			for kind, nodes := range byKind {
-				sources = append(sources, roost.Listing{Source: roost.Source{Kind: kind, From: id}, Pool: l.ID, Nodes: nodes})
+				sources = append(sources, core.Listing{Source: core.Source{Kind: kind, From: id}, Pool: l.ID, Nodes: nodes})
 			}
 		}
 		for _, l := range lists.Listings {
@@ -120,7 +120,7 @@ func (c *clusterState) addPeerLists(cfg *roost.Config, listings []roost.Listing)
 }
 
 // nodesFrom returns a copy of nodes with their sources attributed to the given balancer.
-func nodesFrom(nodes []roost.Node, by roost.MemberID) []roost.Node {
+func nodesFrom(nodes []core.Node, by core.MemberID) []core.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
 		nodes[i].Sources = slices.Clone(nodes[i].Sources)
@@ -132,7 +132,7 @@ func nodesFrom(nodes []roost.Node, by roost.MemberID) []roost.Node {
 }
 
 // listingFrom attributes a listing to the given balancer, unless it already names a member.
-func listingFrom(l roost.Listing, by roost.MemberID) roost.Listing {
+func listingFrom(l core.Listing, by core.MemberID) core.Listing {
 	if l.Source.From == "" {
 		l.Source.From = by
 	}
@@ -143,11 +143,11 @@ func listingFrom(l roost.Listing, by roost.MemberID) roost.Listing {
 // saved because agents list nodes that are in no configuration, and a balancer starts serving
 // before it reaches the agents again.
 type SavedPeer struct {
-	Member  roost.Member `json:"Member"`
-	Leaving bool         `json:"Leaves"` // see State.Leaving
-	Lists   Lists        `json:"Lists"`
+	Member  core.Member `json:"Member"`
+	Leaving bool        `json:"Leaves"` // see State.Leaving
+	Lists   Lists       `json:"Lists"`
 
-	Announced []roost.Announcement `json:"Announced,omitempty"`
+	Announced []core.Announcement `json:"Announced,omitempty"`
 }
 
 func (w *World) peersToSave() (all []SavedPeer) {
@@ -176,8 +176,8 @@ func (c *clusterState) restorePeers(now int64) {
 // stillListed filters a saved list down to the nodes in the current table, which reflects later
 // additions and removals.
 func (c *clusterState) stillListed(l *Lists) *Lists {
-	filter := func(pool roost.PoolID, nodes []roost.Node) (kept []roost.Node) {
-		known := map[roost.NodeID]roost.Node{}
+	filter := func(pool core.PoolID, nodes []core.Node) (kept []core.Node) {
+		known := map[core.NodeID]core.Node{}
 		if t := c.tables[pool]; t != nil {
 			for _, r := range t.Roster {
 				known[r.ID] = fromRoster(&r)

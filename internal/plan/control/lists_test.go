@@ -5,22 +5,22 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The restarted balancer serves and leads before the agent is reachable again. If the agent's machine
 // crashed, it never is.
 func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
-	agent := roost.Member{ID: "agent", Incarnation: roost.Incarnation{99}, Roles: roost.Agent, Addr: "agent:7946"}
-	lists := Lists{Listings: []roost.Listing{{Source: roost.Source{Kind: "agent", From: "agent"}, Pool: "fn", Nodes: []roost.Node{
-		{ID: "n2", Addr: "n2:80", Weight: roost.WeightOne}, {ID: "n3", Addr: "n3:80", Weight: roost.WeightOne}}}}}
+	agent := core.Member{ID: "agent", Incarnation: core.Incarnation{99}, Roles: core.Agent, Addr: "agent:7946"}
+	lists := Lists{Listings: []core.Listing{{Source: core.Source{Kind: "agent", From: "agent"}, Pool: "fn", Nodes: []core.Node{
+		{ID: "n2", Addr: "n2:80", Weight: core.WeightOne}, {ID: "n3", Addr: "n3:80", Weight: core.WeightOne}}}}}
 	for _, crashed := range []bool{false, true} {
 		for _, leads := range []bool{false, true} {
 			c := newTestCluster(t, "a", "b")
-			nodes := map[roost.MemberID][]string{"a": {"n1"}, "b": {"n1"}}
+			nodes := map[core.MemberID][]string{"a": {"n1"}, "b": {"n1"}}
 			c.configure(nodes)
-			heard := func(id roost.MemberID) {
-				c.step(id, MembersChanged{[]roost.Member{c.balancers["a"].Member, c.balancers["b"].Member, agent}})
+			heard := func(id core.MemberID) {
+				c.step(id, MembersChanged{[]core.Member{c.balancers["a"].Member, c.balancers["b"].Member, agent}})
 				c.step(id, PeerMessage{agent, lists})
 			}
 			heard("a")
@@ -32,7 +32,7 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 			if names(was) != "n1 n2 n3" {
 				t.Fatal(names(was))
 			}
-			id, other := roost.MemberID("a"), roost.MemberID("b")
+			id, other := core.MemberID("a"), core.MemberID("b")
 			if leads != (c.balancers["a"].w.cluster.leader() == id) {
 				id, other = other, id
 			}
@@ -44,11 +44,11 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 			me := c.balancers[id]
 			me.moved, c.balancers[other].moved = 0, 0
 			o := me.disk.origin(50)
-			me.Member.Incarnation = roost.Incarnation{50}
+			me.Member.Incarnation = core.Incarnation{50}
 			o.Self, o.SavedPeers = me.Member, me.w.peersToSave()
 			me.w = NewWorld(o)
 			c.configure(nodes)
-			if n := me.snap.Pools[0].Nodes; !slices.ContainsFunc(n, func(n roost.NodeView) bool { return n.ID == "n2" && n.Addr == "n2:80" }) {
+			if n := me.snap.Pools[0].Nodes; !slices.ContainsFunc(n, func(n core.NodeView) bool { return n.ID == "n2" && n.Addr == "n2:80" }) {
 				t.Errorf("crashed %v, leads %v: before it hears anybody it knows %+v", crashed, leads, n)
 			}
 			c.gossip()
@@ -63,7 +63,7 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 			if n := me.moved + c.balancers[other].moved; n > 0 {
 				t.Errorf("crashed %v, leads %v: %d keys moved", crashed, leads, n)
 			}
-			if !me.w.inForce(roost.SetWeight{Pool: "fn", Node: "n2"}) {
+			if !me.w.inForce(core.SetWeight{Pool: "fn", Node: "n2"}) {
 				t.Errorf("crashed %v, leads %v: a change is missing", crashed, leads)
 			}
 			c.run(11 * 600) // minutes of ticks
@@ -75,10 +75,10 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 }
 
 // speaker is an agent with one node.
-var speaker = roost.Member{ID: "agent", Incarnation: roost.Incarnation{99}, Roles: roost.Agent, Addr: "agent:7946"}
+var speaker = core.Member{ID: "agent", Incarnation: core.Incarnation{99}, Roles: core.Agent, Addr: "agent:7946"}
 
-func speaks(weight uint32, holds ...roost.Hold) Lists {
-	return Lists{Listings: []roost.Listing{{Source: roost.Source{Kind: "agent", From: "agent"}, Pool: "fn", Nodes: []roost.Node{
+func speaks(weight uint32, holds ...core.Hold) Lists {
+	return Lists{Listings: []core.Listing{{Source: core.Source{Kind: "agent", From: "agent"}, Pool: "fn", Nodes: []core.Node{
 		{ID: "n2", Addr: "n2:80", Weight: weight, Holds: holds}}}}}
 }
 
@@ -86,28 +86,28 @@ func speaks(weight uint32, holds ...roost.Hold) Lists {
 func TestOldSavedPeerListsMoveNoKeys(t *testing.T) {
 	for _, off := range []time.Duration{time.Second, 11 * time.Minute} {
 		c := newTestCluster(t, "a", "b")
-		nodes := map[roost.MemberID][]string{"a": {"n1"}, "b": {"n1"}}
+		nodes := map[core.MemberID][]string{"a": {"n1"}, "b": {"n1"}}
 		c.configure(nodes)
 		hear := func(weight uint32) {
 			for _, id := range c.ids() {
-				c.step(id, MembersChanged{[]roost.Member{c.balancers["a"].Member, c.balancers["b"].Member, speaker}})
+				c.step(id, MembersChanged{[]core.Member{c.balancers["a"].Member, c.balancers["b"].Member, speaker}})
 				c.step(id, PeerMessage{speaker, speaks(weight)})
 			}
 			c.resendAll()
 			c.run(100)
 		}
-		hear(roost.WeightOne)
+		hear(core.WeightOne)
 		id := c.agreed().Voters[0]
 		me := c.balancers[id]
 		written := me.w.peersToSave()
-		hear(4 * roost.WeightOne) // after it was written down
+		hear(4 * core.WeightOne) // after it was written down
 		prev := c.agreed()
 
 		o := me.disk.origin(50)
-		me.Member.Incarnation = roost.Incarnation{50}
+		me.Member.Incarnation = core.Incarnation{50}
 		o.Self, o.SavedPeers = me.Member, written
 		c.now += int64(off)
-		me.w, me.moved, c.balancers = NewWorld(o), 0, map[roost.MemberID]*testBalancer{id: me}
+		me.w, me.moved, c.balancers = NewWorld(o), 0, map[core.MemberID]*testBalancer{id: me}
 		c.configure(nodes)
 		c.run(100)
 		if now := c.agreed(); me.moved > 0 || len(now.Voters) != len(prev.Voters) {
@@ -119,17 +119,17 @@ func TestOldSavedPeerListsMoveNoKeys(t *testing.T) {
 // The agent had announced that it was leaving.
 func TestAgentThatLeftDuringRestartIsNotAwaited(t *testing.T) {
 	c := newTestCluster(t, "a")
-	nodes := map[roost.MemberID][]string{"a": {"n1"}}
+	nodes := map[core.MemberID][]string{"a": {"n1"}}
 	c.configure(nodes)
-	c.step("a", MembersChanged{[]roost.Member{c.balancers["a"].Member, speaker}})
-	c.step("a", PeerMessage{speaker, speaks(roost.WeightOne)})
+	c.step("a", MembersChanged{[]core.Member{c.balancers["a"].Member, speaker}})
+	c.step("a", PeerMessage{speaker, speaks(core.WeightOne)})
 	c.run(100)
-	c.step("a", PeerMessage{speaker, speaks(roost.WeightOne, roost.Hold{Kind: roost.Draining, Cause: "agent"})})
+	c.step("a", PeerMessage{speaker, speaks(core.WeightOne, core.Hold{Kind: core.Draining, Cause: "agent"})})
 	c.step("a", PeerMessage{speaker, State{Leaving: true}})
 	c.run(10)
 	me := c.balancers["a"]
 	o := me.disk.origin(50)
-	me.Member.Incarnation = roost.Incarnation{50}
+	me.Member.Incarnation = core.Incarnation{50}
 	o.Self, o.SavedPeers = me.Member, me.w.peersToSave()
 	me.w = NewWorld(o)
 	c.configure(nodes)
@@ -149,24 +149,24 @@ func TestStartingBalancerFetchesLeadersEditsFirst(t *testing.T) {
 	c.resendAll()
 	c.run(100)
 	lead := c.balancers["a"].w.cluster.leader()
-	off := map[roost.MemberID]roost.MemberID{"a": "b", "b": "a"}[lead]
+	off := map[core.MemberID]core.MemberID{"a": "b", "b": "a"}[lead]
 	me, leader := c.balancers[off], c.balancers[lead]
 	delete(c.balancers, off)
 	c.gossip()
-	changed := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{"a": 4 * roost.WeightOne}}}}
+	changed := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{"a": 4 * core.WeightOne}}}}
 	c.step(lead, Edited{changed})
 	leader.condition = Condition{ReadOnly: true, Draining: true}
 	c.run(20)
 
 	o := me.disk.origin(50)
-	me.Member.Incarnation = roost.Incarnation{50}
+	me.Member.Incarnation = core.Incarnation{50}
 	o.Self = me.Member
 	me.w, me.snap, c.balancers[off] = NewWorld(o), nil, me
 	c.gossip()
 	c.step(off, PeerMessage{leader.Member, leader.w.cluster.lastState})
 	c.step(off, PeerMessage{leader.Member, leader.w.cluster.ownLists(leader.w.cfg, nil)})
 	me.moved, leader.moved = 0, 0
-	c.step(off, Edited{&roost.Edits{}})
+	c.step(off, Edited{&core.Edits{}})
 	c.step(off, Configured{twoNodes(1)})
 	c.run(5)
 	c.step(off, Edited{changed}) // merged

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/idle"
 	"roost/internal/plan/loads"
 )
@@ -31,9 +31,9 @@ var ErrEnded = errors.New("control loop has stopped")
 
 // Options configures a Loop.
 type Options struct {
-	Snapshot *atomic.Pointer[roost.Snapshot] // where snapshots are published
-	Log      *slog.Logger                    // nil discards the log
-	Now      func() time.Time                // nil means time.Now
+	Snapshot *atomic.Pointer[core.Snapshot] // where snapshots are published
+	Log      *slog.Logger                   // nil discards the log
+	Now      func() time.Time               // nil means time.Now
 	Origin   Origin
 	Version  string // reported by Status
 	// Activity lets the loop stop ticking. Requests and changes of Condition must be noted in it.
@@ -43,30 +43,30 @@ type Options struct {
 	// The callbacks below run on the goroutine of Run and must not block. Each may be nil.
 
 	// Targets and Urge give work to the prober.
-	Targets func([]roost.Target)
-	Urge    func(roost.PoolID, roost.NodeID)
+	Targets func([]core.Target)
+	Urge    func(core.PoolID, core.NodeID)
 	// Keep stores the manifest now in effect and its new tables. The next process starts from them,
 	// so that a restart moves no keys. That process must supply edits and listings before its first
 	// configuration.
-	Keep func(*roost.Manifest, []*roost.Table)
+	Keep func(*core.Manifest, []*core.Table)
 	// Tell, ReportLoad, Fetch and Propose perform the actions of the same names, which communicate
 	// with peers and the store.
 	Tell       func(say any)
 	ReportLoad func(loads.Report)
-	Fetch      func(from roost.MemberID)
-	Propose    func(*roost.Manifest, []*roost.Table)
+	Fetch      func(from core.MemberID)
+	Propose    func(*core.Manifest, []*core.Table)
 	// Listeners receives the listeners of the next snapshot before it is published, if they have
 	// changed.
-	Listeners func([]roost.ListenerView)
+	Listeners func([]core.ListenerView)
 	// Announced receives all members' announcements whenever they change. Saved announcements are
 	// delivered with the first event.
-	Announced func([]roost.Announcer)
+	Announced func([]core.Announcer)
 	// Published is called after each new snapshot.
 	Published func()
 	// Condition is called on every tick.
 	Condition func() Condition
 	// Census is called twice a second to produce a Counted event.
-	Census func() []roost.Census
+	Census func() []core.Census
 }
 
 // Loop drives a World. Create it with New and call Run once.
@@ -145,16 +145,16 @@ func (l *Loop) needsTicks(w *World) bool { return w.QuietUntil() < l.now()+int64
 // Configure applies cfg and listed together, and returns once the snapshot is published. The caller
 // must not modify cfg afterwards. On error nothing has changed, except that cfg may still be
 // applied if the error is that ctx is done.
-func (l *Loop) Configure(ctx context.Context, cfg *roost.Config, listed ...roost.Listing) error {
+func (l *Loop) Configure(ctx context.Context, cfg *core.Config, listed ...core.Listing) error {
 	return l.Handle(ctx, ConfiguredAndListed{Configured{cfg}, listed})
 }
 
 // Edit replaces the operator edits and, like Configure, waits for the snapshot. Edits that arrive
 // before the first configuration are applied with it.
-func (l *Loop) Edit(ctx context.Context, e *roost.Edits) error { return l.Handle(ctx, Edited{e}) }
+func (l *Loop) Edit(ctx context.Context, e *core.Edits) error { return l.Handle(ctx, Edited{e}) }
 
 // List replaces a node source's listing for one pool. It otherwise behaves like Edit.
-func (l *Loop) List(ctx context.Context, listing roost.Listing) error {
+func (l *Loop) List(ctx context.Context, listing core.Listing) error {
 	return l.Handle(ctx, Listed{listing})
 }
 
@@ -163,10 +163,10 @@ func (l *Loop) Handle(ctx context.Context, e Event) error { return l.await(ctx, 
 
 // ClusterConfig returns the configuration extended by the pools that only other balancers have, and
 // the listings of all members.
-func (l *Loop) ClusterConfig(ctx context.Context) (*roost.Config, []roost.Listing, error) {
+func (l *Loop) ClusterConfig(ctx context.Context) (*core.Config, []core.Listing, error) {
 	type found struct {
-		cfg      *roost.Config
-		listings []roost.Listing
+		cfg      *core.Config
+		listings []core.Listing
 	}
 	f, err := read(ctx, l, func(w *World) (f found) {
 		f.cfg, f.listings = w.cluster.addPeerLists(w.cfg, w.listings)
@@ -180,8 +180,8 @@ func (l *Loop) SavedPeers(ctx context.Context) ([]SavedPeer, error) {
 	return read(ctx, l, (*World).peersToSave)
 }
 
-// CheckPeers returns a *roost.ChangeError if another balancer could not read a change.
-func (l *Loop) CheckPeers(ctx context.Context, c roost.Change) error {
+// CheckPeers returns a *core.ChangeError if another balancer could not read a change.
+func (l *Loop) CheckPeers(ctx context.Context, c core.Change) error {
 	// If the loop has ended, applying the change will report that.
 	refusal, _ := read(ctx, l, func(w *World) error { return w.checkPeers(c) })
 	return refusal
@@ -189,7 +189,7 @@ func (l *Loop) CheckPeers(ctx context.Context, c roost.Change) error {
 
 // InForce reports whether the table in effect reflects a change. That takes a moment if another
 // balancer is the leader.
-func (l *Loop) InForce(ctx context.Context, c roost.Change) (bool, error) {
+func (l *Loop) InForce(ctx context.Context, c core.Change) (bool, error) {
 	return read(ctx, l, func(w *World) bool { return w.inForce(c) })
 }
 
@@ -231,7 +231,7 @@ func (l *Loop) await(ctx context.Context, m message) error {
 
 // Probed submits a probe result without blocking. If the inbox is full, the result is dropped and
 // counted.
-func (l *Loop) Probed(r roost.ProbeResult) {
+func (l *Loop) Probed(r core.ProbeResult) {
 	select {
 	case l.inbox <- message{event: Probed{r}}:
 	default:
@@ -241,8 +241,8 @@ func (l *Loop) Probed(r roost.ProbeResult) {
 
 // Status returns the current status. It is safe for concurrent use and does not wait for the loop.
 // The caller must fill in Started, Ready, Draining and the listeners' bound addresses.
-func (l *Loop) Status() roost.Status {
-	s := roost.Status{Listeners: []roost.ListenerStatus{}, Pools: []roost.PoolStatus{}}
+func (l *Loop) Status() core.Status {
+	s := core.Status{Listeners: []core.ListenerStatus{}, Pools: []core.PoolStatus{}}
 	if f := l.facts.Load(); f != nil {
 		s = f.Status(l.opts.Now().UnixNano())
 	}

@@ -14,26 +14,26 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
 // twoNodes is a configuration told apart by digest.
-func twoNodes(digest byte) *roost.Config {
-	return &roost.Config{Cluster: "test", Digest: roost.Digest{digest}, Pools: []roost.Pool{{ID: "fn",
-		Intent: roost.Intent{Policy: roost.Policy{Homes: 1, WalkFloor: roost.DefaultWalkFloor}, Nodes: []roost.Node{
-			{ID: "a", Addr: "10.0.0.1:80", Weight: roost.WeightOne}, {ID: "b", Addr: "10.0.0.2:80", Weight: roost.WeightOne}}},
-		Health: roost.HealthSettings{Kind: roost.HealthTCP, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1, Eject: time.Second}}}}
+func twoNodes(digest byte) *core.Config {
+	return &core.Config{Cluster: "test", Digest: core.Digest{digest}, Pools: []core.Pool{{ID: "fn",
+		Intent: core.Intent{Policy: core.Policy{Homes: 1, WalkFloor: core.DefaultWalkFloor}, Nodes: []core.Node{
+			{ID: "a", Addr: "10.0.0.1:80", Weight: core.WeightOne}, {ID: "b", Addr: "10.0.0.2:80", Weight: core.WeightOne}}},
+		Health: core.HealthSettings{Kind: core.HealthTCP, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1, Eject: time.Second}}}}
 }
 
 // rig is a running Loop and what it did.
 type rig struct {
 	*Loop
-	snapshot atomic.Pointer[roost.Snapshot]
+	snapshot atomic.Pointer[core.Snapshot]
 	log      bytes.Buffer // by the loop's goroutine; read after its end
 	mu       sync.Mutex   // guards the rest
-	targets  [][]roost.Target
-	urged    []roost.NodeID
+	targets  [][]core.Target
+	urged    []core.NodeID
 	said     []string // what Keep and Listeners were told, and which snapshot was in force then
 	kept     disk
 	cancel   func()
@@ -49,15 +49,15 @@ func newRig(from Origin) *rig {
 		return 0
 	}
 	r.Loop = New(Options{Snapshot: &r.snapshot, Log: slog.New(slog.NewTextHandler(&r.log, nil)), Origin: from, Version: "1.2.3",
-		Targets: func(targets []roost.Target) { r.mu.Lock(); r.targets = append(r.targets, targets); r.mu.Unlock() },
-		Urge:    func(_ roost.PoolID, n roost.NodeID) { r.mu.Lock(); r.urged = append(r.urged, n); r.mu.Unlock() },
-		Keep: func(m *roost.Manifest, ts []*roost.Table) {
+		Targets: func(targets []core.Target) { r.mu.Lock(); r.targets = append(r.targets, targets); r.mu.Unlock() },
+		Urge:    func(_ core.PoolID, n core.NodeID) { r.mu.Lock(); r.urged = append(r.urged, n); r.mu.Unlock() },
+		Keep: func(m *core.Manifest, ts []*core.Table) {
 			r.mu.Lock()
 			r.said = append(r.said, fmt.Sprintf("snapshot %d: keep %d.%d.%d with %d new tables", seq(), m.Epoch.Era, m.Epoch.Term, m.Epoch.Seq, len(ts)))
 			r.kept.keep(m, ts)
 			r.mu.Unlock()
 		},
-		Listeners: func(ls []roost.ListenerView) {
+		Listeners: func(ls []core.ListenerView) {
 			r.mu.Lock()
 			r.said = append(r.said, fmt.Sprintf("snapshot %d: %d listeners", seq(), len(ls)))
 			r.mu.Unlock()
@@ -89,13 +89,13 @@ func TestConfigureReturnsAfterTheSnapshotWasPublished(t *testing.T) {
 			if err := r.Configure(t.Context(), twoNodes(d)); err != nil {
 				t.Fatal(err)
 			}
-			if got := r.snapshot.Load(); got == nil || got.Config != (roost.Digest{d}) {
+			if got := r.snapshot.Load(); got == nil || got.Config != (core.Digest{d}) {
 				t.Fatalf("after Configure %d the snapshot is %+v", d, got)
 			}
 			if since := r.Status().Pools[0].Nodes[0].Since; !since.Equal(time.Now()) {
 				t.Errorf("node a is what it is since %v; it came at %v", since, time.Now())
 			}
-			if st := r.Status(); st.Snapshot != uint64(d)+1 || st.Config != (roost.Digest{d}).String() || len(st.Pools) != 1 || len(st.Pools[0].Nodes) != 2 {
+			if st := r.Status(); st.Snapshot != uint64(d)+1 || st.Config != (core.Digest{d}).String() || len(st.Pools) != 1 || len(st.Pools[0].Nodes) != 2 {
 				t.Fatalf("after Configure %d the status is %+v", d, st)
 			}
 		}
@@ -110,8 +110,8 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
-		c := roost.Node{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne}
-		early := &roost.Edits{Rev: 7, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Nodes: []roost.Node{c}}}}
+		c := core.Node{ID: "c", Addr: "10.0.0.3:80", Weight: core.WeightOne}
+		early := &core.Edits{Rev: 7, Pools: map[core.PoolID]core.PoolEdits{"fn": {Nodes: []core.Node{c}}}}
 		if err := r.Edit(t.Context(), early); err != nil || r.snapshot.Load() != nil {
 			t.Fatalf("edits before the first configuration: %v, snapshot %+v", err, r.snapshot.Load())
 		}
@@ -121,13 +121,13 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 		if n := r.snapshot.Load().Pools[0].Nodes; len(n) != 3 || r.Status().Revision != 7 {
 			t.Errorf("early edits were lost: %+v, revision %d", n, r.Status().Revision)
 		}
-		if err := r.Edit(t.Context(), nil); err != nil || r.snapshot.Load().Pools[0].Nodes[2].Duty != roost.DutyDown || r.Status().Revision != 0 {
+		if err := r.Edit(t.Context(), nil); err != nil || r.snapshot.Load().Pools[0].Nodes[2].Duty != core.DutyDown || r.Status().Revision != 0 {
 			t.Errorf("no edits: %v, %+v", err, r.snapshot.Load().Pools[0].Nodes)
 		}
-		if err := r.List(t.Context(), roost.Listing{Source: roost.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []roost.Node{c}}); err != nil {
+		if err := r.List(t.Context(), core.Listing{Source: core.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []core.Node{c}}); err != nil {
 			t.Fatal(err)
 		}
-		if n := r.snapshot.Load().Pools[0].Nodes[2]; n.Duty != roost.Up || n.Weight != roost.WeightOne {
+		if n := r.snapshot.Load().Pools[0].Nodes[2]; n.Duty != core.Up || n.Weight != core.WeightOne {
 			t.Errorf("the listed node is %+v", n)
 		}
 		if st := r.Status().Pools[0].Nodes[2]; len(st.Sources) != 1 || st.Sources[0] != "lb_nodes" {
@@ -137,7 +137,7 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 		if err := r.Edit(t.Context(), early); !errors.Is(err, ErrEnded) {
 			t.Errorf("after the end: %v", err)
 		}
-		if err := r.List(t.Context(), roost.Listing{}); !errors.Is(err, ErrEnded) {
+		if err := r.List(t.Context(), core.Listing{}); !errors.Is(err, ErrEnded) {
 			t.Errorf("after the end: %v", err)
 		}
 	})
@@ -146,8 +146,8 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 func TestListenersUpdateBeforeSnapshotAndTablesSaveAfter(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		cfg := twoNodes(1)
-		cfg.Listeners = []roost.Listener{{Name: "web", Address: ":8080"}}
-		edits := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{"a": 5}}}}
+		cfg.Listeners = []core.Listener{{Name: "web", Address: ":8080"}}
+		edits := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{"a": 5}}}}
 		configure := func(r *rig) error { return r.Configure(t.Context(), cfg) }
 		edit := func(r *rig) error { return r.Edit(t.Context(), edits) }
 		live := func(r *rig, steps ...func(*rig) error) *rig {
@@ -179,7 +179,7 @@ func TestStatusReturnsACopy(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		cfg := twoNodes(1)
-		cfg.Listeners = []roost.Listener{{Name: "web", Address: ":8080"}}
+		cfg.Listeners = []core.Listener{{Name: "web", Address: ":8080"}}
 		if err := r.Configure(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +226,7 @@ func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 		a.Live.ConnectFail.Add(1)
 		<-time.After(tickEvery)
 		synctest.Wait()
-		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.Weight != 0 || now.Verdict != roost.Dead || now.Live != a.Live {
+		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.Weight != 0 || now.Verdict != core.Dead || now.Live != a.Live {
 			t.Errorf("%v after a connect failure node a is %+v", tickEvery, now)
 		}
 		if len(r.urged) != 1 || r.urged[0] != "a" {
@@ -246,8 +246,8 @@ func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
 			t.Fatal(err)
 		}
-		for _, n := range []roost.NodeID{"a", "b"} {
-			r.Probed(roost.ProbeResult{Pool: "fn", Node: n, Addr: map[roost.NodeID]string{"a": "10.0.0.1:80", "b": "10.0.0.2:80"}[n], OK: true})
+		for _, n := range []core.NodeID{"a", "b"} {
+			r.Probed(core.ProbeResult{Pool: "fn", Node: n, Addr: map[core.NodeID]string{"a": "10.0.0.1:80", "b": "10.0.0.2:80"}[n], OK: true})
 		}
 		<-time.After(time.Second)
 		settled := r.snapshot.Load()
@@ -264,7 +264,7 @@ func TestProbedNeverBlocksAndCountsWhatItDrops(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1)) // nobody reads the inbox yet
 		for range inboxLen + 5 {
-			r.Probed(roost.ProbeResult{Pool: "fn", Node: "a"})
+			r.Probed(core.ProbeResult{Pool: "fn", Node: "a"})
 		}
 		r.run(t.Context())
 		<-time.After(tickEvery)
@@ -295,7 +295,7 @@ func TestConfigureEndsWithItsContextAndWithTheLoop(t *testing.T) {
 		if err := r.Configure(t.Context(), twoNodes(3)); !errors.Is(err, ErrEnded) {
 			t.Errorf("after the end: %v, want ErrEnded", err)
 		}
-		if got := r.snapshot.Load().Config; got != (roost.Digest{2}) {
+		if got := r.snapshot.Load().Config; got != (core.Digest{2}) {
 			t.Errorf("the snapshot is of configuration %v", got)
 		}
 	})
@@ -309,7 +309,7 @@ func TestCanceledCallerDoesNotRaceWithTheReply(t *testing.T) {
 	leave()
 	for range 1000 {
 		r.SavedPeers(gone)
-		r.InForce(gone, roost.SetHomes{Pool: "fn", Homes: 1})
+		r.InForce(gone, core.SetHomes{Pool: "fn", Homes: 1})
 		r.ClusterConfig(gone)
 	}
 	r.end(t)
@@ -329,7 +329,7 @@ func TestConcurrentConfigureProbeAndStatus(t *testing.T) {
 		})
 		all.Go(func() {
 			for i := range 200 {
-				r.Probed(roost.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: i%3 > 0, Reason: fmt.Sprint(i)})
+				r.Probed(core.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: i%3 > 0, Reason: fmt.Sprint(i)})
 				if st := r.Status(); len(st.Pools) > 0 && len(st.Pools[0].Nodes) != 2 {
 					t.Errorf("status %+v", st)
 				}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A table takes effect in these steps:
@@ -39,13 +39,13 @@ const (
 // installOrPropose installs the planned tables if this balancer leads and they differ from the
 // current ones. With a shared store it only proposes them, and they arrive through receive once the
 // store has accepted them.
-func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
+func (w *World) installOrPropose(now int64, plans map[core.PoolID]*plan) {
 	w.plans = plans
 	c := &w.cluster
 	if !c.leads(now) || c.proposed != nil { // one proposal at a time
 		return
 	}
-	tables := make(map[roost.PoolID]*roost.Table, len(plans))
+	tables := make(map[core.PoolID]*core.Table, len(plans))
 	for id, p := range plans {
 		tables[id] = p.table
 	}
@@ -56,7 +56,7 @@ func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
 	if m == nil {
 		return
 	}
-	var changed []*roost.Table
+	var changed []*core.Table
 	for id, t := range tables {
 		if current := c.tables[id]; current != nil && current.Digest == t.Digest {
 			tables[id] = current
@@ -81,12 +81,12 @@ func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
 // nextManifest returns the successor of the current manifest, or nil if neither tables nor voters
 // have changed. A new holder of the store's lease always creates a manifest, because its epoch
 // identifies the leader to the others.
-func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Table) *roost.Manifest {
+func (c *clusterState) nextManifest(now int64, tables map[core.PoolID]*core.Table) *core.Manifest {
 	prev := c.manifest
 	if prev == nil {
-		prev = &roost.Manifest{Epoch: roost.Epoch{Era: 1}}
+		prev = &core.Manifest{Epoch: core.Epoch{Era: 1}}
 	}
-	m := &roost.Manifest{Epoch: prev.Epoch, Voters: prev.Voters, Silent: prev.Silent, Tables: map[roost.PoolID]roost.Digest{}}
+	m := &core.Manifest{Epoch: prev.Epoch, Voters: prev.Voters, Silent: prev.Silent, Tables: map[core.PoolID]core.Digest{}}
 	for id, t := range tables {
 		m.Tables[id] = t.Digest
 	}
@@ -99,7 +99,7 @@ func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Ta
 		m.Voters, m.Silent = nil, nil
 	case c.majorityConfirmed():
 		m.Voters, m.Silent = c.nextVoters(now, prev.Voters)
-		newTerm = newTerm || !slices.Equal(m.Voters, prev.Voters) || slices.ContainsFunc(m.Silent, func(id roost.MemberID) bool { return !slices.Contains(prev.Silent, id) })
+		newTerm = newTerm || !slices.Equal(m.Voters, prev.Voters) || slices.ContainsFunc(m.Silent, func(id core.MemberID) bool { return !slices.Contains(prev.Silent, id) })
 	}
 	same := maps.Equal(m.Tables, prev.Tables) && slices.Equal(m.Voters, prev.Voters) && slices.Equal(m.Silent, prev.Silent)
 	if same && !newTerm && !c.storeBehind() {
@@ -123,14 +123,14 @@ func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Ta
 
 // unusedTables returns the current tables of pools that are no longer configured, limited to the
 // newest maxUnusedTables. They are kept in case the pools return.
-func (c *clusterState) unusedTables(plan map[roost.PoolID]*roost.Table) []*roost.Table {
-	var left []*roost.Table
+func (c *clusterState) unusedTables(plan map[core.PoolID]*core.Table) []*core.Table {
+	var left []*core.Table
 	for id, t := range c.tables {
 		if plan[id] == nil {
 			left = append(left, t)
 		}
 	}
-	slices.SortFunc(left, func(a, b *roost.Table) int {
+	slices.SortFunc(left, func(a, b *core.Table) int {
 		return cmp.Or(b.Epoch.Compare(a.Epoch), cmp.Compare(a.Pool, b.Pool))
 	})
 	return left[:min(len(left), maxUnusedTables)]
@@ -138,7 +138,7 @@ func (c *clusterState) unusedTables(plan map[roost.PoolID]*roost.Table) []*roost
 
 // proposalFailed drops a failed proposal. If this balancer still leads, it proposes again after
 // proposeRetry.
-func (w *World) proposalFailed(now int64, e roost.Epoch) {
+func (w *World) proposalFailed(now int64, e core.Epoch) {
 	c := &w.cluster
 	if c.proposed != nil && c.proposed.Epoch == e {
 		c.proposed = nil
@@ -153,9 +153,9 @@ func (c *clusterState) storeBehind() bool {
 }
 
 // epoch returns the epoch of the manifest in effect, or zero if there is none.
-func (c *clusterState) epoch() roost.Epoch {
+func (c *clusterState) epoch() core.Epoch {
 	if c.manifest == nil {
-		return roost.Epoch{}
+		return core.Epoch{}
 	}
 	return c.manifest.Epoch
 }
@@ -196,7 +196,7 @@ func (w *World) fetchNewer(now int64) {
 
 // receive handles a manifest from another balancer or from the store. The newer manifest wins as a
 // whole.
-func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
+func (w *World) receive(now int64, m *core.Manifest, tables []*core.Table) {
 	c := &w.cluster
 	if c.proposed != nil && m.Epoch == c.proposed.Epoch {
 		c.proposed, c.storeEpoch = nil, m.Epoch
@@ -207,7 +207,7 @@ func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 		}
 		return
 	}
-	all := make(map[roost.PoolID]*roost.Table, len(m.Tables))
+	all := make(map[core.PoolID]*core.Table, len(m.Tables))
 	for _, t := range c.tables {
 		all[t.Pool] = t
 	}
@@ -231,7 +231,7 @@ func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 }
 
 // install puts m into effect on this balancer.
-func (w *World) install(m *roost.Manifest, tables map[roost.PoolID]*roost.Table) {
+func (w *World) install(m *core.Manifest, tables map[core.PoolID]*core.Table) {
 	c := &w.cluster
 	if c.manifest != nil {
 		for _, id := range c.manifest.Voters {
@@ -252,7 +252,7 @@ func (w *World) keepManifest() {
 	if c.manifest == c.lastKept {
 		return
 	}
-	var changed []*roost.Table
+	var changed []*core.Table
 	for _, id := range slices.Sorted(maps.Keys(c.tables)) {
 		if t := c.tables[id]; c.lastKept == nil || c.lastKept.Tables[id] != t.Digest {
 			changed = append(changed, t)

@@ -7,17 +7,17 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/moves"
 )
 
 // State is the message in which a balancer reports its own state to its peers.
 type State struct {
-	Epoch   roost.Epoch   `json:"Epoch"`  // epoch of its current manifest
-	Store   roost.StoreID `json:"Store"`  // ID of the shared store; zero if there is none
-	Rev     uint64        `json:"Rev"`    // revision of the edits in Store; peers that lag reload at once
-	Edits   roost.Digest  `json:"Edits"`  // digest of its edits, if there is no shared store
-	Leaving bool          `json:"Leaves"` // it will not return after it shuts down
+	Epoch   core.Epoch   `json:"Epoch"`  // epoch of its current manifest
+	Store   core.StoreID `json:"Store"`  // ID of the shared store; zero if there is none
+	Rev     uint64       `json:"Rev"`    // revision of the edits in Store; peers that lag reload at once
+	Edits   core.Digest  `json:"Edits"`  // digest of its edits, if there is no shared store
+	Leaving bool         `json:"Leaves"` // it will not return after it shuts down
 	Condition
 	Config        string `json:"Config"`          // short digest of its routes and pools, for display
 	UnheardVoters uint64 `json:"Misses"`          // hash of the voters that it cannot reach; 0 if none
@@ -30,27 +30,27 @@ const syncTimeout = 5 * time.Second
 
 // clusterState holds a World's view of the other members and the state agreed with them.
 type clusterState struct {
-	self      roost.Member
-	store     roost.StoreID // ID of the shared store; zero if there is none
-	peers     map[roost.MemberID]*peer
-	balancers []roost.MemberID // reachable balancers including this one, sorted
+	self      core.Member
+	store     core.StoreID // ID of the shared store; zero if there is none
+	peers     map[core.MemberID]*peer
+	balancers []core.MemberID // reachable balancers including this one, sorted
 
-	manifest   *roost.Manifest               // manifest in effect; nil if there is none yet
-	tables     map[roost.PoolID]*roost.Table // the tables of manifest
-	strict     bool                          // some table has strict owners; set by install
-	lastKept   *roost.Manifest               // last manifest stored
-	maxTerm    uint64                        // highest term seen on any balancer
-	leaseTerm  uint64                        // term of the lease that we hold; 0 if none
-	storeEpoch roost.Epoch                   // epoch in the store; valid only for the lease holder
-	proposed   *roost.Manifest               // pending proposal to the store
-	fetches    int                           // fetch attempts since the last manifest arrived
+	manifest   *core.Manifest              // manifest in effect; nil if there is none yet
+	tables     map[core.PoolID]*core.Table // the tables of manifest
+	strict     bool                        // some table has strict owners; set by install
+	lastKept   *core.Manifest              // last manifest stored
+	maxTerm    uint64                      // highest term seen on any balancer
+	leaseTerm  uint64                      // term of the lease that we hold; 0 if none
+	storeEpoch core.Epoch                  // epoch in the store; valid only for the lease holder
+	proposed   *core.Manifest              // pending proposal to the store
+	fetches    int                         // fetch attempts since the last manifest arrived
 	nextFetch  int64
 
 	lastState   State // last State sent to peers; valid if stateSent
 	stateSent   bool
 	leaving     bool // see State.Leaving
 	condition   Condition
-	editsDigest roost.Digest      // see State.Edits
+	editsDigest core.Digest       // see State.Edits
 	suspects    map[nodeKey]int64 // nodes that some balancer cannot reach, and since when
 	timer       int64             // next deadline for runTimers
 	settledAt   int64             // end of the settling time after a partition heals
@@ -62,7 +62,7 @@ type clusterState struct {
 
 // peer holds the state of one member, which may be this balancer.
 type peer struct {
-	member     roost.Member
+	member     core.Member
 	heard      bool
 	since      int64 // when it last became reachable or unreachable
 	forgotten  bool  // an operator has removed it permanently
@@ -70,20 +70,20 @@ type peer struct {
 	lists      *Lists // nil if none were received
 	listsSaved bool   // lists were restored from disk, not received by this process
 	reports    map[nodeKey]NodeReport
-	lost       roost.Incarnation // the incarnation that last became unreachable
+	lost       core.Incarnation // the incarnation that last became unreachable
 	groups     Groups
-	histories  []moves.History      // not yet given to a planner; our own come from the previous process
-	memory     []roost.MemoryReport // memory use of an agent's nodes
+	histories  []moves.History     // not yet given to a planner; our own come from the previous process
+	memory     []core.MemoryReport // memory use of an agent's nodes
 
-	announced   []roost.Announcement
-	announcedBy roost.Incarnation
+	announced   []core.Announcement
+	announcedBy core.Incarnation
 }
 
 func newClusterState(o Origin) clusterState {
-	c := clusterState{self: o.Self, store: o.Store, manifest: o.Manifest, lastKept: o.Manifest, tables: map[roost.PoolID]*roost.Table{}, timer: never, savedPeers: o.SavedPeers}
-	c.peers = map[roost.MemberID]*peer{o.Self.ID: {member: o.Self, heard: true, histories: slices.Clone(o.Histories)}}
+	c := clusterState{self: o.Self, store: o.Store, manifest: o.Manifest, lastKept: o.Manifest, tables: map[core.PoolID]*core.Table{}, timer: never, savedPeers: o.SavedPeers}
+	c.peers = map[core.MemberID]*peer{o.Self.ID: {member: o.Self, heard: true, histories: slices.Clone(o.Histories)}}
 	c.hasSeeds = o.HasSeeds
-	c.balancers = []roost.MemberID{o.Self.ID}
+	c.balancers = []core.MemberID{o.Self.ID}
 	if o.Manifest != nil {
 		c.maxTerm = o.Manifest.Epoch.Term
 		for _, t := range o.Tables {
@@ -96,10 +96,10 @@ func newClusterState(o Origin) clusterState {
 }
 
 // updateMembers records which members are reachable by gossip.
-func (w *World) updateMembers(now int64, members []roost.Member) {
+func (w *World) updateMembers(now int64, members []core.Member) {
 	c := &w.cluster
 	c.noteIsolation(now)
-	heard := map[roost.MemberID]bool{c.self.ID: true}
+	heard := map[core.MemberID]bool{c.self.ID: true}
 	for _, m := range members {
 		heard[m.ID] = true
 		p := c.peers[m.ID]
@@ -124,7 +124,7 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 		if p.since == 0 {
 			p.since = now
 		}
-		if m.ID != c.self.ID && m.Roles&roost.Balancer != 0 && (!p.heard || p.since == now) {
+		if m.ID != c.self.ID && m.Roles&core.Balancer != 0 && (!p.heard || p.since == now) {
 			w.historiesPending = true
 		}
 	}
@@ -135,12 +135,12 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 			p.heard, p.since = heard[id], now
 			if !p.heard {
 				p.lost = p.member.Incarnation
-			} else if p.lost == p.member.Incarnation && p.member.Roles&roost.Balancer != 0 {
+			} else if p.lost == p.member.Incarnation && p.member.Roles&core.Balancer != 0 {
 				c.settledAt = now + int64(settleTime)
 			}
 			c.setTimer(now + int64(voterSilence))
 		}
-		if p.heard && p.member.Roles&roost.Balancer != 0 {
+		if p.heard && p.member.Roles&core.Balancer != 0 {
 			c.balancers = append(c.balancers, id)
 		}
 	}
@@ -181,7 +181,7 @@ func (w *World) updatePeer(now int64, e PeerMessage) {
 		p.groups = say
 	case Histories:
 		w.receiveHistories(now, p, say)
-	case []roost.MemoryReport:
+	case []core.MemoryReport:
 		p.memory = say
 	case []NodeReport:
 		w.updateReports(now, p, say)
@@ -194,7 +194,7 @@ func (w *World) updateState(now int64, p *peer, s State) {
 	c := &w.cluster
 	prev, confirmed := p.state, c.majorityConfirmed()
 	p.state, w.facts = s, nil
-	if p.member.Roles&roost.Balancer == 0 {
+	if p.member.Roles&core.Balancer == 0 {
 		w.reportAnnouncers(now) // an agent's State only signals that it is leaving
 		return
 	}
@@ -218,7 +218,7 @@ func (w *World) updateState(now int64, p *peer, s State) {
 
 // forgetMember removes a balancer permanently at an operator's request. It refuses if the balancer
 // is still reachable.
-func (w *World) forgetMember(now int64, id roost.MemberID) {
+func (w *World) forgetMember(now int64, id core.MemberID) {
 	c := &w.cluster
 	p := c.peers[id]
 	voter := c.manifest != nil && slices.Contains(c.manifest.Voters, id)
@@ -229,7 +229,7 @@ func (w *World) forgetMember(now int64, id roost.MemberID) {
 	case p == nil && !voter:
 		return
 	case p == nil:
-		p = &peer{member: roost.Member{ID: id}, since: now}
+		p = &peer{member: core.Member{ID: id}, since: now}
 		c.peers[id] = p
 	}
 	p.forgotten = true
@@ -239,14 +239,14 @@ func (w *World) forgetMember(now int64, id roost.MemberID) {
 
 // willNotReturn reports whether an unreachable member is gone for good, because an operator removed
 // it or it announced so before exiting.
-func (c *clusterState) willNotReturn(id roost.MemberID) bool {
+func (c *clusterState) willNotReturn(id core.MemberID) bool {
 	p := c.peers[id]
 	return p != nil && !p.heard && (p.forgotten || p.state.Leaving)
 }
 
 // knownMembers returns the members whose lists count: those that are reachable and those that may
 // return.
-func (c *clusterState) knownMembers() []roost.MemberID {
+func (c *clusterState) knownMembers() []core.MemberID {
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(c.peers)), c.willNotReturn)
 	slices.Sort(ids)
 	return ids

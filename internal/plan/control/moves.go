@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/moves"
 	"roost/internal/plan/place"
 )
@@ -27,12 +27,12 @@ import (
 type mover struct {
 	moves.Planner
 	rebalance Rebalance
-	checkedAt int64        // time of the last check for uneven nodes
-	pausedAt  int64        // when moves were last paused
-	next      *roost.Table // table of the step in progress
-	status    *roost.MovesStatus
-	counts    []roost.Census // census of each balancer
-	sum       roost.Census
+	checkedAt int64       // time of the last check for uneven nodes
+	pausedAt  int64       // when moves were last paused
+	next      *core.Table // table of the step in progress
+	status    *core.MovesStatus
+	counts    []core.Census // census of each balancer
+	sum       core.Census
 	raw       bool // see moves.Pool.Raw
 	recent    recentUse
 }
@@ -65,7 +65,7 @@ func (w *World) moveGroups(now int64) {
 
 // observeGroups passes the pool's state under table t to the planner. t need not be p's current
 // table yet.
-func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
+func (w *World) observeGroups(now int64, p *pool, t *core.Table) core.Census {
 	w.collectUse(now, p)
 	in := w.groupsUnder(p, p.mover, t)
 	p.mover.Observe(now, in)
@@ -75,8 +75,8 @@ func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
 }
 
 // groupsUnder returns the planner's input for pool p under table t.
-func (w *World) groupsUnder(p *pool, m *mover, t *roost.Table) moves.Pool {
-	in := moves.Pool{Table: t, Nodes: make([]moves.Node, len(t.Roster)), Dead: &roost.Liveness{Dead: make([]uint64, (len(t.Roster)+63)/64)},
+func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
+	in := moves.Pool{Table: t, Nodes: make([]moves.Node, len(t.Roster)), Dead: &core.Liveness{Dead: make([]uint64, (len(t.Roster)+63)/64)},
 		Census: w.sumCensus(p.conf.ID, m), Settings: p.conf.Settings.Moves, Raw: m.raw}
 	memory := w.memoryOf(p)
 	for i, r := range t.Roster {
@@ -85,8 +85,8 @@ func (w *World) groupsUnder(p *pool, m *mover, t *roost.Table) moves.Pool {
 			in.Nodes[i].Doubted = true
 			continue
 		}
-		in.Nodes[i] = moves.Node{Draining: roost.DutyOf(n.conf.Holds) >= roost.DutyDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
-			Doubted: n.health.Verdict >= roost.Ailing || w.cluster.isSuspect(nodeKey{p.conf.ID, r.ID})}
+		in.Nodes[i] = moves.Node{Draining: core.DutyOf(n.conf.Holds) >= core.DutyDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
+			Doubted: n.health.Verdict >= core.Ailing || w.cluster.isSuspect(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)
 		}
@@ -132,10 +132,10 @@ func (w *World) requestRebalance(now int64, e RebalanceAsked) {
 	p := w.poolOf(e.Pool)
 	switch {
 	case p == nil:
-		w.do(Refuse{&roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", e.Pool)}})
+		w.do(Refuse{&core.ChangeError{Code: core.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", e.Pool)}})
 		return
 	case p.mover == nil:
-		w.do(Refuse{&roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("cannot rebalance pool %q: it needs the owner setting, with moves enabled", e.Pool)}})
+		w.do(Refuse{&core.ChangeError{Code: core.CodeBadChange, Text: fmt.Sprintf("cannot rebalance pool %q: it needs the owner setting, with moves enabled", e.Pool)}})
 		return
 	}
 	census, state := w.observeGroups(now, p, p.table), Running
@@ -178,7 +178,7 @@ func (w *World) takeStep(now int64, p *pool) bool {
 	// A new table is also needed once the last group has left a draining node.
 	return slices.ContainsFunc(p.nodes, func(n *node) bool {
 		r := &p.table.Roster[n.ref]
-		return n.listed && roost.DutyOf(n.conf.Holds) == roost.DutyDraining && r.Share > 0 && !r.Closed && !m.DelaysDrain(r.ID)
+		return n.listed && core.DutyOf(n.conf.Holds) == core.DutyDraining && r.Share > 0 && !r.Closed && !m.DelaysDrain(r.ID)
 	})
 }
 
@@ -189,15 +189,15 @@ const censusWait = 1500 * time.Millisecond
 // awaitsCensus reports whether a pool should briefly keep the previous process's table. Until the
 // census arrives all slots look empty, so a drain in progress would finish in a single step. A
 // table that contains an unusable node is not kept.
-func (w *World) awaitsCensus(now int64, conf *roost.Pool, t *roost.Table) bool {
+func (w *World) awaitsCensus(now int64, conf *core.Pool, t *core.Table) bool {
 	if conf.Settings.Moves.Rate == 0 || t.Policy != conf.Intent.Policy {
 		return false
 	}
 	if w.cfg == nil {
 		w.censusBy = now + int64(censusWait)
 	}
-	unusable := func(r roost.RosterNode) bool {
-		return r.Share > 0 && !r.Closed && !slices.ContainsFunc(conf.Intent.Nodes, func(n roost.Node) bool { return n.ID == r.ID && roost.DutyOf(n.Holds) != roost.DutyDown })
+	unusable := func(r core.RosterNode) bool {
+		return r.Share > 0 && !r.Closed && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.DutyOf(n.Holds) != core.DutyDown })
 	}
 	if now >= w.censusBy || slices.ContainsFunc(t.Roster, unusable) {
 		return false
@@ -208,7 +208,7 @@ func (w *World) awaitsCensus(now int64, conf *roost.Pool, t *roost.Table) bool {
 
 // groupsOf returns a pool's mover and the table to build on, which the mover has observed. The
 // mover is nil if there are no groups to keep in place.
-func (w *World) groupsOf(now int64, conf *roost.Pool, current *roost.Table) (*mover, *roost.Table) {
+func (w *World) groupsOf(now int64, conf *core.Pool, current *core.Table) (*mover, *core.Table) {
 	if current == nil || conf.Settings.Moves.Rate == 0 {
 		return nil, current
 	}
@@ -228,10 +228,10 @@ func (w *World) groupsOf(now int64, conf *roost.Pool, current *roost.Table) (*mo
 
 // keepDraining returns nodes without the holds of draining nodes that still own groups, so that
 // those stay open in the table. Closing a node would move all its groups at once.
-func (m *mover) keepDraining(nodes []roost.Node) []roost.Node {
+func (m *mover) keepDraining(nodes []core.Node) []core.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
-		if roost.DutyOf(nodes[i].Holds) == roost.DutyDraining && m.DelaysDrain(nodes[i].ID) {
+		if core.DutyOf(nodes[i].Holds) == core.DutyDraining && m.DelaysDrain(nodes[i].ID) {
 			nodes[i].Holds = nil
 		}
 	}
@@ -239,7 +239,7 @@ func (m *mover) keepDraining(nodes []roost.Node) []roost.Node {
 }
 
 // keepGroups reverts the changes that a newly built table makes to occupied slots.
-func (m *mover) keepGroups(built *roost.Table) *roost.Table {
+func (m *mover) keepGroups(built *core.Table) *core.Table {
 	step := m.Keep(built)
 	return place.Move(built, step.Slots, step.Keys)
 }
@@ -249,12 +249,12 @@ const maxListedGroups = 20
 
 // moveProgress returns the progress of the pool's rebalance and drains, given its new status and
 // the previous one.
-func (p *pool) moveProgress(s, before *roost.MovesStatus) (all []roost.MoveProgress) {
-	add := func(node roost.NodeID, left, start int) {
-		if i := slices.IndexFunc(before.Progress, func(m roost.MoveProgress) bool { return m.Node == node }); i >= 0 {
+func (p *pool) moveProgress(s, before *core.MovesStatus) (all []core.MoveProgress) {
+	add := func(node core.NodeID, left, start int) {
+		if i := slices.IndexFunc(before.Progress, func(m core.MoveProgress) bool { return m.Node == node }); i >= 0 {
 			start = before.Progress[i].Total
 		}
-		all = append(all, roost.MoveProgress{Node: node, Left: left, Total: max(left, start)})
+		all = append(all, core.MoveProgress{Node: node, Left: left, Total: max(left, start)})
 	}
 	if s.Rebalance == Running.String() {
 		excess := 0
@@ -268,9 +268,9 @@ func (p *pool) moveProgress(s, before *roost.MovesStatus) (all []roost.MoveProgr
 		}
 	}
 	for _, load := range s.Nodes {
-		if n := p.allNodes[load.ID]; n != nil && load.Open > 0 && roost.DutyOf(n.conf.Holds) >= roost.DutyDraining {
+		if n := p.allNodes[load.ID]; n != nil && load.Open > 0 && core.DutyOf(n.conf.Holds) >= core.DutyDraining {
 			start := 0
-			if i := slices.IndexFunc(before.Nodes, func(was roost.NodeLoad) bool { return was.ID == load.ID }); i >= 0 {
+			if i := slices.IndexFunc(before.Nodes, func(was core.NodeLoad) bool { return was.ID == load.ID }); i >= 0 {
 				start = before.Nodes[i].Open
 			}
 			add(load.ID, load.Open, start)
@@ -280,12 +280,12 @@ func (p *pool) moveProgress(s, before *roost.MovesStatus) (all []roost.MoveProgr
 }
 
 // updateGroupStatus updates the pool's status and logs nodes that have become full.
-func (w *World) updateGroupStatus(p *pool, census *roost.Census) {
+func (w *World) updateGroupStatus(p *pool, census *core.Census) {
 	m := p.mover
-	s := &roost.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
+	s := &core.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
 	s.Connections, s.WhenIdle = m.Counted(), p.conf.Settings.Moves.WhenIdle
 	s.Largest, s.Progress = m.Largest(maxListedGroups), p.moveProgress(s, m.status)
-	if w.cfg.Admin.ShowKeys == roost.ShowKeysNone {
+	if w.cfg.Admin.ShowKeys == core.ShowKeysNone {
 		for i := range s.Largest {
 			s.Largest[i].Keys = nil
 		}
@@ -294,7 +294,7 @@ func (w *World) updateGroupStatus(p *pool, census *roost.Census) {
 		return
 	}
 	for _, n := range s.Nodes {
-		if n.Full && n.Unhealthy == "" && s.Connections > 0 && !slices.ContainsFunc(m.status.Nodes, func(was roost.NodeLoad) bool { return was.Full && was.ID == n.ID }) {
+		if n.Full && n.Unhealthy == "" && s.Connections > 0 && !slices.ContainsFunc(m.status.Nodes, func(was core.NodeLoad) bool { return was.Full && was.ID == n.ID }) {
 			w.log(slog.LevelWarn, "node is short of memory, and gets no new groups", slog.String("pool", string(p.conf.ID)), slog.String("node", string(n.ID)), slog.Float64("memory", n.Memory))
 		}
 	}
@@ -306,7 +306,7 @@ func (w *World) updateGroupStatus(p *pool, census *roost.Census) {
 func (w *World) logLargeMoves(p *pool) {
 	for _, m := range p.mover.TakeLargeMoves() {
 		attrs := []slog.Attr{slog.String("pool", string(p.conf.ID))}
-		if m.Name != "" && w.cfg.Admin.ShowKeys != roost.ShowKeysNone {
+		if m.Name != "" && w.cfg.Admin.ShowKeys != core.ShowKeysNone {
 			attrs = append(attrs, slog.String("key", m.Name))
 		}
 		w.log(slog.LevelInfo, "large group moves to another node", append(attrs, slog.String("key_hash", fmt.Sprintf("%016x", uint64(m.Key))),

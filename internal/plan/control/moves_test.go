@@ -4,18 +4,18 @@ import (
 	"slices"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // fleetConfig has nodes named by letters. Those in capitals are draining.
-func fleetConfig(owner roost.Ownership, nodes string) *roost.Config {
+func fleetConfig(owner core.Ownership, nodes string) *core.Config {
 	cfg := twoNodes(1)
 	p := &cfg.Pools[0]
-	p.Intent.Nodes, p.Intent.Policy.Owner, p.Settings.Moves = nil, owner, roost.MoveSettings{Rate: 600, PerMinute: 100}
+	p.Intent.Nodes, p.Intent.Policy.Owner, p.Settings.Moves = nil, owner, core.MoveSettings{Rate: 600, PerMinute: 100}
 	for _, r := range nodes {
-		n := roost.Node{ID: roost.NodeID(r | ' '), Addr: string(r|' ') + ":80", Weight: roost.WeightOne, Sources: []roost.Source{{Kind: "flag"}}}
+		n := core.Node{ID: core.NodeID(r | ' '), Addr: string(r|' ') + ":80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "flag"}}}
 		if r < 'a' {
-			n.Holds = []roost.Hold{{Kind: roost.Draining, Cause: "agent"}}
+			n.Holds = []core.Hold{{Kind: core.Draining, Cause: "agent"}}
 		}
 		p.Intent.Nodes = append(p.Intent.Nodes, n)
 	}
@@ -28,10 +28,10 @@ func fleetCensus() Counted {
 	for i := 0; i < len(slots); i += 8 {
 		slots[i] = 4
 	}
-	return Counted{[]roost.Census{{Pool: "fn", Slots: slots}}}
+	return Counted{[]core.Census{{Pool: "fn", Slots: slots}}}
 }
 
-func newFleet(t *testing.T, owner roost.Ownership, ids ...roost.MemberID) *testCluster {
+func newFleet(t *testing.T, owner core.Ownership, ids ...core.MemberID) *testCluster {
 	c := newTestCluster(t, ids...)
 	c.gossip()
 	c.all(Configured{fleetConfig(owner, "ab")})
@@ -46,13 +46,13 @@ func (c *testCluster) all(e Event) {
 	}
 }
 
-func (c *testCluster) moves(id roost.MemberID) *roost.MovesStatus {
+func (c *testCluster) moves(id core.MemberID) *core.MovesStatus {
 	return c.balancers[id].w.facts.Status(c.now).Pools[0].Moves
 }
 
 func TestTheNextLeaderEndsARebalance(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1", "lb2", "lb3")
-	c.all(Configured{fleetConfig(roost.Available, "abc")})
+	c := newFleet(t, core.Available, "lb1", "lb2", "lb3")
+	c.all(Configured{fleetConfig(core.Available, "abc")})
 	c.run(65)
 	if s := c.moves("lb3"); s.Rebalance != "running" || s.Connections != 6144 || s.Nodes[2].Connections == 0 || s.Nodes[2].Connections > 1300 {
 		t.Fatalf("under way: %+v", s)
@@ -60,13 +60,13 @@ func TestTheNextLeaderEndsARebalance(t *testing.T) {
 	delete(c.balancers, c.balancers["lb3"].w.cluster.leader())
 	c.gossip()
 	c.run(50)
-	if s := c.moves("lb3"); s.Rebalance != "idle" || s.Nodes[2].Connections < 1290 || c.balancers["lb3"].snap.Pools[0].Pace != (roost.Pace{Rate: 300}) {
+	if s := c.moves("lb3"); s.Rebalance != "idle" || s.Nodes[2].Connections < 1290 || c.balancers["lb3"].snap.Pools[0].Pace != (core.Pace{Rate: 300}) {
 		t.Errorf("at the end: %+v", s)
 	}
 }
 
 func TestABalancerOnStandbyLeavesTheRateToOthers(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1", "lb2", "lb3")
+	c := newFleet(t, core.Available, "lb1", "lb2", "lb3")
 	for i, want := range [][3]int{{30, 285, 285}, {15, 15, 570}, {200, 200, 200}} {
 		c.step(c.ids()[i], Counted{})
 		c.run(2)
@@ -79,21 +79,21 @@ func TestABalancerOnStandbyLeavesTheRateToOthers(t *testing.T) {
 }
 
 func TestNodesWithPortsWaitForOlderBalancers(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1", "lb2")
-	w, add := c.balancers["lb1"].w, roost.AddNode{Pool: "fn", Node: roost.Node{ID: "c", Public: "c.example.com"}}
+	c := newFleet(t, core.Available, "lb1", "lb2")
+	w, add := c.balancers["lb1"].w, core.AddNode{Pool: "fn", Node: core.Node{ID: "c", Public: "c.example.com"}}
 	if err := w.checkPeers(add); err != nil {
 		t.Error(err)
 	}
 	c.step("lb1", PeerMessage{c.balancers["lb2"].Member, Lists{}})
-	if with, without := w.checkPeers(add), w.checkPeers(roost.AddNode{Pool: "fn"}); with == nil || without != nil {
+	if with, without := w.checkPeers(add), w.checkPeers(core.AddNode{Pool: "fn"}); with == nil || without != nil {
 		t.Errorf("beside an older one: %v; without a public host: %v", with, without)
 	}
 }
 
 func TestAnyBalancerStopsAndStartsARebalance(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1", "lb2", "lb3")
+	c := newFleet(t, core.Available, "lb1", "lb2", "lb3")
 	c.step("lb3", RebalanceAsked{Pool: "fn", Stop: true})
-	c.all(Configured{fleetConfig(roost.Available, "abc")})
+	c.all(Configured{fleetConfig(core.Available, "abc")})
 	if c.run(80); c.moves("lb1").Rebalance != "stopped" || c.moves("lb1").Nodes[2].Connections > 0 {
 		t.Errorf("stopped: %+v", c.moves("lb1"))
 	}
@@ -104,8 +104,8 @@ func TestAnyBalancerStopsAndStartsARebalance(t *testing.T) {
 }
 
 func TestADrainKeepsItsPaceOverAnUpgrade(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1")
-	b, draining := c.balancers["lb1"], Configured{fleetConfig(roost.Available, "Ab")}
+	c := newFleet(t, core.Available, "lb1")
+	b, draining := c.balancers["lb1"], Configured{fleetConfig(core.Available, "Ab")}
 	c.all(draining)
 	c.run(5)
 	origin := b.disk.origin(9)
@@ -124,20 +124,20 @@ func TestADrainKeepsItsPaceOverAnUpgrade(t *testing.T) {
 }
 
 func TestProgressOfADrainCountsFromItsStart(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1")
-	open := func(a int) []roost.MoveProgress {
+	c := newFleet(t, core.Available, "lb1")
+	open := func(a int) []core.MoveProgress {
 		census := fleetCensus()
-		census.Pools[0].Nodes = map[roost.NodeID]int{"a": a, "b": 2048 - a}
+		census.Pools[0].Nodes = map[core.NodeID]int{"a": a, "b": 2048 - a}
 		c.all(census)
 		c.run(6)
-		return slices.DeleteFunc(slices.Clone(c.moves("lb1").Progress), func(p roost.MoveProgress) bool { return p.Node == "" })
+		return slices.DeleteFunc(slices.Clone(c.moves("lb1").Progress), func(p core.MoveProgress) bool { return p.Node == "" })
 	}
 	if got := open(1000); len(got) != 0 {
 		t.Errorf("before the drain: %+v", got)
 	}
-	c.all(Configured{fleetConfig(roost.Available, "Ab")})
+	c.all(Configured{fleetConfig(core.Available, "Ab")})
 	for _, left := range []int{900, 300} {
-		if got, want := open(left), []roost.MoveProgress{{Node: "a", Left: left, Total: 1000}}; !slices.Equal(got, want) {
+		if got, want := open(left), []core.MoveProgress{{Node: "a", Left: left, Total: 1000}}; !slices.Equal(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
@@ -147,9 +147,9 @@ func TestProgressOfADrainCountsFromItsStart(t *testing.T) {
 }
 
 func TestMinorityRefusesStrictKeysAndMovesWaitToSettle(t *testing.T) {
-	c := newFleet(t, roost.Strict, "lb1", "lb2", "lb3")
-	view := func(id roost.MemberID) *roost.PoolView { return &c.balancers[id].snap.Pools[0] }
-	c.expectErrors, c.split = true, func(a, b roost.MemberID) bool { return a == "lb1" || b == "lb1" }
+	c := newFleet(t, core.Strict, "lb1", "lb2", "lb3")
+	view := func(id core.MemberID) *core.PoolView { return &c.balancers[id].snap.Pools[0] }
+	c.expectErrors, c.split = true, func(a, b core.MemberID) bool { return a == "lb1" || b == "lb1" }
 	c.gossip()
 	if c.run(5); !view("lb1").Minority || view("lb2").Minority {
 		t.Errorf("in the minority: lb1 %v, lb2 %v", view("lb1").Minority, view("lb2").Minority)
@@ -166,14 +166,14 @@ func TestMinorityRefusesStrictKeysAndMovesWaitToSettle(t *testing.T) {
 }
 
 func TestProbedMemoryOverridesAgentReport(t *testing.T) {
-	c := newFleet(t, roost.Available, "lb1", "lb2")
-	cfg := fleetConfig(roost.Available, "ab")
-	cfg.Pools[0].Health.Kind = roost.HealthHTTP
+	c := newFleet(t, core.Available, "lb1", "lb2")
+	cfg := fleetConfig(core.Available, "ab")
+	cfg.Pools[0].Health.Kind = core.HealthHTTP
 	c.all(Configured{cfg})
-	agent := roost.Member{ID: "agent", Incarnation: roost.Incarnation{9}}
-	c.all(MembersChanged{[]roost.Member{c.balancers["lb1"].Member, c.balancers["lb2"].Member, agent}})
-	c.all(PeerMessage{agent, []roost.MemoryReport{{Pool: "fn", Node: "a", Used: 0.8}, {Pool: "fn", Node: "b", Used: 0.8}}})
-	c.step("lb2", Probed{roost.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", OK: true, Memory: 0.301}})
+	agent := core.Member{ID: "agent", Incarnation: core.Incarnation{9}}
+	c.all(MembersChanged{[]core.Member{c.balancers["lb1"].Member, c.balancers["lb2"].Member, agent}})
+	c.all(PeerMessage{agent, []core.MemoryReport{{Pool: "fn", Node: "a", Used: 0.8}, {Pool: "fn", Node: "b", Used: 0.8}}})
+	c.step("lb2", Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", OK: true, Memory: 0.301}})
 	c.run(15)
 	if n := c.moves("lb1").Nodes; !n[0].Full || n[1].Memory != 0.3 || n[1].Full {
 		t.Errorf("%+v", n)

@@ -5,17 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // newNamesakes returns balancers of which the first and the second have one name, lb, as package gossip tells them apart.
-func newNamesakes(t *testing.T, others ...roost.MemberID) *testCluster {
-	c := newTestCluster(t, append([]roost.MemberID{"first", "second"}, others...)...)
-	for _, id := range []roost.MemberID{"first", "second"} {
+func newNamesakes(t *testing.T, others ...core.MemberID) *testCluster {
+	c := newTestCluster(t, append([]core.MemberID{"first", "second"}, others...)...)
+	for _, id := range []core.MemberID{"first", "second"} {
 		c.balancers[id].ID = "lb"
 		c.balancers[id].w = NewWorld(Origin{Self: c.balancers[id].Member})
 	}
-	c.knownAs = func(by, of roost.MemberID) roost.Member {
+	c.knownAs = func(by, of core.MemberID) core.Member {
 		m := c.balancers[of].Member
 		if both := c.hears(by, "first") && c.hears(by, "second"); both && m.ID == "lb" {
 			m.NameTaken = of == "second"
@@ -29,12 +29,12 @@ func newNamesakes(t *testing.T, others ...roost.MemberID) *testCluster {
 }
 
 func TestBalancerWithDuplicateNameServesButDoesNotLead(t *testing.T) {
-	for _, others := range [][]roost.MemberID{nil, {"a"}, {"a", "z"}} {
+	for _, others := range [][]core.MemberID{nil, {"a"}, {"a", "z"}} {
 		c := newNamesakes(t, others...)
-		apart := func(a, b roost.MemberID) bool { return (a == "second") != (b == "second") }
+		apart := func(a, b core.MemberID) bool { return (a == "second") != (b == "second") }
 		c.split = apart
 		c.gossip()
-		c.configure(map[roost.MemberID][]string{"first": {"n1", "n2"}, "second": {"n2", "n3"}, "a": {"n1"}, "z": {"n1"}})
+		c.configure(map[core.MemberID][]string{"first": {"n1", "n2"}, "second": {"n2", "n3"}, "a": {"n1"}, "z": {"n1"}})
 		c.run(60)
 		c.split = nil // the second one finds the others
 		c.gossip()
@@ -44,7 +44,7 @@ func TestBalancerWithDuplicateNameServesButDoesNotLead(t *testing.T) {
 		if m.Epoch.Leader == c.balancers["second"].Incarnation {
 			t.Errorf("with %v: the second leads", others)
 		}
-		if want := append(slices.Clone(others), "lb"); len(m.Voters) != len(want) || slices.ContainsFunc(m.Voters, func(id roost.MemberID) bool { return !slices.Contains(want, id) }) {
+		if want := append(slices.Clone(others), "lb"); len(m.Voters) != len(want) || slices.ContainsFunc(m.Voters, func(id core.MemberID) bool { return !slices.Contains(want, id) }) {
 			t.Errorf("with %v: the voters are %v", others, m.Voters)
 		}
 		if got := names(c.balancers["first"].snap.Pools[0].Table); got != "n1 n2 n3" {
@@ -61,7 +61,7 @@ func TestBalancerWithDuplicateNameServesButDoesNotLead(t *testing.T) {
 		before := c.balancers["second"].moved
 		c.balancers["first"].condition = Condition{ReadOnly: true, Draining: true}
 		c.run(2)
-		c.step("second", Edited{&roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{"n1": 1}}}}})
+		c.step("second", Edited{&core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{"n1": 1}}}}})
 		for _, id := range others {
 			c.step(id, Edited{c.balancers["second"].w.edits})
 		}
@@ -70,7 +70,7 @@ func TestBalancerWithDuplicateNameServesButDoesNotLead(t *testing.T) {
 			t.Errorf("with %v: nobody leads while the first drains: %v, then %v", others, m.Epoch, after)
 		}
 		weighed := c.balancers["second"].moved
-		c.split = func(a, b roost.MemberID) bool { return (a == "first") != (b == "first") }
+		c.split = func(a, b core.MemberID) bool { return (a == "first") != (b == "first") }
 		c.gossip()
 		delete(c.balancers, "first")
 		c.knownAs = nil
@@ -92,19 +92,19 @@ func TestBalancerWithDuplicateNameServesButDoesNotLead(t *testing.T) {
 func TestAgentWithAVotersNameDoesNotVote(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "z")
 	c.gossip()
-	c.configure(map[roost.MemberID][]string{"a": {"n1"}, "b": {"n1"}, "z": {"n1"}})
+	c.configure(map[core.MemberID][]string{"a": {"n1"}, "b": {"n1"}, "z": {"n1"}})
 	c.run(60)
 	delete(c.balancers, "z")
-	agent := roost.Member{ID: "z", Incarnation: roost.Incarnation{9}, Roles: roost.Agent}
+	agent := core.Member{ID: "z", Incarnation: core.Incarnation{9}, Roles: core.Agent}
 	heard := func() {
 		for _, id := range c.ids() {
-			c.step(id, MembersChanged{[]roost.Member{c.balancers["a"].Member, c.balancers["b"].Member, agent}})
+			c.step(id, MembersChanged{[]core.Member{c.balancers["a"].Member, c.balancers["b"].Member, agent}})
 		}
 	}
 	heard()
-	c.step("a", PeerMessage{agent, Lists{Listings: []roost.Listing{{Source: roost.Source{Kind: "agent", From: "z"}, Pool: "fn", Nodes: []roost.Node{{ID: "n2", Addr: "n2:80", Weight: roost.WeightOne}}}}}})
+	c.step("a", PeerMessage{agent, Lists{Listings: []core.Listing{{Source: core.Source{Kind: "agent", From: "z"}, Pool: "fn", Nodes: []core.Node{{ID: "n2", Addr: "n2:80", Weight: core.WeightOne}}}}}})
 	c.run(int(voterSilence/tickEvery) + 20)
-	if m := c.agreed(); !slices.Equal(m.Voters, []roost.MemberID{"a", "b"}) {
+	if m := c.agreed(); !slices.Equal(m.Voters, []core.MemberID{"a", "b"}) {
 		t.Errorf("the voters are %v", m.Voters)
 	}
 	if got := names(c.balancers["a"].snap.Pools[0].Table); got != "n1 n2" {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -28,10 +28,10 @@ func (w *World) checkPace(now int64, p *pool) {
 }
 
 // pace returns this balancer's share of a pool's move rate, and whether moves are paused.
-func (w *World) pace(now int64, p *pool) roost.Pace {
+func (w *World) pace(now int64, p *pool) core.Pace {
 	rate, c := p.conf.Settings.Moves.Rate, &w.cluster
 	if rate == 0 {
-		return roost.Pace{}
+		return core.Pace{}
 	}
 	self, paused := c.peers[c.self.ID], now < c.settledAt
 	busy, standby := 0, 0
@@ -57,12 +57,12 @@ func (w *World) pace(now int64, p *pool) roost.Pace {
 	default:
 		rate /= standbyPart * standby
 	}
-	return roost.Pace{Rate: max(1, rate), Paused: paused}
+	return core.Pace{Rate: max(1, rate), Paused: paused}
 }
 
 func (c *clusterState) hasStrictOwners() bool {
 	for _, t := range c.tables {
-		if t.Policy.Owner == roost.Strict {
+		if t.Policy.Owner == core.Strict {
 			return true
 		}
 	}
@@ -74,13 +74,13 @@ func (c *clusterState) hasStrictOwners() bool {
 func (w *World) inMinority(p *pool) bool {
 	c := &w.cluster
 	switch {
-	case p.table.Policy.Owner != roost.Strict || c.self.ID == "":
+	case p.table.Policy.Owner != core.Strict || c.self.ID == "":
 		return false
 	case c.manifest == nil:
 		return c.lacksFirstTables()
 	case !c.hasStore():
 		return !c.hasMajority()
-	case c.leaseTerm != 0 || slices.ContainsFunc(c.balancers, func(id roost.MemberID) bool { return c.peers[id].state.Lease && c.peers[id].state.Store == c.store }):
+	case c.leaseTerm != 0 || slices.ContainsFunc(c.balancers, func(id core.MemberID) bool { return c.peers[id].state.Lease && c.peers[id].state.Store == c.store }):
 		return false
 	}
 	// No reachable balancer holds the lease. If all voters are reachable, the store is unavailable
@@ -90,7 +90,7 @@ func (w *World) inMinority(p *pool) bool {
 
 // missesVoter reports whether a voter is unreachable, and may still be serving.
 func (c *clusterState) missesVoter() bool {
-	missing := func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) && !c.willNotReturn(id) }
+	missing := func(id core.MemberID) bool { return !slices.Contains(c.balancers, id) && !c.willNotReturn(id) }
 	return c.manifest != nil && slices.ContainsFunc(c.manifest.Voters, missing)
 }
 

@@ -6,43 +6,43 @@ import (
 	"slices"
 	"time"
 
-	"roost"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/plan/health"
 )
 
 // pool holds the control state of one pool.
 type pool struct {
-	conf           roost.Pool
-	unprobedHealth roost.HealthSettings // conf.Health for nodes that are not probed
-	table          *roost.Table
+	conf           core.Pool
+	unprobedHealth core.HealthSettings // conf.Health for nodes that are not probed
+	table          *core.Table
 	tableAt        int64  // when table was adopted
 	mover          *mover // nil if moves are disabled
 	homeSlots      []int  // number of slots with each node as first home, by NodeRef
 	pins           int
-	notes          []string               // problems with edits and listings
-	nodes          []*node                // by NodeRef
-	allNodes       map[roost.NodeID]*node // nodes, plus removed nodes that are still in use
-	live           *roost.PoolLive
+	notes          []string              // problems with edits and listings
+	nodes          []*node               // by NodeRef
+	allNodes       map[core.NodeID]*node // nodes, plus removed nodes that are still in use
+	live           *core.PoolLive
 
-	view     roost.PoolView // as last published
-	viewedAt int64          // when view was built
-	inPanic  bool           // no node takes traffic
-	cutOff   bool           // no node is directly reachable, so relays through peers are used
-	stale    bool           // the view is out of date
-	urgent   bool           // a node has started or stopped taking traffic since the view was built
-	facts    *poolFacts     // nil if out of date
-	busy     bool           // see activity
+	view     core.PoolView // as last published
+	viewedAt int64         // when view was built
+	inPanic  bool          // no node takes traffic
+	cutOff   bool          // no node is directly reachable, so relays through peers are used
+	stale    bool          // the view is out of date
+	urgent   bool          // a node has started or stopped taking traffic since the view was built
+	facts    *poolFacts    // nil if out of date
+	busy     bool          // see activity
 }
 
 // node holds the control state of one node in a pool.
 type node struct {
-	conf            roost.Node
-	sources         []string    // kinds of conf.Sources
-	hold            *roost.Held // the hold that determines the admin state
-	ref             roost.NodeRef
+	conf            core.Node
+	sources         []string   // kinds of conf.Sources
+	hold            *core.Held // the hold that determines the admin state
+	ref             core.NodeRef
 	listed          bool // false if no source lists the node any more
-	live            *roost.Live
+	live            *core.Live
 	counters        counters // last values read from live
 	health          health.Node
 	deadByResponses bool                     // unhealthy because of bad responses, not silence
@@ -53,31 +53,31 @@ type node struct {
 	serving         bool                     // see NodeReport.Serving
 	failure         failure
 	dead            bool // dead for all balancers, so its keys have moved
-	ports           *roost.NodePorts
-	memory          float64    // memory use reported by the last probe
-	via             *roost.Way // relay through a peer; nil if there is none
+	ports           *core.NodePorts
+	memory          float64   // memory use reported by the last probe
+	via             *core.Way // relay through a peer; nil if there is none
 }
 
 // maxTableLogs is the number of new tables that one rebuild logs at level Info. Further ones are
 // only counted at that level, so that a start with thousands of pools does not flood the log.
 const maxTableLogs = 20
 
-func (w *World) poolOf(id roost.PoolID) *pool { return w.poolsByID[id] }
+func (w *World) poolOf(id core.PoolID) *pool { return w.poolsByID[id] }
 
 // assignPools sets w.pools to the state for confs, and retires the other pools. A pool that returns
 // after it was removed keeps its live counters.
-func (w *World) assignPools(confs []roost.Pool) {
+func (w *World) assignPools(confs []core.Pool) {
 	w.activity.known = false
 	old := slices.Concat(w.removedPools, w.pools)
-	unused := make(map[roost.PoolID]*pool, len(old))
+	unused := make(map[core.PoolID]*pool, len(old))
 	for _, p := range old {
 		unused[p.conf.ID] = p
 	}
-	w.pools, w.poolsByID, w.removedPools = make([]*pool, len(confs)), make(map[roost.PoolID]*pool, len(confs)), nil
+	w.pools, w.poolsByID, w.removedPools = make([]*pool, len(confs)), make(map[core.PoolID]*pool, len(confs)), nil
 	for i := range confs {
 		p := unused[confs[i].ID]
 		if p == nil {
-			p = &pool{live: &roost.PoolLive{}, allNodes: map[roost.NodeID]*node{}}
+			p = &pool{live: &core.PoolLive{}, allNodes: map[core.NodeID]*node{}}
 		}
 		delete(unused, confs[i].ID)
 		p.configure(&confs[i])
@@ -94,7 +94,7 @@ func (w *World) assignPools(confs []roost.Pool) {
 
 // updatePools applies the current tables to all pools. plans has provisional tables for pools that
 // have none until there is a leader.
-func (w *World) updatePools(now int64, plans map[roost.PoolID]*plan, notes map[roost.PoolID][]string) {
+func (w *World) updatePools(now int64, plans map[core.PoolID]*plan, notes map[core.PoolID][]string) {
 	raw, newTables := rawPools(w.cfg), 0
 	for _, p := range w.pools {
 		id := p.conf.ID
@@ -120,10 +120,10 @@ func (w *World) updatePools(now int64, plans map[roost.PoolID]*plan, notes map[r
 }
 
 // rawPools returns the pools that get raw TCP connections.
-func rawPools(cfg *roost.Config) map[roost.PoolID]bool {
-	raw := map[roost.PoolID]bool{}
+func rawPools(cfg *core.Config) map[core.PoolID]bool {
+	raw := map[core.PoolID]bool{}
 	for i := range cfg.Listeners {
-		if l := &cfg.Listeners[i]; l.Settings.Protocol == roost.ServesTCP {
+		if l := &cfg.Listeners[i]; l.Settings.Protocol == core.ServesTCP {
 			for _, r := range l.Routes {
 				raw[r.PoolID] = true
 			}
@@ -140,15 +140,15 @@ func (p *pool) updateMover(now int64, raw bool) {
 		return
 	}
 	if p.mover == nil {
-		p.mover = &mover{checkedAt: now, status: &roost.MovesStatus{Rebalance: Idle.String(), Nodes: []roost.NodeLoad{}}}
-		p.live.Used.Store(new(roost.KeyRangeSet))
+		p.mover = &mover{checkedAt: now, status: &core.MovesStatus{Rebalance: Idle.String(), Nodes: []core.NodeLoad{}}}
+		p.live.Used.Store(new(core.KeyRangeSet))
 	}
 	p.mover.raw = raw
 }
 
 // setTable adopts a new table. It returns false if the table is only one of many small steps that
 // move groups.
-func (p *pool) setTable(now int64, t *roost.Table) (notable bool) {
+func (p *pool) setTable(now int64, t *core.Table) (notable bool) {
 	was, pins := p.table, p.pins
 	p.table, p.tableAt = t, now
 	p.homeSlots, p.pins = countSlots(t)
@@ -183,15 +183,15 @@ func (w *World) updatePool(now int64, p *pool, notes []string) {
 	w.updateView(now, p)
 }
 
-func (p *pool) configure(conf *roost.Pool) {
+func (p *pool) configure(conf *core.Pool) {
 	p.conf, p.unprobedHealth = *conf, conf.Health
-	p.unprobedHealth.Kind = roost.HealthNone
+	p.unprobedHealth.Kind = core.HealthNone
 }
 
 // updateNodes syncs a pool's nodes with the roster of its table.
 func (w *World) updateNodes(now int64, p *pool) {
 	conf, t := &p.conf, p.table
-	listed := make(map[roost.NodeID]*roost.Node, len(conf.Intent.Nodes))
+	listed := make(map[core.NodeID]*core.Node, len(conf.Intent.Nodes))
 	for i := range conf.Intent.Nodes {
 		listed[conf.Intent.Nodes[i].ID] = &conf.Intent.Nodes[i]
 	}
@@ -200,26 +200,26 @@ func (w *World) updateNodes(now int64, p *pool) {
 		id := t.Roster[i].ID
 		n := p.allNodes[id]
 		if n == nil {
-			n = &node{conf: roost.Node{ID: id}, live: &roost.Live{}}
+			n = &node{conf: core.Node{ID: id}, live: &core.Live{}}
 			p.allNodes[id] = n
 		}
-		n.ref = roost.NodeRef(i)
+		n.ref = core.NodeRef(i)
 		w.updateNode(now, p, n, listed[id])
 		p.nodes[i] = n
 	}
 }
 
 // updateNode applies the listed settings c to n. c is nil if no source lists the node.
-func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
+func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 	if c == nil {
 		n.listed = false
 		return
 	}
-	was := roost.Up
+	was := core.Up
 	if n.listed {
-		was = roost.DutyOf(n.conf.Holds)
+		was = core.DutyOf(n.conf.Holds)
 	}
-	if ports := roost.PortsOf(c, p.conf.Ports); !reflect.DeepEqual(ports, n.ports) {
+	if ports := core.PortsOf(c, p.conf.Ports); !reflect.DeepEqual(ports, n.ports) {
 		n.ports = ports
 	}
 	if !n.listed || n.conf.Addr != c.Addr {
@@ -227,7 +227,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
 	}
 	n.listed, n.conf = true, *c
 	n.sources, n.hold = sourceKinds(c.Sources), decidingHold(c.Holds)
-	duty := roost.DutyOf(c.Holds)
+	duty := core.DutyOf(c.Holds)
 	if duty == was {
 		return
 	}
@@ -250,7 +250,7 @@ func (n *node) reset(now int64) {
 }
 
 // sourceKinds returns the distinct kinds of the given node sources.
-func sourceKinds(sources []roost.Source) []string {
+func sourceKinds(sources []core.Source) []string {
 	kinds := make([]string, 0, len(sources))
 	for _, s := range sources {
 		if !slices.Contains(kinds, s.Kind) {
@@ -261,13 +261,13 @@ func sourceKinds(sources []roost.Source) []string {
 }
 
 // decidingHold returns the hold that determines the admin state, or nil.
-func decidingHold(holds []roost.Hold) *roost.Held {
-	duty := roost.DutyOf(holds)
+func decidingHold(holds []core.Hold) *core.Held {
+	duty := core.DutyOf(holds)
 	for _, h := range holds {
-		if roost.DutyOf([]roost.Hold{h}) != duty {
+		if core.DutyOf([]core.Hold{h}) != duty {
 			continue
 		}
-		told := &roost.Held{Cause: h.Cause, Since: time.Unix(0, int64(h.Since.Wall)).UTC()}
+		told := &core.Held{Cause: h.Cause, Since: time.Unix(0, int64(h.Since.Wall)).UTC()}
 		if at, ok := h.CutAt(); ok {
 			deadline := time.Unix(0, at).UTC()
 			told.Deadline = &deadline
@@ -278,16 +278,16 @@ func decidingHold(holds []roost.Hold) *roost.Held {
 }
 
 // countSlots counts the slots of each first home, and the pins.
-func countSlots(t *roost.Table) (share []int, pins int) {
+func countSlots(t *core.Table) (share []int, pins int) {
 	share = make([]int, len(t.Roster))
 	for slot := range uint32(t.Slots()) {
-		if r := t.Row(slot)[0]; r != roost.NoNode {
+		if r := t.Row(slot)[0]; r != core.NoNode {
 			share[r]++
 		}
 	}
 	for _, page := range t.Pages {
 		for i := range page.Exceptions {
-			if page.Exceptions[i].Cause == roost.Pin {
+			if page.Exceptions[i].Cause == core.Pin {
 				pins++
 			}
 		}
@@ -298,7 +298,7 @@ func countSlots(t *roost.Table) (share []int, pins int) {
 // retire clears a pool that was removed from the configuration. It keeps only the nodes that still
 // have requests or connections.
 func (p *pool) retire() {
-	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, roost.PoolView{}, false, nil
+	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, core.PoolView{}, false, nil
 	p.mover = nil
 	choices.Configure(p.live, 0, false)
 	p.dropUnusedNodes()
@@ -327,7 +327,7 @@ func (p *pool) inUse() bool {
 }
 
 func (n *node) probedAddr(p *pool) string {
-	v := roost.NodeView{Addr: n.conf.Addr, Ports: n.ports}
+	v := core.NodeView{Addr: n.conf.Addr, Ports: n.ports}
 	return v.AddrOf(p.conf.Health.Port)
 }
 
@@ -345,20 +345,20 @@ func (p *pool) weight(now int64, n *node) uint32 {
 	if r.Closed || r.Share == 0 || n.conf.Addr == "" {
 		return 0
 	}
-	if p.conf.Announced && (!n.listed || roost.DutyOf(n.conf.Holds) >= roost.DutyDraining) {
+	if p.conf.Announced && (!n.listed || core.DutyOf(n.conf.Holds) >= core.DutyDraining) {
 		return 0 // an agent's update applies immediately, even without a leader
 	}
-	if p.mover != nil && roost.DutyOf(n.conf.Holds) >= roost.DutyDraining {
+	if p.mover != nil && core.DutyOf(n.conf.Holds) >= core.DutyDraining {
 		return 0 // open in the table only for the groups that have yet to move
 	}
 	f := n.health.Factor(p.healthSettings(n), now)
-	if f == 0 && n.via != nil && (p.cutOff || p.conf.Settings.Relay == roost.RelayAlways) {
-		f = roost.WeightOne
+	if f == 0 && n.via != nil && (p.cutOff || p.conf.Settings.Relay == core.RelayAlways) {
+		f = core.WeightOne
 	}
 	if f == 0 {
 		return 0
 	}
-	return uint32(max(1, uint64(r.Share)*uint64(f)/roost.WeightOne))
+	return uint32(max(1, uint64(r.Share)*uint64(f)/core.WeightOne))
 }
 
 // checkView marks the view as stale or urgent if its entry for n is out of date.
@@ -371,18 +371,18 @@ func (p *pool) checkView(now int64, n *node) {
 
 // buildView rebuilds the pool's view.
 func (p *pool) buildView(now int64) {
-	v := roost.PoolView{ID: p.conf.ID, Table: p.table, Nodes: make([]roost.NodeView, len(p.nodes)), Live: p.live, Settings: p.conf.Settings}
+	v := core.PoolView{ID: p.conf.ID, Table: p.table, Nodes: make([]core.NodeView, len(p.nodes)), Live: p.live, Settings: p.conf.Settings}
 	dead := make([]uint64, (len(p.nodes)+63)/64)
 	open := 0
 	p.cutOff = false
 	p.cutOff = !slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
 	for i, n := range p.nodes {
-		x := roost.NodeView{ID: n.conf.ID, Addr: n.conf.Addr, Verdict: n.health.Verdict, Duty: roost.DutyOf(n.conf.Holds), Live: n.live, Via: n.via, Ports: n.ports}
+		x := core.NodeView{ID: n.conf.ID, Addr: n.conf.Addr, Verdict: n.health.Verdict, Duty: core.DutyOf(n.conf.Holds), Live: n.live, Via: n.via, Ports: n.ports}
 		switch {
 		case !n.listed:
-			x.Duty = roost.DutyDown // but not cut, so open requests can finish
+			x.Duty = core.DutyDown // but not cut, so open requests can finish
 			x.Barred = p.conf.Announced
-		case x.Duty == roost.DutyDown:
+		case x.Duty == core.DutyDown:
 			x.Cut = true
 		case !p.table.Roster[i].Closed:
 			open++
@@ -406,12 +406,12 @@ func (p *pool) buildView(now int64) {
 }
 
 // nextLiveness returns last if dead is unchanged, and otherwise the next revision.
-func nextLiveness(last *roost.Liveness, dead []uint64) *roost.Liveness {
+func nextLiveness(last *core.Liveness, dead []uint64) *core.Liveness {
 	if last == nil {
-		return &roost.Liveness{Rev: 1, Dead: dead}
+		return &core.Liveness{Rev: 1, Dead: dead}
 	}
 	if slices.Equal(last.Dead, dead) {
 		return last
 	}
-	return &roost.Liveness{Rev: last.Rev + 1, Dead: dead}
+	return &core.Liveness{Rev: last.Rev + 1, Dead: dead}
 }

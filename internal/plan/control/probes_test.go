@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/probe"
 )
@@ -65,17 +65,17 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	a, b := serveOn(t, "127.0.0.1:0"), serveOn(t, "127.0.0.1:0")
 	defer a.Close()
 	address := b.Listener.Addr().String()
-	cfg := &roost.Config{Cluster: "test", Pools: []roost.Pool{{ID: "fn",
-		Intent: roost.Intent{Policy: roost.Policy{Homes: 1, WalkFloor: roost.DefaultWalkFloor}, Nodes: []roost.Node{
-			{ID: "a", Addr: a.Listener.Addr().String(), Weight: roost.WeightOne}, {ID: "b", Addr: address, Weight: roost.WeightOne}}},
-		Health: roost.HealthSettings{Kind: roost.HealthHTTP, Path: "/", Interval: 20 * time.Millisecond, Timeout: 10 * time.Second, Rise: 2, Fall: 2,
+	cfg := &core.Config{Cluster: "test", Pools: []core.Pool{{ID: "fn",
+		Intent: core.Intent{Policy: core.Policy{Homes: 1, WalkFloor: core.DefaultWalkFloor}, Nodes: []core.Node{
+			{ID: "a", Addr: a.Listener.Addr().String(), Weight: core.WeightOne}, {ID: "b", Addr: address, Weight: core.WeightOne}}},
+		Health: core.HealthSettings{Kind: core.HealthHTTP, Path: "/", Interval: 20 * time.Millisecond, Timeout: 10 * time.Second, Rise: 2, Fall: 2,
 			Eject: 100 * time.Millisecond}}}}
 
 	log := make(lines, 1000)
 	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	var snapshot atomic.Pointer[roost.Snapshot]
+	var snapshot atomic.Pointer[core.Snapshot]
 	var loop *control.Loop
-	prober := probe.New(probe.Options{Report: func(r roost.ProbeResult) { loop.Probed(r) }, Version: "test"})
+	prober := probe.New(probe.Options{Report: func(r core.ProbeResult) { loop.Probed(r) }, Version: "test"})
 	loop = control.New(control.Options{Snapshot: &snapshot, Log: logger, Targets: prober.Set, Urge: prober.Urge})
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -84,7 +84,7 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	defer all.Wait()
 	defer cancel()
 
-	publish := func() *roost.PoolView { // without waiting for the next step to be due
+	publish := func() *core.PoolView { // without waiting for the next step to be due
 		t.Helper()
 		if err := loop.Configure(ctx, cfg); err != nil {
 			t.Fatal(err)
@@ -102,7 +102,7 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	defer b.Close()
 	log.await(t, "node is healthy", "node=b", "health=healthy was=dead was_health=unhealthy")
 	p := publish()
-	if p.Nodes[1].Weight != roost.WeightOne || p.Liveness.IsDead(1) || p.Takers != 2 {
+	if p.Nodes[1].Weight != core.WeightOne || p.Liveness.IsDead(1) || p.Takers != 2 {
 		t.Errorf("b is back, and the view is %+v", p)
 	}
 	p.Nodes[0].Live.Requests.Add(1)

@@ -3,7 +3,7 @@ package control
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Most pools are quiet most of the time: their nodes are healthy and have no requests. A tick skips
@@ -19,7 +19,7 @@ type activity struct {
 // watch detects new outcomes of a node's requests. Comparing a list of these is much faster than
 // visiting every pool.
 type watch struct {
-	live     *roost.Live
+	live     *core.Live
 	outcomes uint64
 	pool     *pool
 }

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/machine/idle"
 )
@@ -35,10 +35,10 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-func (r *rig) firstNode() *roost.NodeView { return &r.snapshot.Load().Pools[0].Nodes[0] }
+func (r *rig) firstNode() *core.NodeView { return &r.snapshot.Load().Pools[0].Nodes[0] }
 
 func (r *rig) probeFirstNode(ok bool) {
-	r.Probed(roost.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: ok})
+	r.Probed(core.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: ok})
 }
 
 func TestPassingHealthChecksDoNotKeepTheLoopTicking(t *testing.T) {
@@ -75,7 +75,7 @@ func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
 				r, activity, _ := idleRig(t)
 				fail(r, activity)
 				pass(tickEvery)
-				if v := r.firstNode().Verdict; v != roost.Dead {
+				if v := r.firstNode().Verdict; v != core.Dead {
 					t.Errorf("the node is %v", v)
 				}
 			})
@@ -87,8 +87,8 @@ func TestWorldIsNotQuietBeyondADrainDeadline(t *testing.T) {
 	w := NewWorld(newOrigin(1))
 	w.Step(0, Configured{twoNodes(1)})
 	deadline := int64(time.Hour)
-	drain := map[roost.NodeID]roost.Hold{"a": {Kind: roost.Draining, Cause: "operator", Deadline: time.Hour}}
-	w.Step(0, Edited{&roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Holds: drain}}}})
+	drain := map[core.NodeID]core.Hold{"a": {Kind: core.Draining, Cause: "operator", Deadline: time.Hour}}
+	w.Step(0, Edited{&core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Holds: drain}}}})
 	for now := int64(0); now < int64(time.Minute); now += int64(tickEvery) {
 		w.Step(now, Tick{})
 	}

@@ -8,14 +8,14 @@ import (
 	"reflect"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/replica"
 )
 
 // applyConfig applies a configuration and its accompanying listings atomically. Edits and other
 // listings are kept.
-func (w *World) applyConfig(now int64, cfg *roost.Config, listed []roost.Listing) {
+func (w *World) applyConfig(now int64, cfg *core.Config, listed []core.Listing) {
 	listings, isNew := w.listings, w.cfg == nil || cfg.Digest != w.cfg.Digest || len(cfg.Announced) == 0
 	if len(listed) > 0 {
 		listings, _ = replaceListings(listings, listed...)
@@ -36,12 +36,12 @@ func (w *World) applyConfig(now int64, cfg *roost.Config, listed []roost.Listing
 
 // checkConfig checks the invariants that snapshots rely on. Package config has already reported all
 // user errors.
-func checkConfig(cfg *roost.Config) error {
+func checkConfig(cfg *core.Config) error {
 	if len(cfg.Pools) > math.MaxUint16 {
 		return fmt.Errorf("%d pools; at most %d", len(cfg.Pools), math.MaxUint16)
 	}
 	var errs []error
-	given := map[roost.PoolID]bool{}
+	given := map[core.PoolID]bool{}
 	for i := range cfg.Pools {
 		id := cfg.Pools[i].ID
 		if given[id] {
@@ -49,7 +49,7 @@ func checkConfig(cfg *roost.Config) error {
 		}
 		given[id] = true
 	}
-	ids := map[roost.ListenerID]string{}
+	ids := map[core.ListenerID]string{}
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		if name, taken := ids[l.ID]; taken {
@@ -66,9 +66,9 @@ func checkConfig(cfg *roost.Config) error {
 }
 
 // applyEdits applies the edits atomically.
-func (w *World) applyEdits(now int64, e *roost.Edits) {
+func (w *World) applyEdits(now int64, e *core.Edits) {
 	if e == nil {
-		e = &roost.Edits{} // there are no edits
+		e = &core.Edits{} // there are no edits
 	}
 	before := w.cluster.editsDigest
 	if c := &w.cluster; c.self.ID != "" && !c.hasStore() {
@@ -89,7 +89,7 @@ func (w *World) applyEdits(now int64, e *roost.Edits) {
 
 // applyListing applies a node source's listing for one pool. Sources are polled repeatedly, so most
 // listings are unchanged.
-func (w *World) applyListing(now int64, l roost.Listing) {
+func (w *World) applyListing(now int64, l core.Listing) {
 	listings, was := replaceListings(w.listings, l)
 	if len(was) == len(l.Nodes) && (len(was) == 0 || reflect.DeepEqual(was, l.Nodes)) {
 		return
@@ -108,11 +108,11 @@ func (w *World) applyListing(now int64, l roost.Listing) {
 
 // replaceListings returns all with each listing in news replacing the earlier one from the same
 // source for the same pool. was holds the nodes of the replaced listings.
-func replaceListings(all []roost.Listing, news ...roost.Listing) (next []roost.Listing, was []roost.Node) {
+func replaceListings(all []core.Listing, news ...core.Listing) (next []core.Listing, was []core.Node) {
 	type place struct {
-		pool roost.PoolID
+		pool core.PoolID
 		kind string
-		from roost.MemberID
+		from core.MemberID
 	}
 	all, last := slices.Concat(all, news), map[place]int{}
 	for i, l := range all {
@@ -142,11 +142,11 @@ func (w *World) rebuildWithSameInputs(now int64) {
 
 // rebuild computes tables, pools and listeners from the configuration, edits, listings and other
 // members' lists. All steps that can fail come first, so that an error changes nothing.
-func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings []roost.Listing) error {
+func (w *World) rebuild(now int64, cfg *core.Config, e *core.Edits, listings []core.Listing) error {
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	merged, notes := intent.Merge(all, e, sources, now)
 	wantedStrict := w.cluster.wantsStrict
-	w.cluster.wantsStrict = slices.ContainsFunc(merged, func(p roost.Pool) bool { return p.Intent.Policy.Owner == roost.Strict })
+	w.cluster.wantsStrict = slices.ContainsFunc(merged, func(p core.Pool) bool { return p.Intent.Policy.Owner == core.Strict })
 	plans, err := w.planTables(now, cfg.Cluster, merged, len(cfg.Pools))
 	if err != nil {
 		w.cluster.wantsStrict = wantedStrict
@@ -177,12 +177,12 @@ func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings [
 }
 
 // firstDrainEnd returns the earliest drain deadline.
-func firstDrainEnd(pools []roost.Pool) int64 {
+func firstDrainEnd(pools []core.Pool) int64 {
 	next := int64(never)
 	for i := range pools {
 		for j := range pools[i].Intent.Nodes {
 			for _, h := range pools[i].Intent.Nodes[j].Holds {
-				if at, ok := h.CutAt(); ok && h.Kind == roost.Draining {
+				if at, ok := h.CutAt(); ok && h.Kind == core.Draining {
 					next = min(next, at)
 				}
 			}

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // steps takes events and returns the last snapshot and all log lines.
-func steps(t *testing.T, w *World, events ...Event) (snap *roost.Snapshot, log []string) {
+func steps(t *testing.T, w *World, events ...Event) (snap *core.Snapshot, log []string) {
 	t.Helper()
 	for _, e := range events {
 		for _, a := range w.Step(1, e) {
@@ -30,8 +30,8 @@ func steps(t *testing.T, w *World, events ...Event) (snap *roost.Snapshot, log [
 
 func TestRetiredListenerAndOldSnapshotsKeepTheirSettings(t *testing.T) {
 	cfg := twoNodes(1)
-	cfg.Listeners = []roost.Listener{{ID: 1, Name: "web", Settings: roost.ListenerSettings{MaxConns: 7}, Want: []string{"x-key"},
-		Routes: []*roost.Route{{Name: "r", PoolID: "fn"}, {Name: "s", PoolID: "other", Pool: 1}}, ByHost: &roost.HostIndex{}}}
+	cfg.Listeners = []core.Listener{{ID: 1, Name: "web", Settings: core.ListenerSettings{MaxConns: 7}, Want: []string{"x-key"},
+		Routes: []*core.Route{{Name: "r", PoolID: "fn"}, {Name: "s", PoolID: "other", Pool: 1}}, ByHost: &core.HostIndex{}}}
 	cfg.Pools = append(cfg.Pools, cfg.Pools[0])
 	cfg.Pools[1].ID = "other"
 	w := NewWorld(newOrigin(1))
@@ -42,7 +42,7 @@ func TestRetiredListenerAndOldSnapshotsKeepTheirSettings(t *testing.T) {
 
 	without := *cfg
 	without.Listeners = nil
-	without.Pools = []roost.Pool{cfg.Pools[1]}
+	without.Pools = []core.Pool{cfg.Pools[1]}
 	after, _ := steps(t, w, Configured{&without})
 	v := after.Listeners[1]
 	if v.Name != "web" || v.Settings.MaxConns != 7 || !slices.Equal(v.Want, []string{"x-key"}) || !v.Retired || len(v.Routes) != 1 || v.Routes[0].Name != "s" || v.Routes[0].Pool != 0 {
@@ -71,11 +71,11 @@ func TestRetiredListenerFollowsSuccessorOnItsAddress(t *testing.T) {
 		{"unix:/run/a", "unix:/run/b", false},
 	} {
 		cfg := twoNodes(1)
-		cfg.Listeners = []roost.Listener{{ID: 0, Name: "old", Address: x.was, Routes: []*roost.Route{{Name: "r", PoolID: "fn"}}}}
+		cfg.Listeners = []core.Listener{{ID: 0, Name: "old", Address: x.was, Routes: []*core.Route{{Name: "r", PoolID: "fn"}}}}
 		w := NewWorld(newOrigin(1))
 		steps(t, w, Configured{cfg})
 		moved := *cfg
-		moved.Listeners = []roost.Listener{{ID: 1, Name: "new", Address: x.now, Want: []string{"x-key"}, Routes: []*roost.Route{{Name: "s", PoolID: "fn"}}, ByHost: &roost.HostIndex{}}}
+		moved.Listeners = []core.Listener{{ID: 1, Name: "new", Address: x.now, Want: []string{"x-key"}, Routes: []*core.Route{{Name: "s", PoolID: "fn"}}, ByHost: &core.HostIndex{}}}
 		snap, _ := steps(t, w, Configured{&moved})
 		v := snap.Listeners[0]
 		if follows := v.Routes[0].Name == "s"; follows != x.follows || follows != (len(v.Want) == 1) || follows != (v.ByHost != nil) || v.Name != "old" || !v.Retired {
@@ -85,22 +85,22 @@ func TestRetiredListenerFollowsSuccessorOnItsAddress(t *testing.T) {
 }
 
 func TestChangeToAnyTableInputIsDetected(t *testing.T) {
-	for name, change := range map[string]func(*roost.Intent){
-		"a name":              func(in *roost.Intent) { in.Nodes[1].ID = "z" },
-		"a weight":            func(in *roost.Intent) { in.Nodes[1].Weight = 5 },
-		"a zone":              func(in *roost.Intent) { in.Nodes[1].Zone = "z" },
-		"a hold":              func(in *roost.Intent) { in.Nodes[1].Holds = []roost.Hold{{Kind: roost.Draining}} },
-		"a node more":         func(in *roost.Intent) { in.Nodes = append(in.Nodes, roost.Node{ID: "c", Addr: "c:80", Weight: 5}) },
-		"a pin's key":         func(in *roost.Intent) { in.Pins[0].Key = "l" },
-		"a pin's nodes":       func(in *roost.Intent) { in.Pins[0].Nodes = []roost.NodeID{"b"} },
-		"a pin's homes":       func(in *roost.Intent) { in.Pins[1].Homes = 2 },
-		"a pin less":          func(in *roost.Intent) { in.Pins = in.Pins[:1] },
-		"the number of homes": func(in *roost.Intent) { in.Policy.Homes = 2 },
+	for name, change := range map[string]func(*core.Intent){
+		"a name":              func(in *core.Intent) { in.Nodes[1].ID = "z" },
+		"a weight":            func(in *core.Intent) { in.Nodes[1].Weight = 5 },
+		"a zone":              func(in *core.Intent) { in.Nodes[1].Zone = "z" },
+		"a hold":              func(in *core.Intent) { in.Nodes[1].Holds = []core.Hold{{Kind: core.Draining}} },
+		"a node more":         func(in *core.Intent) { in.Nodes = append(in.Nodes, core.Node{ID: "c", Addr: "c:80", Weight: 5}) },
+		"a pin's key":         func(in *core.Intent) { in.Pins[0].Key = "l" },
+		"a pin's nodes":       func(in *core.Intent) { in.Pins[0].Nodes = []core.NodeID{"b"} },
+		"a pin's homes":       func(in *core.Intent) { in.Pins[1].Homes = 2 },
+		"a pin less":          func(in *core.Intent) { in.Pins = in.Pins[:1] },
+		"the number of homes": func(in *core.Intent) { in.Policy.Homes = 2 },
 	} {
 		w := NewWorld(newOrigin(1))
-		config := func() *roost.Config {
+		config := func() *core.Config {
 			cfg := twoNodes(1)
-			cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"a"}}, {Key: "m", Homes: 1}}
+			cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"a"}}, {Key: "m", Homes: 1}}
 			return cfg
 		}
 		changed := config()
@@ -125,16 +125,16 @@ func TestChangeToAnyTableInputIsDetected(t *testing.T) {
 }
 
 // restored is where a process begins that finds one table.
-func restored(t *roost.Table) Origin {
+func restored(t *core.Table) Origin {
 	o := newOrigin(2)
-	o.Manifest, o.Tables = &roost.Manifest{Epoch: t.Epoch, Tables: map[roost.PoolID]roost.Digest{t.Pool: t.Digest}}, []*roost.Table{t}
+	o.Manifest, o.Tables = &core.Manifest{Epoch: t.Epoch, Tables: map[core.PoolID]core.Digest{t.Pool: t.Digest}}, []*core.Table{t}
 	return o
 }
 
 func TestRestoredTableIsBuiltOnInItsEra(t *testing.T) {
 	first, _ := steps(t, NewWorld(newOrigin(1)), Configured{twoNodes(1)})
 	before := *first.Pools[0].Table
-	before.Epoch = roost.Epoch{Era: 3, Term: 9, Seq: 1}
+	before.Epoch = core.Epoch{Era: 3, Term: 9, Seq: 1}
 	given := before
 	w := NewWorld(restored(&given))
 	snap, _ := steps(t, w, Configured{twoNodes(1)})
@@ -142,9 +142,9 @@ func TestRestoredTableIsBuiltOnInItsEra(t *testing.T) {
 		t.Errorf("nothing changed, and the table is %v at %v", got.Digest, got.Epoch)
 	}
 	three := twoNodes(1)
-	three.Pools[0].Intent.Nodes = append(three.Pools[0].Intent.Nodes, roost.Node{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne})
+	three.Pools[0].Intent.Nodes = append(three.Pools[0].Intent.Nodes, core.Node{ID: "c", Addr: "10.0.0.3:80", Weight: core.WeightOne})
 	snap, _ = steps(t, w, Configured{three})
-	if got, want := snap.Pools[0].Table, (roost.Epoch{Era: 3, Term: 9, Seq: 2, Leader: roost.Incarnation{2}}); got.Epoch != want || len(got.Roster) != 3 {
+	if got, want := snap.Pools[0].Table, (core.Epoch{Era: 3, Term: 9, Seq: 2, Leader: core.Incarnation{2}}); got.Epoch != want || len(got.Roster) != 3 {
 		t.Errorf("epoch %v, want %v; roster %v", got.Epoch, want, got.Roster)
 	}
 	if !reflect.DeepEqual(given, before) {
@@ -157,8 +157,8 @@ func TestUnusableRestoredTableIsDiscarded(t *testing.T) {
 	first, _ := steps(t, NewWorld(newOrigin(1)), Configured{twoNodes(1)})
 	full := *first.Pools[0].Table
 	full.Roster = slices.Clone(full.Roster)
-	for i := len(full.Roster); i < roost.MaxNodes; i++ {
-		full.Roster = append(full.Roster, roost.RosterNode{ID: roost.NodeID(fmt.Sprint("gone-", i))})
+	for i := len(full.Roster); i < core.MaxNodes; i++ {
+		full.Roster = append(full.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("gone-", i))})
 	}
 	cfg := twoNodes(2)
 	cfg.Pools[0].Intent.Nodes[1].ID = "new"
@@ -172,9 +172,9 @@ func TestUnusableRestoredTableIsDiscarded(t *testing.T) {
 }
 
 func TestSourcesOfOneKindAreIndependent(t *testing.T) {
-	c := roost.Node{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne}
-	from := func(member roost.MemberID, nodes ...roost.Node) Event {
-		return Listed{roost.Listing{Source: roost.Source{Kind: "agent", From: member}, Pool: "fn", Nodes: nodes}}
+	c := core.Node{ID: "c", Addr: "10.0.0.3:80", Weight: core.WeightOne}
+	from := func(member core.MemberID, nodes ...core.Node) Event {
+		return Listed{core.Listing{Source: core.Source{Kind: "agent", From: member}, Pool: "fn", Nodes: nodes}}
 	}
 	w := NewWorld(newOrigin(1))
 	steps(t, w, Configured{twoNodes(1)}, from("m1", c), from("m2", c))
@@ -182,18 +182,18 @@ func TestSourcesOfOneKindAreIndependent(t *testing.T) {
 		t.Errorf("its sources: %v", s)
 	}
 	snap, _ := steps(t, w, from("m1"))
-	if n := snap.Pools[0].Nodes; len(n) != 3 || n[2].Duty != roost.Up {
+	if n := snap.Pools[0].Nodes; len(n) != 3 || n[2].Duty != core.Up {
 		t.Errorf("m2 lists c, and the nodes are %+v", n)
 	}
 	snap, _ = steps(t, w, from("m1", c), from("m2"), from("m1"))
-	if n := snap.Pools[0].Nodes[2]; n.Duty != roost.DutyDown || n.Cut {
+	if n := snap.Pools[0].Nodes[2]; n.Duty != core.DutyDown || n.Cut {
 		t.Errorf("nobody lists c, and it is %+v", n)
 	}
 }
 
 func TestAssembleNumbersListenersByPosition(t *testing.T) {
 	cfg := twoNodes(1)
-	cfg.Listeners = []roost.Listener{{Name: "one", ID: 5}, {Name: "two", ID: 5}}
+	cfg.Listeners = []core.Listener{{Name: "one", ID: 5}, {Name: "two", ID: 5}}
 	snap, err := Assemble(cfg)
 	if err != nil || len(snap.Listeners) != 2 || snap.Listeners[1].Name != "two" || cfg.Listeners[0].ID != 5 {
 		t.Errorf("%+v, %v", snap, err)

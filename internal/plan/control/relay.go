@@ -1,17 +1,17 @@
 package control
 
-import "roost"
+import "roost/internal/core"
 
 // findRelay returns the peer through which to relay to n while this balancer cannot reach it, or
 // nil if no relay is needed or available. It chooses among the balancers that reach n by rendezvous
 // hashing, so that all connections to one node go through one balancer while different nodes are
 // spread over all of them.
-func (w *World) findRelay(p *pool, n *node) *roost.Way {
-	if p.conf.Settings.Relay == roost.RelayOff || n.dead || !n.reach(p).unreachable() {
+func (w *World) findRelay(p *pool, n *node) *core.Way {
+	if p.conf.Settings.Relay == core.RelayOff || n.dead || !n.reach(p).unreachable() {
 		return nil
 	}
 	c := &w.cluster
-	var best roost.MemberID
+	var best core.MemberID
 	for _, id := range c.balancers {
 		if c.peers[id].reports[nodeKey{p.conf.ID, n.conf.ID}].Reach != Reached || c.peers[id].state.Draining {
 			continue
@@ -26,5 +26,5 @@ func (w *World) findRelay(p *pool, n *node) *roost.Way {
 	case n.via != nil && n.via.Member == best:
 		return n.via // keep the pointer, which is the key for idle connections
 	}
-	return &roost.Way{Member: best, Pool: p.conf.ID, Node: n.conf.ID}
+	return &core.Way{Member: best, Pool: p.conf.ID, Node: n.conf.ID}
 }

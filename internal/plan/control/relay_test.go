@@ -3,26 +3,26 @@ package control
 import (
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestUnreachableNodeIsRelayedThroughAPeer(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
-	start := func(use roost.RelayUse, nodes ...string) *testCluster {
+	start := func(use core.RelayUse, nodes ...string) *testCluster {
 		c := newTestCluster(t, "a", "b", "c")
 		c.relay, c.expectErrors = use, true // a pool whose nodes are all dead is one
-		c.configure(map[roost.MemberID][]string{"a": nodes, "b": nodes, "c": nodes})
+		c.configure(map[core.MemberID][]string{"a": nodes, "b": nodes, "c": nodes})
 		c.gossip()
 		c.resendAll()
 		return c
 	}
-	probe := func(c *testCluster, id roost.MemberID, node string, ok bool) {
+	probe := func(c *testCluster, id core.MemberID, node string, ok bool) {
 		for range 3 {
-			c.step(id, Probed{roost.ProbeResult{Pool: "fn", Node: roost.NodeID(node), Addr: node + ":80", OK: ok, Reason: "it"}})
+			c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: core.NodeID(node), Addr: node + ":80", OK: ok, Reason: "it"}})
 		}
 		c.run(30)
 	}
-	n1 := func(c *testCluster, id roost.MemberID) *roost.NodeView {
+	n1 := func(c *testCluster, id core.MemberID) *core.NodeView {
 		for i := range c.balancers[id].snap.Pools[0].Nodes {
 			if n := &c.balancers[id].snap.Pools[0].Nodes[i]; n.ID == "n1" {
 				return n
@@ -40,16 +40,16 @@ func TestUnreachableNodeIsRelayedThroughAPeer(t *testing.T) {
 	}
 	for _, x := range []struct {
 		name  string
-		use   roost.RelayUse
+		use   core.RelayUse
 		nodes []string
 		via   bool
 		takes bool // also of keys without an owner
 	}{
-		{"auto", roost.RelayAuto, all, true, false},
-		{"always", roost.RelayAlways, all, true, true},
-		{"off", roost.RelayOff, all, false, false},
-		{"auto, the only node", roost.RelayAuto, all[:1], true, true},
-		{"off, the only node", roost.RelayOff, all[:1], false, false},
+		{"auto", core.RelayAuto, all, true, false},
+		{"always", core.RelayAlways, all, true, true},
+		{"off", core.RelayOff, all, false, false},
+		{"auto, the only node", core.RelayAuto, all[:1], true, true},
+		{"off, the only node", core.RelayOff, all[:1], false, false},
 	} {
 		c := start(x.use, x.nodes...)
 		well(c, x.nodes...)

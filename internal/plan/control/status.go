@@ -4,14 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 )
 
 // Facts holds the parts of the status that are not live counters. It is immutable and may be shared
 // freely.
 type Facts struct {
-	status     roost.Status
+	status     core.Status
 	pools      []*poolFacts
 	yields     bool // for Loop.Yields
 	reachesAll bool // for Loop.ReachesAllBalancers
@@ -20,9 +20,9 @@ type Facts struct {
 // poolFacts holds the facts of one pool and pointers to its live counters. The slices are in node
 // order.
 type poolFacts struct {
-	status  roost.PoolStatus
-	live    *roost.PoolLive
-	nodes   []*roost.Live
+	status  core.PoolStatus
+	live    *core.PoolLive
+	nodes   []*core.Live
 	removed []bool // removed nodes are shown only while they have requests or connections
 }
 
@@ -37,7 +37,7 @@ func (w *World) updateFacts() {
 	if !changed || w.cfg == nil {
 		return
 	}
-	f := &Facts{status: roost.Status{Cluster: w.cfg.Cluster, Config: w.cfg.Digest.String(), Snapshot: w.seq}}
+	f := &Facts{status: core.Status{Cluster: w.cfg.Cluster, Config: w.cfg.Digest.String(), Snapshot: w.seq}}
 	if w.edits != nil {
 		f.status.Revision = w.edits.Rev
 	}
@@ -49,7 +49,7 @@ func (w *World) updateFacts() {
 	}
 	for i := range w.cfg.Listeners {
 		l := &w.cfg.Listeners[i]
-		f.status.Listeners = append(f.status.Listeners, roost.ListenerStatus{Name: l.Name, Address: l.Address, TLS: l.TLS != nil})
+		f.status.Listeners = append(f.status.Listeners, core.ListenerStatus{Name: l.Name, Address: l.Address, TLS: l.TLS != nil})
 	}
 	for _, p := range w.pools {
 		f.pools = append(f.pools, p.facts)
@@ -61,7 +61,7 @@ func (w *World) updateFacts() {
 // newFacts returns the facts of one pool.
 func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 	t := p.table
-	f := &poolFacts{live: p.live, status: roost.PoolStatus{ID: p.conf.ID, Epoch: t.Epoch.String(), Digest: t.Digest.String(),
+	f := &poolFacts{live: p.live, status: core.PoolStatus{ID: p.conf.ID, Epoch: t.Epoch.String(), Digest: t.Digest.String(),
 		Slots: t.Slots(), Homes: int(t.Policy.Homes), Pins: p.pins, Notes: p.notes, Panic: p.inPanic,
 		ListedHomes: int(overridden.Homes), BeatenPins: overridden.Pins}}
 	f.status.Minority = p.view.Minority
@@ -69,15 +69,15 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 		moves := *p.mover.status
 		moves.Paused, f.status.Moves = p.view.Pace.Paused, &moves
 	}
-	f.status.Nodes = make([]roost.NodeStatus, len(p.nodes))
-	f.nodes, f.removed = make([]*roost.Live, len(p.nodes)), make([]bool, len(p.nodes))
+	f.status.Nodes = make([]core.NodeStatus, len(p.nodes))
+	f.nodes, f.removed = make([]*core.Live, len(p.nodes)), make([]bool, len(p.nodes))
 	for i, n := range p.nodes {
 		v := &p.view.Nodes[i]
-		s := roost.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Zone: n.conf.Zone, Sources: n.sources, Duty: v.Duty.String(), Held: n.hold,
+		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Zone: n.conf.Zone, Sources: n.sources, Duty: v.Duty.String(), Held: n.hold,
 			Verdict: n.health.Verdict.String(), Health: n.health.Verdict.Health(), AdminState: v.Duty.String(),
 			Reason: n.health.Reason, Since: time.Unix(0, n.health.Since).UTC(),
-			Weight: float64(n.conf.Weight) / roost.WeightOne, Effective: float64(v.Weight) / roost.WeightOne, Slots: p.homeSlots[i],
-			ListedWeight: float64(overridden.Weights[n.conf.ID]) / roost.WeightOne}
+			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.Weight) / core.WeightOne, Slots: p.homeSlots[i],
+			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
 		if v.Ports != nil {
 			s.Ports, s.Public = v.Ports.Addrs, v.Ports.Public
 		}
@@ -95,8 +95,8 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 
 // status returns this balancer's view of the cluster. config is the short digest of its own routes
 // and pools.
-func (c *clusterState) status(config string) roost.MembersStatus {
-	s := roost.MembersStatus{Decides: "alone", Majority: c.hasMajority(), Epoch: c.epoch().String(), Members: []roost.MemberStatus{}}
+func (c *clusterState) status(config string) core.MembersStatus {
+	s := core.MembersStatus{Decides: "alone", Majority: c.hasMajority(), Epoch: c.epoch().String(), Members: []core.MemberStatus{}}
 	shared := c.hasStore()
 	switch {
 	case shared:
@@ -126,7 +126,7 @@ func (c *clusterState) status(config string) roost.MembersStatus {
 		if !p.heard && id != id.Name() {
 			continue // a duplicate that has exited or been renamed
 		}
-		m := roost.MemberStatus{ID: id, NameTaken: p.member.NameTaken, Address: p.member.Addr, Roles: p.member.Roles.String(), Version: p.member.Version, Heard: p.heard,
+		m := core.MemberStatus{ID: id, NameTaken: p.member.NameTaken, Address: p.member.Addr, Roles: p.member.Roles.String(), Version: p.member.Version, Heard: p.heard,
 			Since: time.Unix(0, p.since).UTC(), Voter: c.manifest != nil && slices.Contains(c.manifest.Voters, id)}
 		if id == c.self.ID {
 			m.Epoch, m.Config = c.epoch().String(), config
@@ -145,17 +145,17 @@ func (c *clusterState) status(config string) roost.MembersStatus {
 //
 // The caller owns the result, except for these read-only fields, which are shared to avoid copying:
 // a pool's Notes and Moves.Nodes, and a node's Sources, Ports and Held.
-func (f *Facts) Status(now int64) roost.Status {
+func (f *Facts) Status(now int64) core.Status {
 	s := f.status
-	s.Listeners = append([]roost.ListenerStatus{}, s.Listeners...)
-	s.Pools = make([]roost.PoolStatus, len(f.pools))
+	s.Listeners = append([]core.ListenerStatus{}, s.Listeners...)
+	s.Pools = make([]core.PoolStatus, len(f.pools))
 	for i, p := range f.pools {
 		s.Pools[i] = p.withCounters(now)
 	}
 	return s
 }
 
-func (f *poolFacts) withCounters(now int64) roost.PoolStatus {
+func (f *poolFacts) withCounters(now int64) core.PoolStatus {
 	s := f.status
 	s.InFlight, s.Waiting = f.live.InFlight.Load(), f.live.Waiting.Load()
 	s.Spills, s.Retries, s.Panics = f.live.Spills.Load(), f.live.Retries.Load(), f.live.Panics.Load()
@@ -163,7 +163,7 @@ func (f *poolFacts) withCounters(now int64) roost.PoolStatus {
 		moves := *s.Moves
 		moves.Moved, s.Moves = f.live.Moved.Load(), &moves
 	}
-	s.Nodes = make([]roost.NodeStatus, 0, len(f.nodes))
+	s.Nodes = make([]core.NodeStatus, 0, len(f.nodes))
 	for i, l := range f.nodes {
 		n := f.status.Nodes[i]
 		n.InFlight, n.Connections = l.InFlight.Load(), l.Conns.Load()

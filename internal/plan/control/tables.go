@@ -8,14 +8,14 @@ import (
 	"slices"
 	"sync"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
 // plan is the table that this balancer has built for a pool, together with its input.
 type plan struct {
-	intent roost.Intent
-	table  *roost.Table
+	intent core.Intent
+	table  *core.Table
 }
 
 // planTables returns the table that each pool should have. The leader rebuilds a table when its
@@ -24,10 +24,10 @@ type plan struct {
 //
 // The first own pools are from this balancer's configuration, and errors in them are returned.
 // Errors in other balancers' pools are only logged.
-func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own int) (map[roost.PoolID]*plan, error) {
+func (w *World) planTables(now int64, cluster string, pools []core.Pool, own int) (map[core.PoolID]*plan, error) {
 	leads := w.cluster.leads(now)
 	hash := place.HashFor(cluster)
-	plans := make(map[roost.PoolID]*plan, len(pools))
+	plans := make(map[core.PoolID]*plan, len(pools))
 	jobs := make([]tableJob, 0, len(pools))
 	for i := range pools {
 		id := pools[i].ID
@@ -68,7 +68,7 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 
 // tableJob is the planning of one pool's table. Jobs share no mutable state.
 type tableJob struct {
-	conf *roost.Pool
+	conf *core.Pool
 	own  bool // the pool is in this balancer's configuration
 	base tableBase
 	made *plan
@@ -95,15 +95,15 @@ func runJobsInParallel(jobs []tableJob) {
 
 // tableBase holds the inputs to a pool's next table other than the intent.
 type tableBase struct {
-	hash        roost.Hash
-	current     *roost.Table // table in effect; nil if there is none
-	prev        *roost.Table // table to build on
+	hash        core.Hash
+	current     *core.Table // table in effect; nil if there is none
+	prev        *core.Table // table to build on
 	last        plan
 	groups      *mover // has observed prev; nil if there are no groups to keep
 	unconfirmed bool   // a voter has not sent its lists
 }
 
-func (w *World) tableBase(id roost.PoolID, hash roost.Hash) tableBase {
+func (w *World) tableBase(id core.PoolID, hash core.Hash) tableBase {
 	b := tableBase{hash: hash, current: w.cluster.tables[id], unconfirmed: !w.cluster.allVotersListed()}
 	if last := w.plans[id]; last != nil {
 		b.last = *last
@@ -114,7 +114,7 @@ func (w *World) tableBase(id roost.PoolID, hash roost.Hash) tableBase {
 
 // plan builds the next table, for both real changes and previews. On error, only the plan's intent
 // is set.
-func (b *tableBase) plan(ws *place.Workspace, conf *roost.Pool) (*plan, error) {
+func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 	want := conf.Intent
 	if b.current != nil && b.unconfirmed && !conf.Announced {
 		want.Nodes = keepUnconfirmed(b.current, want.Nodes)
@@ -133,16 +133,16 @@ func (b *tableBase) plan(ws *place.Workspace, conf *roost.Pool) (*plan, error) {
 	return &plan{intent: want, table: t}, err
 }
 
-func (b *tableBase) input(id roost.PoolID, want *roost.Intent) place.Input {
+func (b *tableBase) input(id core.PoolID, want *core.Intent) place.Input {
 	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins}
 }
 
 // keepUnconfirmed adds the nodes of the current table that an unreachable balancer may still list.
 // Otherwise their keys would move away, and move back when that balancer returns.
-func keepUnconfirmed(t *roost.Table, nodes []roost.Node) []roost.Node {
+func keepUnconfirmed(t *core.Table, nodes []core.Node) []core.Node {
 	nodes = slices.Clip(nodes)
 	for _, r := range t.Roster {
-		if r.Share == 0 || slices.ContainsFunc(nodes, func(n roost.Node) bool { return n.ID == r.ID }) {
+		if r.Share == 0 || slices.ContainsFunc(nodes, func(n core.Node) bool { return n.ID == r.ID }) {
 			continue
 		}
 		nodes = append(nodes, fromRoster(&r))
@@ -153,7 +153,7 @@ func keepUnconfirmed(t *roost.Table, nodes []roost.Node) []roost.Node {
 // allVotersListed reports whether every voter has sent its lists to this process. After a restart,
 // unreachable voters have not; see keepUnconfirmed.
 func (c *clusterState) allVotersListed() bool {
-	return c.manifest == nil || !slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool {
+	return c.manifest == nil || !slices.ContainsFunc(c.manifest.Voters, func(id core.MemberID) bool {
 		p := c.peers[id]
 		return id != c.self.ID && (p == nil || p.lists == nil || p.listsSaved)
 	})
@@ -161,22 +161,22 @@ func (c *clusterState) allVotersListed() bool {
 
 // sameTable reports whether two intents produce the same table. It may return false for intents
 // that differ only in order.
-func sameTable(a, b *roost.Intent) bool {
-	node := func(a, b roost.Node) bool {
-		open := func(n *roost.Node) bool { return roost.DutyOf(n.Holds) < roost.DutyDraining }
+func sameTable(a, b *core.Intent) bool {
+	node := func(a, b core.Node) bool {
+		open := func(n *core.Node) bool { return core.DutyOf(n.Holds) < core.DutyDraining }
 		return a.ID == b.ID && a.Weight == b.Weight && a.Zone == b.Zone && open(&a) == open(&b)
 	}
-	pin := func(a, b roost.PinIntent) bool {
+	pin := func(a, b core.PinIntent) bool {
 		return a.Key == b.Key && a.Homes == b.Homes && slices.Equal(a.Nodes, b.Nodes)
 	}
 	return a.Policy == b.Policy && slices.EqualFunc(a.Nodes, b.Nodes, node) && slices.EqualFunc(a.Pins, b.Pins, pin)
 }
 
 // fromRoster converts a table's roster entry to a listed node.
-func fromRoster(r *roost.RosterNode) roost.Node {
-	n := roost.Node{ID: r.ID, Weight: r.Share, Zone: r.Zone}
+func fromRoster(r *core.RosterNode) core.Node {
+	n := core.Node{ID: r.ID, Weight: r.Share, Zone: r.Zone}
 	if r.Closed {
-		n.Holds = []roost.Hold{{Kind: roost.Draining}}
+		n.Holds = []core.Hold{{Kind: core.Draining}}
 	}
 	return n
 }
@@ -184,7 +184,7 @@ func fromRoster(r *roost.RosterNode) roost.Node {
 // inForce reports whether the current table reflects a change. It compares only the subject of the
 // change, because other balancers may concurrently change the rest or have different configuration
 // files. It returns true for a pool that this balancer does not have.
-func (w *World) inForce(c roost.Change) bool {
+func (w *World) inForce(c core.Change) bool {
 	p := w.poolOf(c.On())
 	if p == nil {
 		return true
@@ -201,41 +201,41 @@ func (w *World) inForce(c roost.Change) bool {
 	}
 	for _, page := range current.Pages {
 		for _, ex := range page.Exceptions {
-			if ex.Cause != roost.Pin {
+			if ex.Cause != core.Pin {
 				continue
 			}
-			pin := roost.PinIntent{Key: ex.Name}
+			pin := core.PinIntent{Key: ex.Name}
 			for _, ref := range ex.Homes {
 				pin.Nodes = append(pin.Nodes, current.Roster[ref].ID)
 			}
 			in.Pins = append(in.Pins, pin)
 		}
 	}
-	node := func(id roost.NodeID) {
-		in.Nodes = replaceMatching(in.Nodes, want.Nodes, func(n roost.Node) bool { return n.ID == id })
+	node := func(id core.NodeID) {
+		in.Nodes = replaceMatching(in.Nodes, want.Nodes, func(n core.Node) bool { return n.ID == id })
 	}
 	pin := func(key string) {
-		in.Pins = replaceMatching(in.Pins, want.Pins, func(p roost.PinIntent) bool { return p.Key == key })
+		in.Pins = replaceMatching(in.Pins, want.Pins, func(p core.PinIntent) bool { return p.Key == key })
 	}
 	switch c := c.(type) {
-	case roost.AddNode:
+	case core.AddNode:
 		node(c.Node.ID)
-	case roost.RemoveNode:
+	case core.RemoveNode:
 		node(c.Node)
-	case roost.SetWeight:
+	case core.SetWeight:
 		node(c.Node)
-	case roost.SetHold:
-		if m := p.mover; m != nil && c.Hold.Kind == roost.Draining && m.DelaysDrain(c.Node) {
+	case core.SetHold:
+		if m := p.mover; m != nil && c.Hold.Kind == core.Draining && m.DelaysDrain(c.Node) {
 			return true // the table closes the node only after its last group has left
 		}
 		node(c.Node)
-	case roost.LiftHold:
+	case core.LiftHold:
 		node(c.Node)
-	case roost.SetPin:
+	case core.SetPin:
 		pin(c.Pin.Key)
-	case roost.RemovePin:
+	case core.RemovePin:
 		pin(c.Key)
-	case roost.SetHomes:
+	case core.SetHomes:
 		in.Policy.Homes = want.Policy.Homes
 	}
 	t, err := place.Build(current, in)

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 )
 
@@ -83,9 +83,9 @@ type player struct {
 	w      *World
 	now    time.Duration
 	out    strings.Builder
-	edits  *roost.Edits
-	cfg    *roost.Config
-	listed []roost.Listing
+	edits  *core.Edits
+	cfg    *core.Config
+	listed []core.Listing
 	disk   disk
 }
 
@@ -102,12 +102,12 @@ func (s *player) play(directives string) string {
 		case "edit":
 			s.edit(parseChange(s.t, f[1:], s.now))
 		case "list":
-			l := roost.Listing{Source: roost.Source{Kind: f[1]}, Pool: roost.PoolID(f[2])}
+			l := core.Listing{Source: core.Source{Kind: f[1]}, Pool: core.PoolID(f[2])}
 			for _, n := range f[3:] {
 				id, addr, _ := strings.Cut(n, "=")
-				l.Nodes = append(l.Nodes, roost.Node{ID: roost.NodeID(id), Addr: addr, Weight: roost.WeightOne})
+				l.Nodes = append(l.Nodes, core.Node{ID: core.NodeID(id), Addr: addr, Weight: core.WeightOne})
 			}
-			s.listed = append(slices.DeleteFunc(s.listed, func(o roost.Listing) bool { return o.Pool == l.Pool && o.Source == l.Source }), l)
+			s.listed = append(slices.DeleteFunc(s.listed, func(o core.Listing) bool { return o.Pool == l.Pool && o.Source == l.Source }), l)
 			s.step(Listed{l})
 		case "restart":
 			s.w = NewWorld(s.disk.origin(0xe5))
@@ -116,7 +116,7 @@ func (s *player) play(directives string) string {
 				s.step(Edited{s.edits})
 			}
 		case "probe":
-			r := roost.ProbeResult{Pool: roost.PoolID(f[1]), Node: roost.NodeID(f[2]), At: int64(s.now)}
+			r := core.ProbeResult{Pool: core.PoolID(f[1]), Node: core.NodeID(f[2]), At: int64(s.now)}
 			if n := s.node(f[1], f[2]); n != nil {
 				r.Addr = n.conf.Addr
 			}
@@ -197,9 +197,9 @@ func (s *player) step(e Event) {
 }
 
 // edit makes a change as the admin API does.
-func (s *player) edit(c roost.Change) {
+func (s *player) edit(c core.Change) {
 	next, err := intent.Apply(s.cfg, s.edits, s.listed, c)
-	switch ce := (*roost.ChangeError)(nil); {
+	switch ce := (*core.ChangeError)(nil); {
 	case errors.As(err, &ce):
 		s.printf("not changed: %s: %s", ce.Code, ce.Text)
 	case err != nil:
@@ -212,7 +212,7 @@ func (s *player) edit(c roost.Change) {
 	}
 }
 
-func describeListener(v *roost.ListenerView) string {
+func describeListener(v *core.ListenerView) string {
 	if v.Name == "" {
 		return "unused"
 	}
@@ -226,19 +226,19 @@ func describeListener(v *roost.ListenerView) string {
 	return strings.Join(words, " ")
 }
 
-func describe(p *roost.PoolView) string {
+func describe(p *core.PoolView) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %d.%d.%d:", p.ID, p.Table.Epoch.Era, p.Table.Epoch.Term, p.Table.Epoch.Seq)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.Weight, n.Verdict)
-		if n.Duty != roost.Up {
+		if n.Duty != core.Up {
 			fmt.Fprintf(&b, "/%v", n.Duty)
 		}
 		if n.Cut {
 			b.WriteString("/cut")
 		}
-		if p.Liveness.IsDead(roost.NodeRef(i)) {
+		if p.Liveness.IsDead(core.NodeRef(i)) {
 			b.WriteString("/agreed")
 		}
 	}
@@ -248,7 +248,7 @@ func describe(p *roost.PoolView) string {
 
 func (s *player) pool(id string) *pool {
 	for _, p := range append(slices.Clone(s.w.pools), s.w.removedPools...) {
-		if p.conf.ID == roost.PoolID(id) {
+		if p.conf.ID == core.PoolID(id) {
 			return p
 		}
 	}
@@ -257,7 +257,7 @@ func (s *player) pool(id string) *pool {
 
 func (s *player) node(pool, id string) *node {
 	if p := s.pool(pool); p != nil {
-		return p.allNodes[roost.NodeID(id)]
+		return p.allNodes[core.NodeID(id)]
 	}
 	return nil
 }
@@ -265,7 +265,7 @@ func (s *player) node(pool, id string) *node {
 func (s *player) count(pool, id string, fields []string) {
 	p, n := s.pool(pool), s.node(pool, id)
 	if id == "-" {
-		n = &node{live: &roost.Live{}}
+		n = &node{live: &core.Live{}}
 	}
 	if p == nil || n == nil {
 		s.printf("nothing is kept of %s/%s", pool, id)
@@ -351,7 +351,7 @@ func (s *player) status() {
 	}
 }
 
-func describeHeld(h *roost.Held) string {
+func describeHeld(h *core.Held) string {
 	if h == nil {
 		return ""
 	}
@@ -363,10 +363,10 @@ func describeHeld(h *roost.Held) string {
 }
 
 // parseChange reads an edit directive.
-func parseChange(t *testing.T, f []string, now time.Duration) roost.Change {
-	verb, pool, f := f[0], roost.PoolID(f[1]), f[2:]
-	hold := func(kind roost.HoldKind) roost.Change {
-		c := roost.SetHold{Pool: pool, Node: roost.NodeID(f[0]), Hold: roost.Hold{Kind: kind, Since: roost.Stamp{Wall: uint64(now)}}}
+func parseChange(t *testing.T, f []string, now time.Duration) core.Change {
+	verb, pool, f := f[0], core.PoolID(f[1]), f[2:]
+	hold := func(kind core.HoldKind) core.Change {
+		c := core.SetHold{Pool: pool, Node: core.NodeID(f[0]), Hold: core.Hold{Kind: kind, Since: core.Stamp{Wall: uint64(now)}}}
 		for _, word := range f[1:] {
 			c.Force = c.Force || word == "force"
 			if word != "force" {
@@ -381,46 +381,46 @@ func parseChange(t *testing.T, f []string, now time.Duration) roost.Change {
 	}
 	switch verb {
 	case "add":
-		return roost.AddNode{Pool: pool, Node: parseNode(t, f)}
+		return core.AddNode{Pool: pool, Node: parseNode(t, f)}
 	case "remove":
-		return roost.RemoveNode{Pool: pool, Node: roost.NodeID(f[0])}
+		return core.RemoveNode{Pool: pool, Node: core.NodeID(f[0])}
 	case "weight":
-		return roost.SetWeight{Pool: pool, Node: roost.NodeID(f[0]), Weight: uint32(number(t, f[1]))}
+		return core.SetWeight{Pool: pool, Node: core.NodeID(f[0]), Weight: uint32(number(t, f[1]))}
 	case "drain":
-		return hold(roost.Draining)
+		return hold(core.Draining)
 	case "down":
-		return hold(roost.Down)
+		return hold(core.Down)
 	case "undrain":
-		return roost.LiftHold{Pool: pool, Node: roost.NodeID(f[0])}
+		return core.LiftHold{Pool: pool, Node: core.NodeID(f[0])}
 	case "pin":
-		return roost.SetPin{Pool: pool, Pin: parsePin(f)}
+		return core.SetPin{Pool: pool, Pin: parsePin(f)}
 	case "unpin":
-		return roost.RemovePin{Pool: pool, Key: f[0]}
+		return core.RemovePin{Pool: pool, Key: f[0]}
 	case "homes":
-		return roost.SetHomes{Pool: pool, Homes: uint8(number(t, f[0]))}
+		return core.SetHomes{Pool: pool, Homes: uint8(number(t, f[0]))}
 	}
 	t.Fatalf("no change %q", verb)
 	return nil
 }
 
-func parsePin(f []string) roost.PinIntent {
-	pin := roost.PinIntent{Key: f[0]}
+func parsePin(f []string) core.PinIntent {
+	pin := core.PinIntent{Key: f[0]}
 	for _, id := range f[1:] {
-		pin.Nodes = append(pin.Nodes, roost.NodeID(id))
+		pin.Nodes = append(pin.Nodes, core.NodeID(id))
 	}
 	return pin
 }
 
 // parseConfig reads the lines below a configure directive, up to the next directive.
-func parseConfig(t *testing.T, args, lines []string) *roost.Config {
-	cfg := &roost.Config{Cluster: "test"}
+func parseConfig(t *testing.T, args, lines []string) *core.Config {
+	cfg := &core.Config{Cluster: "test"}
 	for _, a := range args {
 		name, value, _ := strings.Cut(a, "=")
 		switch name {
 		case "cluster":
 			cfg.Cluster = value
 		case "digest":
-			cfg.Digest = roost.Digest{byte(number(t, value))}
+			cfg.Digest = core.Digest{byte(number(t, value))}
 		}
 	}
 	for _, line := range lines {
@@ -435,16 +435,16 @@ func parseConfig(t *testing.T, args, lines []string) *roost.Config {
 			p := &cfg.Pools[len(cfg.Pools)-1]
 			p.Intent.Pins = append(p.Intent.Pins, parsePin(f[1:]))
 		case "listener": // NAME ADDRESS [ID]
-			l := roost.Listener{ID: roost.ListenerID(len(cfg.Listeners)), Name: f[1], Address: f[2]}
+			l := core.Listener{ID: core.ListenerID(len(cfg.Listeners)), Name: f[1], Address: f[2]}
 			if len(f) > 3 {
-				l.ID = roost.ListenerID(number(t, f[3]))
+				l.ID = core.ListenerID(number(t, f[3]))
 			}
 			cfg.Listeners = append(cfg.Listeners, l)
 		case "route": // NAME POOL
-			r := &roost.Route{Name: f[1], PoolID: roost.PoolID(f[2])}
+			r := &core.Route{Name: f[1], PoolID: core.PoolID(f[2])}
 			for i := range cfg.Pools {
 				if cfg.Pools[i].ID == r.PoolID {
-					r.Pool = roost.PoolRef(i)
+					r.Pool = core.PoolRef(i)
 				}
 			}
 			l := &cfg.Listeners[len(cfg.Listeners)-1]
@@ -457,9 +457,9 @@ func parseConfig(t *testing.T, args, lines []string) *roost.Config {
 	return cfg
 }
 
-func parsePool(t *testing.T, f []string) roost.Pool {
-	p := roost.Pool{ID: roost.PoolID(f[0]), Intent: roost.Intent{Policy: roost.Policy{Homes: 2, WalkFloor: roost.DefaultWalkFloor}},
-		Health: roost.HealthSettings{Kind: roost.HealthTCP, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 2, Burst: 5,
+func parsePool(t *testing.T, f []string) core.Pool {
+	p := core.Pool{ID: core.PoolID(f[0]), Intent: core.Intent{Policy: core.Policy{Homes: 2, WalkFloor: core.DefaultWalkFloor}},
+		Health: core.HealthSettings{Kind: core.HealthTCP, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 2, Burst: 5,
 			Eject: time.Second}}
 	for _, a := range f[1:] {
 		name, value, _ := strings.Cut(a, "=")
@@ -467,7 +467,7 @@ func parsePool(t *testing.T, f []string) roost.Pool {
 		case "homes":
 			p.Intent.Policy.Homes = uint8(number(t, value))
 		case "health":
-			p.Health.Kind = map[string]roost.HealthKind{"tcp": roost.HealthTCP, "none": roost.HealthNone}[value]
+			p.Health.Kind = map[string]core.HealthKind{"tcp": core.HealthTCP, "none": core.HealthNone}[value]
 		case "fall":
 			p.Health.Fall = number(t, value)
 		case "rise":
@@ -481,19 +481,19 @@ func parsePool(t *testing.T, f []string) roost.Pool {
 	return p
 }
 
-func parseNode(t *testing.T, f []string) roost.Node {
-	n := roost.Node{ID: roost.NodeID(f[0]), Addr: f[1], Weight: roost.WeightOne, Sources: []roost.Source{{Kind: "file"}}}
+func parseNode(t *testing.T, f []string) core.Node {
+	n := core.Node{ID: core.NodeID(f[0]), Addr: f[1], Weight: core.WeightOne, Sources: []core.Source{{Kind: "file"}}}
 	for _, a := range f[2:] {
 		name, value, _ := strings.Cut(a, "=")
 		switch name {
 		case "weight":
 			n.Weight = uint32(number(t, value))
 		case "draining":
-			n.Holds = append(n.Holds, roost.Hold{Kind: roost.Draining, Cause: "operator"})
+			n.Holds = append(n.Holds, core.Hold{Kind: core.Draining, Cause: "operator"})
 		case "sleeps":
 			n.Sleeps = true
 		case "down":
-			n.Holds = append(n.Holds, roost.Hold{Kind: roost.Down, Cause: "operator"})
+			n.Holds = append(n.Holds, core.Hold{Kind: core.Down, Cause: "operator"})
 		default:
 			t.Fatalf("no node setting %q", a)
 		}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"roost"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/moves"
 	"roost/internal/plan/place"
@@ -15,9 +15,9 @@ import (
 )
 
 // Try applies a change to a copy of its pool. Only the copying runs in the loop; the table is built
-// on the caller's goroutine. The error is a *roost.ChangeError, the error of ctx, or ErrEnded. The
+// on the caller's goroutine. The error is a *core.ChangeError, the error of ctx, or ErrEnded. The
 // loop must already have a configuration.
-func (l *Loop) Try(ctx context.Context, c roost.Change) (*preview.Trial, error) {
+func (l *Loop) Try(ctx context.Context, c core.Change) (*preview.Trial, error) {
 	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.now(), c) })
 	if err != nil {
 		return nil, err
@@ -28,25 +28,25 @@ func (l *Loop) Try(ctx context.Context, c roost.Change) (*preview.Trial, error) 
 // fork is a copy of the state needed to try one change. It shares no mutable data with the World.
 type fork struct {
 	now        int64
-	change     roost.Change
+	change     core.Change
 	refusal    error
-	cfg        *roost.Config
-	edits      *roost.Edits
-	sources    []roost.Listing
+	cfg        *core.Config
+	edits      *core.Edits
+	sources    []core.Listing
 	base       tableBase
 	pool       pool
 	groups     moves.Pool
-	remembered func(roost.KeyHash) roost.NodeID // see preview.Trial; only reads the pool's memory
+	remembered func(core.KeyHash) core.NodeID // see preview.Trial; only reads the pool's memory
 
 	leads, foreign, awaitsCensus bool
 }
 
-func (w *World) fork(now int64, c roost.Change) *fork {
+func (w *World) fork(now int64, c core.Change) *fork {
 	id := c.On()
-	f := &fork{now: now, change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &roost.Edits{}), leads: w.cluster.leads(now)}
+	f := &fork{now: now, change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &core.Edits{}), leads: w.cluster.leads(now)}
 	f.cfg, f.sources = w.cluster.addPeerLists(w.cfg, w.listings)
 	f.base = w.tableBase(id, place.HashFor(w.cfg.Cluster))
-	f.pool.allNodes = map[roost.NodeID]*node{}
+	f.pool.allNodes = map[core.NodeID]*node{}
 	p := w.poolOf(id)
 	f.foreign = p == nil
 	if f.foreign {
@@ -54,8 +54,8 @@ func (w *World) fork(now int64, c roost.Change) *fork {
 	}
 	view := p.view
 	if m, ok := choices.Of(&view); ok {
-		f.remembered = func(k roost.KeyHash) roost.NodeID {
-			if c := m.Get(k, now); c.Node != roost.NoNode {
+		f.remembered = func(k core.KeyHash) core.NodeID {
+			if c := m.Get(k, now); c.Node != core.NoNode {
 				return view.Nodes[c.Node].ID
 			}
 			return ""
@@ -81,7 +81,7 @@ func (f *fork) try() (*preview.Trial, error) {
 		return nil, err
 	}
 	if f.base.prev == nil || f.awaitsCensus {
-		return nil, &roost.ChangeError{Code: roost.CodeEnding, Text: fmt.Sprintf("the table of pool %q is not available yet: try again in a moment", f.change.On())}
+		return nil, &core.ChangeError{Code: core.CodeEnding, Text: fmt.Sprintf("the table of pool %q is not available yet: try again in a moment", f.change.On())}
 	}
 	t := &preview.Trial{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign}
 	if m := f.pool.mover; m != nil && f.base.current != nil {
@@ -107,7 +107,7 @@ func (f *fork) try() (*preview.Trial, error) {
 	after := f.merge(next)
 	made, err := f.base.plan(new(place.Workspace), after)
 	if err != nil {
-		return nil, &roost.ChangeError{Code: roost.CodeBadChange, Text: err.Error()}
+		return nil, &core.ChangeError{Code: core.CodeBadChange, Text: err.Error()}
 	}
 	t.After = f.view(after, made.table)
 	return t, nil
@@ -116,9 +116,9 @@ func (f *fork) try() (*preview.Trial, error) {
 // explains reports whether t has the plan's nodes, policy and pins. Comparing digests would not
 // work, because rows depend on earlier tables, and pins that specify a number of homes depend on
 // the rows.
-func (p *plan) explains(t *roost.Table) bool {
+func (p *plan) explains(t *core.Table) bool {
 	_, pins := countSlots(t)
-	differs := func(pin roost.PinIntent) bool {
+	differs := func(pin core.PinIntent) bool {
 		k := t.Hash.Sum([]byte(pin.Key))
 		has, want := t.Exception(k), p.table.Exception(k)
 		return has == nil || len(has.Homes) != len(want.Homes) || pin.Homes == 0 && !slices.Equal(has.Homes, want.Homes)
@@ -128,8 +128,8 @@ func (p *plan) explains(t *roost.Table) bool {
 }
 
 // merge returns the desired state of the pool under the edits e.
-func (f *fork) merge(e *roost.Edits) *roost.Pool {
-	i := slices.IndexFunc(f.cfg.Pools, func(p roost.Pool) bool { return p.ID == f.change.On() })
+func (f *fork) merge(e *core.Edits) *core.Pool {
+	i := slices.IndexFunc(f.cfg.Pools, func(p core.Pool) bool { return p.ID == f.change.On() })
 	one := *f.cfg
 	one.Pools = one.Pools[i : i+1]
 	merged, _ := intent.Merge(&one, e, f.sources, f.now)
@@ -137,8 +137,8 @@ func (f *fork) merge(e *roost.Edits) *roost.Pool {
 }
 
 // view returns the view that requests would see, without live counters.
-func (f *fork) view(conf *roost.Pool, t *roost.Table) roost.PoolView {
-	p, unused := &f.pool, &roost.Live{}
+func (f *fork) view(conf *core.Pool, t *core.Table) core.PoolView {
+	p, unused := &f.pool, &core.Live{}
 	p.configure(conf)
 	p.table = t
 	was := make(map[*node]string, len(p.allNodes))

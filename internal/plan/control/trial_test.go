@@ -9,39 +9,39 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 	"roost/internal/traffic/pick"
 )
 
-func numberedNode(i int) roost.Node {
-	return roost.Node{ID: roost.NodeID(fmt.Sprint("n", i)), Addr: fmt.Sprintf("n%d:80", i), Weight: roost.WeightOne, Sources: []roost.Source{{Kind: "file"}}}
+func numberedNode(i int) core.Node {
+	return core.Node{ID: core.NodeID(fmt.Sprint("n", i)), Addr: fmt.Sprintf("n%d:80", i), Weight: core.WeightOne, Sources: []core.Source{{Kind: "file"}}}
 }
 
-func drainOf(id roost.NodeID) roost.Change {
-	return roost.SetHold{Pool: "fn", Node: id, Hold: roost.Hold{Kind: roost.Draining}}
+func drainOf(id core.NodeID) core.Change {
+	return core.SetHold{Pool: "fn", Node: id, Hold: core.Hold{Kind: core.Draining}}
 }
 
-func randomChange(r *rand.Rand, nodes int) roost.Change {
-	node := func() roost.NodeID { return numberedNode(nodes - r.IntN(min(nodes+1, 4))).ID }
+func randomChange(r *rand.Rand, nodes int) core.Change {
+	node := func() core.NodeID { return numberedNode(nodes - r.IntN(min(nodes+1, 4))).ID }
 	key := fmt.Sprint("key", r.IntN(3))
-	all := []roost.Change{
+	all := []core.Change{
 		drainOf(node()),
-		roost.SetHold{Pool: "fn", Node: node(), Hold: roost.Hold{Kind: roost.Down}, Force: true},
-		roost.LiftHold{Pool: "fn", Node: node()},
-		roost.LiftHold{Pool: "fn", Node: node()},
-		roost.SetWeight{Pool: "fn", Node: node(), Weight: r.Uint32N(8) * 400},
-		roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: key, Nodes: []roost.NodeID{node(), node()}[:1+r.IntN(2)]}},
-		roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: key, Homes: uint8(1 + r.IntN(5))}},
-		roost.RemovePin{Pool: "fn", Key: key},
-		roost.AddNode{Pool: "fn", Node: numberedNode(nodes)},
-		roost.RemoveNode{Pool: "fn", Node: numberedNode(nodes).ID},
-		roost.SetHomes{Pool: "fn", Homes: uint8(r.IntN(4))},
+		core.SetHold{Pool: "fn", Node: node(), Hold: core.Hold{Kind: core.Down}, Force: true},
+		core.LiftHold{Pool: "fn", Node: node()},
+		core.LiftHold{Pool: "fn", Node: node()},
+		core.SetWeight{Pool: "fn", Node: node(), Weight: r.Uint32N(8) * 400},
+		core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: key, Nodes: []core.NodeID{node(), node()}[:1+r.IntN(2)]}},
+		core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: key, Homes: uint8(1 + r.IntN(5))}},
+		core.RemovePin{Pool: "fn", Key: key},
+		core.AddNode{Pool: "fn", Node: numberedNode(nodes)},
+		core.RemoveNode{Pool: "fn", Node: numberedNode(nodes).ID},
+		core.SetHomes{Pool: "fn", Homes: uint8(r.IntN(4))},
 	}
 	return all[r.IntN(len(all))]
 }
 
-func homesIn(p *roost.PoolView, k roost.KeyHash) (ids []roost.NodeID) {
+func homesIn(p *core.PoolView, k core.KeyHash) (ids []core.NodeID) {
 	for _, ref := range p.Table.Homes(p.Liveness, k, nil) {
 		ids = append(ids, p.Nodes[ref].ID)
 	}
@@ -49,12 +49,12 @@ func homesIn(p *roost.PoolView, k roost.KeyHash) (ids []roost.NodeID) {
 }
 
 // servedBy asks the data path.
-func servedBy(p *roost.PoolView, k roost.KeyHash) roost.NodeID {
-	a, refusal := pick.Begin(p, &roost.Key{Hash: k}, &roost.Tried{}, 0, 0)
-	if refusal != roost.NotRefused {
+func servedBy(p *core.PoolView, k core.KeyHash) core.NodeID {
+	a, refusal := pick.Begin(p, &core.Key{Hash: k}, &core.Tried{}, 0, 0)
+	if refusal != core.NotRefused {
 		return ""
 	}
-	if pick.Release(&a); a.Why == roost.WhyPanic {
+	if pick.Release(&a); a.Why == core.WhyPanic {
 		return ""
 	}
 	return a.ID
@@ -65,9 +65,9 @@ func TestPreviewMatchesTheAppliedChange(t *testing.T) {
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		nodes, cfg := []int{1, 3, 5, 12, 64}[seed%5], twoNodes(1) // the 65th doubles the slots
-		cfg.Pools[0].Intent.Policy.Homes = uint8(1 + r.IntN(roost.MaxHomes))
+		cfg.Pools[0].Intent.Policy.Homes = uint8(1 + r.IntN(core.MaxHomes))
 		if seed%3 == 0 {
-			cfg = fleetConfig(roost.Available, "")
+			cfg = fleetConfig(core.Available, "")
 		}
 		cfg.Pools[0].Intent.Nodes = nil
 		for i := range nodes {
@@ -75,7 +75,7 @@ func TestPreviewMatchesTheAppliedChange(t *testing.T) {
 			n.Weight = 500 + r.Uint32N(2000)
 			cfg.Pools[0].Intent.Nodes = append(cfg.Pools[0].Intent.Nodes, n)
 		}
-		c := newTestCluster(t, []roost.MemberID{"lb1", "lb2"}[:1+seed%2]...)
+		c := newTestCluster(t, []core.MemberID{"lb1", "lb2"}[:1+seed%2]...)
 		c.expectErrors = true // all nodes may die
 		c.gossip()
 		c.all(Configured{cfg})
@@ -83,7 +83,7 @@ func TestPreviewMatchesTheAppliedChange(t *testing.T) {
 		c.run(60)
 		for step := range 25 {
 			if n := numberedNode(nodes - r.IntN(min(nodes+1, 5))); r.IntN(3) == 0 {
-				e := Probed{roost.ProbeResult{Pool: "fn", Node: n.ID, Addr: n.Addr, OK: r.IntN(2) == 0}}
+				e := Probed{core.ProbeResult{Pool: "fn", Node: n.ID, Addr: n.Addr, OK: r.IntN(2) == 0}}
 				for _, id := range c.ids()[r.IntN(len(c.ids())):] {
 					c.step(id, e)
 				}
@@ -104,7 +104,7 @@ func TestPreviewMatchesTheAppliedChange(t *testing.T) {
 }
 
 // checkPreview previews a change at any balancer, makes it, and reports whether homes changed.
-func (c *testCluster) checkPreview(r *rand.Rand, change roost.Change) bool {
+func (c *testCluster) checkPreview(r *rand.Rand, change core.Change) bool {
 	t, b := c.t, c.balancers[c.ids()[r.IntN(len(c.ids()))]]
 	trial, err := b.w.fork(c.now, change).try()
 	cfg, sources := b.w.cluster.addPeerLists(b.w.cfg, nil)
@@ -123,21 +123,21 @@ func (c *testCluster) checkPreview(r *rand.Rand, change roost.Change) bool {
 
 	var slots []uint32
 	for slot := range uint32(after.Table.Slots()) {
-		k := roost.KeyHash(uint64(slot)<<(64-after.Table.SlotBits) | r.Uint64()>>after.Table.SlotBits)
-		var x, y [roost.MaxHomes]roost.NodeRef
+		k := core.KeyHash(uint64(slot)<<(64-after.Table.SlotBits) | r.Uint64()>>after.Table.SlotBits)
+		var x, y [core.MaxHomes]core.NodeRef
 		if !slices.Equal(before.Table.Homes(before.Liveness, k, x[:0]), after.Table.Homes(after.Liveness, k, y[:0])) {
 			slots = append(slots, slot)
 		}
 	}
-	var pins []roost.PinMoved
-	keys, moved, to := map[roost.KeyHash]float64{}, 0, map[roost.NodeID]int{}
+	var pins []core.PinMoved
+	keys, moved, to := map[core.KeyHash]float64{}, 0, map[core.NodeID]int{}
 	for i := range 100 {
 		name := fmt.Sprint("key", i)
 		k := after.Table.Hash.Sum([]byte(name))
 		keys[k] = 1
 		pinned := before.Table.Exception(k) != nil || after.Table.Exception(k) != nil
 		if was, is := homesIn(before, k), homesIn(after, k); pinned && !slices.Equal(was, is) {
-			pins = append(pins, roost.PinMoved{Key: name, Before: was, After: is})
+			pins = append(pins, core.PinMoved{Key: name, Before: was, After: is})
 		}
 		if id := servedBy(after, k); id != servedBy(before, k) {
 			moved++
@@ -151,19 +151,19 @@ func (c *testCluster) checkPreview(r *rand.Rand, change roost.Change) bool {
 	if !slices.Equal(got.Slots, slots) || !reflect.DeepEqual(got.Pins, pins) {
 		t.Errorf("named %d slots and %v; changed have %d and %v", len(got.Slots), got.Pins, len(slots), pins)
 	}
-	if got.Moved.Keys != moved || slices.ContainsFunc(got.To, func(n roost.NodeKeys) bool { return n.Keys != to[n.Node] }) {
+	if got.Moved.Keys != moved || slices.ContainsFunc(got.To, func(n core.NodeKeys) bool { return n.Keys != to[n.Node] }) {
 		t.Errorf("%d keys were to go to %v; %d went to %v", got.Moved.Keys, got.To, moved, to)
 	}
 	return len(slots)+len(pins) > 0
 }
 
-func (c *testCluster) preview(id roost.MemberID, change roost.Change, says string) (*roost.Preview, Edited) {
+func (c *testCluster) preview(id core.MemberID, change core.Change, says string) (*core.Preview, Edited) {
 	c.t.Helper()
 	trial, err := c.balancers[id].w.fork(c.now, change).try()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p := trial.Compare(maps.All(map[roost.KeyHash]float64{}))
+	p := trial.Compare(maps.All(map[core.KeyHash]float64{}))
 	if !strings.Contains(strings.Join(p.Lines, " "), says) {
 		c.t.Errorf("%q lacks %q", p.Lines, says)
 	}
@@ -171,14 +171,14 @@ func (c *testCluster) preview(id roost.MemberID, change roost.Change, says strin
 }
 
 func TestAPreviewOfADrainInSteps(t *testing.T) {
-	c, twin := newFleet(t, roost.Available, "lb1"), newFleet(t, roost.Available, "lb1")
+	c, twin := newFleet(t, core.Available, "lb1"), newFleet(t, core.Available, "lb1")
 	p, edit := c.preview("lb1", drainOf("a"), fmt.Sprintf("%03d long connections move group by group", c.moves("lb1").Nodes[0].Connections%1000))
 	if !p.InSteps || len(p.Slots) > 0 || p.Later.Share < 0.45 || p.Later.Share > 0.55 {
 		t.Errorf("%+v", p)
 	}
 	c.all(edit)
 	twin.all(edit)
-	undrain, b := roost.LiftHold{Pool: "fn", Node: "a"}, c.balancers["lb1"]
+	undrain, b := core.LiftHold{Pool: "fn", Node: "a"}, c.balancers["lb1"]
 	first, _ := c.preview("lb1", undrain, "Then a rebalance")
 	table := b.snap.Pools[0].Table
 	c.run(5)
@@ -187,14 +187,14 @@ func TestAPreviewOfADrainInSteps(t *testing.T) {
 		t.Errorf("a step must leave the etag: %s, then %s", first.ETag, again.ETag)
 	}
 	c.now++
-	c.preview("lb1", roost.AddNode{Pool: "fn", Node: numberedNode(1)}, "No other key moves at once.")
+	c.preview("lb1", core.AddNode{Pool: "fn", Node: numberedNode(1)}, "No other key moves at once.")
 	twin.balancers["lb1"].w.pools[0].live.Used.Store(b.w.pools[0].live.Used.Load()) // DeepEqual compares atomic pointers by address
 	if !reflect.DeepEqual(b.w, twin.balancers["lb1"].w) {
 		t.Error("previews have changed the world")
 	}
 	c.all(RebalanceAsked{Pool: "fn", Stop: true})
 	c.preview("lb1", undrain, "groups return in steps")
-	c.preview("lb1", roost.AddNode{Pool: "fn", Node: numberedNode(1)}, "stay until 'roost rebalance start'")
+	c.preview("lb1", core.AddNode{Pool: "fn", Node: numberedNode(1)}, "stay until 'roost rebalance start'")
 }
 
 func TestPreviewReportsItsUncertainty(t *testing.T) {
@@ -204,7 +204,7 @@ func TestPreviewReportsItsUncertainty(t *testing.T) {
 	other.Pools[0].Intent.Policy.Homes = 2
 	c.step("lb1", Configured{twoNodes(1)})
 	c.step("lb2", Configured{other})
-	c.step("lb3", Configured{&roost.Config{Cluster: "test"}})
+	c.step("lb3", Configured{&core.Config{Cluster: "test"}})
 	c.run(60)
 	c.preview("lb2", drainOf("a"), "The outcome may differ")
 	c.preview("lb3", drainOf("a"), "does not serve the pool")
@@ -212,16 +212,16 @@ func TestPreviewReportsItsUncertainty(t *testing.T) {
 
 func BenchmarkPreviewAmong1000Nodes(b *testing.B) {
 	w, now := thousand(b)
-	keys := map[roost.KeyHash]float64{}
+	keys := map[core.KeyHash]float64{}
 	for range 4096 {
-		keys[roost.KeyHash(rand.Uint64())] = 256
+		keys[core.KeyHash(rand.Uint64())] = 256
 	}
 	b.Run("in the loop", func(b *testing.B) {
 		for b.Loop() {
 			w.fork(now, drainOf("n7"))
 		}
 	})
-	for name, c := range map[string]roost.Change{"drain": drainOf("n7"), "weight": roost.SetWeight{Pool: "fn", Node: "n7", Weight: 2000}} {
+	for name, c := range map[string]core.Change{"drain": drainOf("n7"), "weight": core.SetWeight{Pool: "fn", Node: "n7", Weight: 2000}} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				trial, err := w.fork(now, c).try()
@@ -232,7 +232,7 @@ func BenchmarkPreviewAmong1000Nodes(b *testing.B) {
 			}
 		})
 	}
-	cfg := fleetConfig(roost.Available, "")
+	cfg := fleetConfig(core.Available, "")
 	cfg.Pools[0].Intent.Nodes = w.cfg.Pools[0].Intent.Nodes
 	for _, e := range []Event{Configured{cfg}, fleetCensus(), Tick{}} {
 		w.Step(now, e)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/moves"
@@ -29,32 +29,32 @@ const (
 type World struct {
 	startedAt        int64 // time of the first event
 	cluster          clusterState
-	cfg              *roost.Config
-	edits            *roost.Edits                   // nil if none were received
-	listings         []roost.Listing                // one per node source and pool
-	overridden       map[roost.PoolID]intent.Beaten // listed values that edits override, for the status
-	unknownPools     map[roost.MemberID][]roost.PoolID
-	announcers       []roost.Announcer // as last reported
+	cfg              *core.Config
+	edits            *core.Edits                   // nil if none were received
+	listings         []core.Listing                // one per node source and pool
+	overridden       map[core.PoolID]intent.Beaten // listed values that edits override, for the status
+	unknownPools     map[core.MemberID][]core.PoolID
+	announcers       []core.Announcer // as last reported
 	nextDrainEnd     int64
-	listeners        []roost.ListenerView
+	listeners        []core.ListenerView
 	pools            []*pool // in the order of cfg.Pools, so indexed by PoolRef
-	poolsByID        map[roost.PoolID]*pool
+	poolsByID        map[core.PoolID]*pool
 	removedPools     []*pool // no longer configured, but with requests in flight
 	facts            *Facts
 	seq              uint64 // Seq of the last snapshot
 	publishedAt      int64
-	lastSnapshot     *roost.Snapshot
-	plans            map[roost.PoolID]*plan
-	restored         map[roost.Digest]bool // tables of the previous process that are not in use yet
-	reportsPending   bool                  // our node reports need to be sent
+	lastSnapshot     *core.Snapshot
+	plans            map[core.PoolID]*plan
+	restored         map[core.Digest]bool // tables of the previous process that are not in use yet
+	reportsPending   bool                 // our node reports need to be sent
 	reportedAt       int64
-	listsPending     bool           // our lists need to be sent
-	census           []roost.Census // this balancer's long connections
-	censusBy         int64          // when the startup wait for the census ends
-	nextStep         int64          // time of the next step of group moves
-	nextGroups       int64          // earliest time for the next Groups message
-	groupsGap        time.Duration  // current interval between Groups messages
-	historiesPending bool           // a new balancer needs the group histories
+	listsPending     bool          // our lists need to be sent
+	census           []core.Census // this balancer's long connections
+	censusBy         int64         // when the startup wait for the census ends
+	nextStep         int64         // time of the next step of group moves
+	nextGroups       int64         // earliest time for the next Groups message
+	groupsGap        time.Duration // current interval between Groups messages
+	historiesPending bool          // a new balancer needs the group histories
 	loads            loads.Tracker
 	activity         activity
 	actions          []Action // actions of the current step
@@ -66,10 +66,10 @@ const never = math.MaxInt64
 
 // Origin is the initial state of a World.
 type Origin struct {
-	Self       roost.Member    // this process, whose incarnation goes into its epochs; no ID if standalone
-	Store      roost.StoreID   // ID of the shared store; zero if there is none
-	Manifest   *roost.Manifest // the previous process's manifest; nil if there was none
-	Tables     []*roost.Table  // the tables of Manifest
+	Self       core.Member     // this process, whose incarnation goes into its epochs; no ID if standalone
+	Store      core.StoreID    // ID of the shared store; zero if there is none
+	Manifest   *core.Manifest  // the previous process's manifest; nil if there was none
+	Tables     []*core.Table   // the tables of Manifest
 	SavedPeers []SavedPeer     // other members' lists, as the previous process saved them
 	Histories  []moves.History // group histories from the previous process
 	HasSeeds   bool            // the configuration has seeds for finding other balancers
@@ -77,7 +77,7 @@ type Origin struct {
 
 // NewWorld returns a World that has no configuration yet.
 func NewWorld(o Origin) *World {
-	w := &World{cluster: newClusterState(o), nextDrainEnd: never, plans: map[roost.PoolID]*plan{}, restored: map[roost.Digest]bool{}}
+	w := &World{cluster: newClusterState(o), nextDrainEnd: never, plans: map[core.PoolID]*plan{}, restored: map[core.Digest]bool{}}
 	for _, t := range w.cluster.tables {
 		w.restored[t.Digest] = true
 	}
@@ -170,7 +170,7 @@ func (w *World) measureLoads(now int64) {
 func (w *World) publishDue(now int64) {
 	due := false
 	for _, p := range w.busyPools() {
-		if p.conf.Intent.Policy.Owner != roost.Shared || p.table.Policy.Owner != roost.Shared {
+		if p.conf.Intent.Policy.Owner != core.Shared || p.table.Policy.Owner != core.Shared {
 			w.checkPace(now, p)
 		}
 		if p.urgent && now-w.publishedAt >= int64(urgentGap) || p.stale && now-p.viewedAt >= int64(routineGap) {
@@ -207,7 +207,7 @@ func (w *World) updateView(now int64, p *pool) {
 
 // isPublished reports whether the last snapshot matches the current views.
 func (w *World) isPublished() bool {
-	return w.lastSnapshot != nil && slices.EqualFunc(w.pools, w.lastSnapshot.Pools, func(p *pool, v roost.PoolView) bool {
+	return w.lastSnapshot != nil && slices.EqualFunc(w.pools, w.lastSnapshot.Pools, func(p *pool, v core.PoolView) bool {
 		return p.table == v.Table && p.view.Liveness == v.Liveness && p.view.Pace == v.Pace && p.view.Minority == v.Minority && slices.Equal(p.view.Nodes, v.Nodes)
 	})
 }
@@ -216,7 +216,7 @@ func (w *World) isPublished() bool {
 func (w *World) publish(now int64) {
 	w.seq++
 	w.publishedAt = now
-	s := &roost.Snapshot{Seq: w.seq, Config: w.cfg.Digest, Listeners: w.listeners, Pools: make([]roost.PoolView, len(w.pools))}
+	s := &core.Snapshot{Seq: w.seq, Config: w.cfg.Digest, Listeners: w.listeners, Pools: make([]core.PoolView, len(w.pools))}
 	for i, p := range w.pools {
 		s.Pools[i] = p.view
 	}

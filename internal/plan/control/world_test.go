@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/intent"
 )
 
@@ -17,29 +17,29 @@ import (
 type history struct {
 	w         *World
 	now       int64
-	snap      *roost.Snapshot
+	snap      *core.Snapshot
 	facts     *Facts
-	last      map[roost.PoolID]*roost.Table // of each pool, removed pools included
-	open      map[nodeAt]*roost.Live        // where requests are in flight, and the counters they hold
-	published map[*roost.Snapshot]string    // what each snapshot said when it was published
+	last      map[core.PoolID]*core.Table // of each pool, removed pools included
+	open      map[nodeAt]*core.Live       // where requests are in flight, and the counters they hold
+	published map[*core.Snapshot]string   // what each snapshot said when it was published
 
-	cfg    *roost.Config
-	edits  *roost.Edits
-	listed []roost.Listing
+	cfg    *core.Config
+	edits  *core.Edits
+	listed []core.Listing
 	disk   disk
-	wished map[roost.PoolID]string     // what each pool's last table rests on
-	heard  []roost.ListenerView        // by Listeners
-	used   map[roost.ListenerID]string // names of the listeners that this process ever had
+	wished map[core.PoolID]string     // what each pool's last table rests on
+	heard  []core.ListenerView        // by Listeners
+	used   map[core.ListenerID]string // names of the listeners that this process ever had
 }
 
 type nodeAt struct {
-	pool roost.PoolID
-	node roost.NodeID
+	pool core.PoolID
+	node core.NodeID
 }
 
 // step takes an event and checks what every step owes.
 func (l *history) step(t *rapid.T, e Event) (refused error) {
-	published, fresh := 0, map[*roost.Table]bool{}
+	published, fresh := 0, map[*core.Table]bool{}
 	for _, a := range l.w.Step(l.now, e) {
 		switch a := a.(type) {
 		case Listeners:
@@ -89,7 +89,7 @@ func (l *history) step(t *rapid.T, e Event) (refused error) {
 }
 
 // checkSnapshot checks what a snapshot owes by itself and against the one before.
-func (l *history) checkSnapshot(t *rapid.T, s *roost.Snapshot) {
+func (l *history) checkSnapshot(t *rapid.T, s *core.Snapshot) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
 		l.checkPool(t, p)
@@ -118,14 +118,14 @@ func (l *history) checkSnapshot(t *rapid.T, s *roost.Snapshot) {
 }
 
 // checkMerged holds the nodes of a snapshot against configuration, edits and listings.
-func (l *history) checkMerged(t *rapid.T, s *roost.Snapshot) {
+func (l *history) checkMerged(t *rapid.T, s *core.Snapshot) {
 	merged, _ := intent.Merge(l.cfg, l.edits, l.listed, l.now)
 	if len(merged) != len(s.Pools) {
 		t.Fatalf("%d pools of %d", len(s.Pools), len(merged))
 	}
 	for i := range merged {
 		l.wished[merged[i].ID] = wish(&merged[i])
-		listed := map[roost.NodeID]*roost.Node{}
+		listed := map[core.NodeID]*core.Node{}
 		for j := range merged[i].Intent.Nodes {
 			listed[merged[i].Intent.Nodes[j].ID] = &merged[i].Intent.Nodes[j]
 		}
@@ -133,10 +133,10 @@ func (l *history) checkMerged(t *rapid.T, s *roost.Snapshot) {
 		for _, n := range s.Pools[i].Nodes {
 			c := listed[n.ID]
 			switch {
-			case c == nil && (n.Cut || n.Duty != roost.DutyDown || n.Weight != 0):
+			case c == nil && (n.Cut || n.Duty != core.DutyDown || n.Weight != 0):
 				t.Fatalf("pool %s: nobody lists node %s, which is %+v", merged[i].ID, n.ID, n)
 			case c == nil:
-			case n.Addr != c.Addr || n.Duty != roost.DutyOf(c.Holds) || n.Cut != (n.Duty == roost.DutyDown):
+			case n.Addr != c.Addr || n.Duty != core.DutyOf(c.Holds) || n.Cut != (n.Duty == core.DutyDown):
 				t.Fatalf("pool %s: node %s is %+v, and should be %+v", merged[i].ID, n.ID, n, c)
 			default:
 				seen++
@@ -149,17 +149,17 @@ func (l *history) checkMerged(t *rapid.T, s *roost.Snapshot) {
 }
 
 // checkListeners holds the views of listeners against all configurations that this process had.
-func (l *history) checkListeners(t *rapid.T, s *roost.Snapshot) {
+func (l *history) checkListeners(t *rapid.T, s *core.Snapshot) {
 	if len(s.Listeners) != len(l.heard) || len(s.Listeners) > 0 && &s.Listeners[0] != &l.heard[0] {
 		t.Fatalf("published listeners %+v, told were %+v", s.Listeners, l.heard)
 	}
-	configured := map[roost.ListenerID]*roost.Listener{}
+	configured := map[core.ListenerID]*core.Listener{}
 	for i := range l.cfg.Listeners {
 		c := &l.cfg.Listeners[i]
 		configured[c.ID], l.used[c.ID] = c, c.Name
 	}
 	for i := range s.Listeners {
-		v, id := &s.Listeners[i], roost.ListenerID(i)
+		v, id := &s.Listeners[i], core.ListenerID(i)
 		if c := configured[id]; v.Name != l.used[id] || v.Retired != (c == nil && v.Name != "") || c != nil && !slices.Equal(v.Routes, c.Routes) {
 			t.Fatalf("listener %d is %+v, configured %+v", id, v, c)
 		}
@@ -171,17 +171,17 @@ func (l *history) checkListeners(t *rapid.T, s *roost.Snapshot) {
 	}
 }
 
-func (l *history) view(id roost.PoolID) *roost.PoolView {
+func (l *history) view(id core.PoolID) *core.PoolView {
 	if l.snap == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(l.snap.Pools, func(p roost.PoolView) bool { return p.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(l.snap.Pools, func(p core.PoolView) bool { return p.ID == id }); i >= 0 {
 		return &l.snap.Pools[i]
 	}
 	return nil
 }
 
-func (l *history) checkPool(t *rapid.T, p *roost.PoolView) {
+func (l *history) checkPool(t *rapid.T, p *core.PoolView) {
 	if p.Live == nil || p.Liveness == nil || len(p.Nodes) != len(p.Table.Roster) || p.Table.Epoch.IsZero() {
 		t.Fatalf("pool %s: incomplete view", p.ID)
 	}
@@ -192,11 +192,11 @@ func (l *history) checkPool(t *rapid.T, p *roost.PoolView) {
 		switch {
 		case n.ID != r.ID || n.Live == nil:
 			t.Fatalf("pool %s: node %d is %s, in the roster %s", p.ID, i, n.ID, r.ID)
-		case (n.Verdict == roost.Dead || r.Closed || r.Share == 0) != (n.Weight == 0):
+		case (n.Verdict == core.Dead || r.Closed || r.Share == 0) != (n.Weight == 0):
 			t.Fatalf("pool %s: node %s is %v, share %d, closed %v, and has weight %d", p.ID, n.ID, n.Verdict, r.Share, r.Closed, n.Weight)
 		case n.Weight > r.Share:
 			t.Fatalf("pool %s: node %s has weight %d of %d", p.ID, n.ID, n.Weight, r.Share)
-		case p.Liveness.IsDead(roost.NodeRef(i)) && n.Verdict != roost.Dead:
+		case p.Liveness.IsDead(core.NodeRef(i)) && n.Verdict != core.Dead:
 			t.Fatalf("pool %s: node %s is agreed dead and %v", p.ID, n.ID, n.Verdict)
 		}
 		if held := l.open[nodeAt{p.ID, n.ID}]; held != nil && held != n.Live {
@@ -213,7 +213,7 @@ func (l *history) checkPool(t *rapid.T, p *roost.PoolView) {
 }
 
 // checkStatus holds a status against the snapshot that it is of.
-func (l *history) checkStatus(t *rapid.T, s roost.Status) {
+func (l *history) checkStatus(t *rapid.T, s core.Status) {
 	if s.Snapshot != l.snap.Seq || len(s.Pools) != len(l.snap.Pools) {
 		t.Fatalf("status of snapshot %d with %d pools, published is %d with %d", s.Snapshot, len(s.Pools), l.snap.Seq, len(l.snap.Pools))
 	}
@@ -223,15 +223,15 @@ func (l *history) checkStatus(t *rapid.T, s roost.Status) {
 		for _, n := range p.Nodes {
 			slots, effective, inFlight = slots+n.Slots, effective+n.Effective, inFlight+n.InFlight
 		}
-		if len(p.Nodes) > 0 && v.Weight > 0 && slots != v.Table.Slots() || int64(effective*roost.WeightOne+0.5) != int64(v.Weight) || inFlight > p.InFlight ||
-			p.Panic != (v.Takers == 0 && slices.ContainsFunc(v.Table.Roster, func(r roost.RosterNode) bool { return r.Share > 0 && !r.Closed })) {
+		if len(p.Nodes) > 0 && v.Weight > 0 && slots != v.Table.Slots() || int64(effective*core.WeightOne+0.5) != int64(v.Weight) || inFlight > p.InFlight ||
+			p.Panic != (v.Takers == 0 && slices.ContainsFunc(v.Table.Roster, func(r core.RosterNode) bool { return r.Share > 0 && !r.Closed })) {
 			t.Fatalf("status %+v of %+v", p, v)
 		}
 	}
 }
 
 // text is all of a snapshot but what its live counters say.
-func text(s *roost.Snapshot) (lines []string) {
+func text(s *core.Snapshot) (lines []string) {
 	lines = append(lines, fmt.Sprint(s.Seq, s.Config, len(s.Listeners)))
 	for i := range s.Pools {
 		p := &s.Pools[i]
@@ -241,30 +241,30 @@ func text(s *roost.Snapshot) (lines []string) {
 }
 
 // Draws are from small sets, so that names meet again.
-func drawConfig(t *rapid.T) *roost.Config {
-	cfg := &roost.Config{Cluster: "test", Digest: roost.Digest{rapid.Byte().Draw(t, "digest")}}
-	for _, id := range rapid.SliceOfNDistinct(rapid.SampledFrom([]roost.PoolID{"p", "q", "r"}), 0, 3, rapid.ID).Draw(t, "pools") {
-		p := roost.Pool{ID: id, Intent: roost.Intent{Policy: roost.Policy{Homes: rapid.Uint8Range(1, 3).Draw(t, "homes"), WalkFloor: 4}},
-			Health: roost.HealthSettings{Kind: rapid.SampledFrom([]roost.HealthKind{roost.HealthTCP, roost.HealthNone}).Draw(t, "kind"),
+func drawConfig(t *rapid.T) *core.Config {
+	cfg := &core.Config{Cluster: "test", Digest: core.Digest{rapid.Byte().Draw(t, "digest")}}
+	for _, id := range rapid.SliceOfNDistinct(rapid.SampledFrom([]core.PoolID{"p", "q", "r"}), 0, 3, rapid.ID).Draw(t, "pools") {
+		p := core.Pool{ID: id, Intent: core.Intent{Policy: core.Policy{Homes: rapid.Uint8Range(1, 3).Draw(t, "homes"), WalkFloor: 4}},
+			Health: core.HealthSettings{Kind: rapid.SampledFrom([]core.HealthKind{core.HealthTCP, core.HealthNone}).Draw(t, "kind"),
 				Interval: time.Second, Timeout: time.Second, Rise: rapid.IntRange(1, 2).Draw(t, "rise"), Fall: rapid.IntRange(1, 3).Draw(t, "fall"),
 				SlowStart: rapid.SampledFrom([]time.Duration{0, 2 * time.Second}).Draw(t, "slow start"), Burst: rapid.IntRange(0, 3).Draw(t, "burst"), Eject: time.Second}}
 		for _, n := range rapid.SliceOfNDistinct(rapid.SampledFrom(nodeIDs), 0, len(nodeIDs), rapid.ID).Draw(t, "nodes") {
-			node := roost.Node{ID: n, Addr: fmt.Sprintf("%s:%d", n, rapid.IntRange(80, 81).Draw(t, "port")),
+			node := core.Node{ID: n, Addr: fmt.Sprintf("%s:%d", n, rapid.IntRange(80, 81).Draw(t, "port")),
 				Weight: rapid.SampledFrom([]uint32{1, 500, 1000, 3000}).Draw(t, "weight")}
-			if kind := rapid.SampledFrom([]roost.HoldKind{0, 0, 0, roost.Draining, roost.Down}).Draw(t, "hold"); kind != 0 {
-				node.Holds = []roost.Hold{{Kind: kind, Cause: "operator"}}
+			if kind := rapid.SampledFrom([]core.HoldKind{0, 0, 0, core.Draining, core.Down}).Draw(t, "hold"); kind != 0 {
+				node.Holds = []core.Hold{{Kind: kind, Cause: "operator"}}
 			}
 			p.Intent.Nodes = append(p.Intent.Nodes, node)
 		}
 		if len(p.Intent.Nodes) > 0 && rapid.Bool().Draw(t, "pin") {
-			p.Intent.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{p.Intent.Nodes[0].ID}}}
+			p.Intent.Pins = []core.PinIntent{{Key: "k", Nodes: []core.NodeID{p.Intent.Nodes[0].ID}}}
 		}
 		cfg.Pools = append(cfg.Pools, p)
 	}
 	for _, id := range rapid.SliceOfNDistinct(rapid.Uint16Range(0, 3), 0, 3, rapid.ID).Draw(t, "listeners") {
-		l := roost.Listener{ID: roost.ListenerID(id), Name: fmt.Sprint("l", rapid.IntRange(0, 9).Draw(t, "name"))}
+		l := core.Listener{ID: core.ListenerID(id), Name: fmt.Sprint("l", rapid.IntRange(0, 9).Draw(t, "name"))}
 		for i := range cfg.Pools {
-			l.Routes = append(l.Routes, &roost.Route{Pool: roost.PoolRef(i), PoolID: cfg.Pools[i].ID})
+			l.Routes = append(l.Routes, &core.Route{Pool: core.PoolRef(i), PoolID: cfg.Pools[i].ID})
 		}
 		cfg.Listeners = append(cfg.Listeners, l)
 	}
@@ -272,32 +272,32 @@ func drawConfig(t *rapid.T) *roost.Config {
 }
 
 // drawChange draws a change about a node that may be there.
-func (l *history) drawChange(t *rapid.T) roost.Change {
-	pool := rapid.SampledFrom([]roost.PoolID{"p", "q", "r"}).Draw(t, "pool")
+func (l *history) drawChange(t *rapid.T) core.Change {
+	pool := rapid.SampledFrom([]core.PoolID{"p", "q", "r"}).Draw(t, "pool")
 	node := rapid.SampledFrom(nodeIDs).Draw(t, "node")
 	switch rapid.IntRange(0, 7).Draw(t, "change") {
 	case 0:
-		return roost.AddNode{Pool: pool, Node: roost.Node{ID: node, Addr: fmt.Sprintf("%s:%d", node, rapid.IntRange(80, 81).Draw(t, "port")), Weight: roost.WeightOne}}
+		return core.AddNode{Pool: pool, Node: core.Node{ID: node, Addr: fmt.Sprintf("%s:%d", node, rapid.IntRange(80, 81).Draw(t, "port")), Weight: core.WeightOne}}
 	case 1:
-		return roost.RemoveNode{Pool: pool, Node: node}
+		return core.RemoveNode{Pool: pool, Node: node}
 	case 2:
-		return roost.SetWeight{Pool: pool, Node: node, Weight: rapid.Uint32Range(0, 3).Draw(t, "weight") * 500}
+		return core.SetWeight{Pool: pool, Node: node, Weight: rapid.Uint32Range(0, 3).Draw(t, "weight") * 500}
 	case 3, 4:
-		return roost.SetHold{Pool: pool, Node: node, Force: true, Hold: roost.Hold{Kind: roost.Draining, Since: roost.Stamp{Wall: uint64(l.now)},
+		return core.SetHold{Pool: pool, Node: node, Force: true, Hold: core.Hold{Kind: core.Draining, Since: core.Stamp{Wall: uint64(l.now)},
 			Deadline: time.Duration(rapid.IntRange(0, 2000).Draw(t, "deadline")) * time.Millisecond}}
 	case 5:
-		return roost.LiftHold{Pool: pool, Node: node}
+		return core.LiftHold{Pool: pool, Node: node}
 	case 6:
-		return roost.SetPin{Pool: pool, Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{node}}}
+		return core.SetPin{Pool: pool, Pin: core.PinIntent{Key: "k", Nodes: []core.NodeID{node}}}
 	}
-	return roost.SetHomes{Pool: pool, Homes: rapid.Uint8Range(0, 4).Draw(t, "homes")}
+	return core.SetHomes{Pool: pool, Homes: rapid.Uint8Range(0, 4).Draw(t, "homes")}
 }
 
 // restart begins another process, with the edits and tables that were kept.
 func (l *history) restart(t *rapid.T) {
 	l.w = NewWorld(l.disk.origin(1))
 	l.snap, l.facts, l.heard, l.listed = nil, nil, nil, nil
-	l.open, l.used = map[nodeAt]*roost.Live{}, map[roost.ListenerID]string{}
+	l.open, l.used = map[nodeAt]*core.Live{}, map[core.ListenerID]string{}
 	if l.edits != nil {
 		l.step(t, Edited{l.edits})
 	}
@@ -315,19 +315,19 @@ func (l *history) restart(t *rapid.T) {
 }
 
 // wish is what of a pool a table rests on.
-func wish(p *roost.Pool) string {
+func wish(p *core.Pool) string {
 	var nodes []string
 	for _, n := range p.Intent.Nodes {
-		nodes = append(nodes, fmt.Sprint(n.ID, n.Weight, n.Zone, roost.DutyOf(n.Holds) >= roost.DutyDraining))
+		nodes = append(nodes, fmt.Sprint(n.ID, n.Weight, n.Zone, core.DutyOf(n.Holds) >= core.DutyDraining))
 	}
 	slices.Sort(nodes)
 	return fmt.Sprint(nodes, p.Intent.Pins, p.Intent.Policy)
 }
 
-var nodeIDs = []roost.NodeID{"a", "b", "c", "d", "e"}
+var nodeIDs = []core.NodeID{"a", "b", "c", "d", "e"}
 
 // pick draws a node of the snapshot.
-func (l *history) pick(t *rapid.T) (nodeAt, *roost.PoolView, *roost.NodeView) {
+func (l *history) pick(t *rapid.T) (nodeAt, *core.PoolView, *core.NodeView) {
 	if l.snap == nil || len(l.snap.Pools) == 0 {
 		t.Skip("no pool")
 	}
@@ -341,9 +341,9 @@ func (l *history) pick(t *rapid.T) (nodeAt, *roost.PoolView, *roost.NodeView) {
 
 func TestAnyOrderOfEventsKeepsTheInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := &history{w: NewWorld(newOrigin(1)), last: map[roost.PoolID]*roost.Table{}, open: map[nodeAt]*roost.Live{}, published: map[*roost.Snapshot]string{},
-			wished: map[roost.PoolID]string{}, used: map[roost.ListenerID]string{}}
-		pools := map[roost.PoolID]*roost.PoolLive{}
+		l := &history{w: NewWorld(newOrigin(1)), last: map[core.PoolID]*core.Table{}, open: map[nodeAt]*core.Live{}, published: map[*core.Snapshot]string{},
+			wished: map[core.PoolID]string{}, used: map[core.ListenerID]string{}}
+		pools := map[core.PoolID]*core.PoolLive{}
 		t.Repeat(map[string]func(*rapid.T){
 			"configure": func(t *rapid.T) {
 				l.cfg = drawConfig(t)
@@ -365,12 +365,12 @@ func TestAnyOrderOfEventsKeepsTheInvariants(t *testing.T) {
 				}
 			},
 			"list": func(t *rapid.T) {
-				listing := roost.Listing{Pool: rapid.SampledFrom([]roost.PoolID{"p", "q", "r"}).Draw(t, "pool"),
-					Source: roost.Source{Kind: rapid.SampledFrom([]string{"lb_nodes", "agent"}).Draw(t, "source")}}
+				listing := core.Listing{Pool: rapid.SampledFrom([]core.PoolID{"p", "q", "r"}).Draw(t, "pool"),
+					Source: core.Source{Kind: rapid.SampledFrom([]string{"lb_nodes", "agent"}).Draw(t, "source")}}
 				for _, n := range rapid.SliceOfNDistinct(rapid.SampledFrom(nodeIDs), 0, 3, rapid.ID).Draw(t, "nodes") {
-					listing.Nodes = append(listing.Nodes, roost.Node{ID: n, Addr: fmt.Sprintf("%s:%d", n, rapid.IntRange(80, 81).Draw(t, "port")), Weight: roost.WeightOne})
+					listing.Nodes = append(listing.Nodes, core.Node{ID: n, Addr: fmt.Sprintf("%s:%d", n, rapid.IntRange(80, 81).Draw(t, "port")), Weight: core.WeightOne})
 				}
-				l.listed = append(slices.DeleteFunc(slices.Clone(l.listed), func(o roost.Listing) bool { return o.Pool == listing.Pool && o.Source == listing.Source }), listing)
+				l.listed = append(slices.DeleteFunc(slices.Clone(l.listed), func(o core.Listing) bool { return o.Pool == listing.Pool && o.Source == listing.Source }), listing)
 				if err := l.step(t, Listed{listing}); err != nil {
 					t.Fatal(err)
 				}
@@ -382,14 +382,14 @@ func TestAnyOrderOfEventsKeepsTheInvariants(t *testing.T) {
 			"configure badly": func(t *rapid.T) {
 				before := l.snap
 				bad := drawConfig(t)
-				bad.Pools = append(bad.Pools, roost.Pool{ID: "x"}, roost.Pool{ID: "x"})
+				bad.Pools = append(bad.Pools, core.Pool{ID: "x"}, core.Pool{ID: "x"})
 				if err := l.step(t, Configured{bad}); err == nil || l.snap != before {
 					t.Fatalf("a bad configuration gave %v, snapshot changed: %v", err, l.snap != before)
 				}
 			},
 			"probe": func(t *rapid.T) {
 				at, _, n := l.pick(t)
-				l.step(t, Probed{roost.ProbeResult{Pool: at.pool, Node: at.node, Addr: n.Addr, OK: rapid.Bool().Draw(t, "ok"), Reason: "because"}})
+				l.step(t, Probed{core.ProbeResult{Pool: at.pool, Node: at.node, Addr: n.Addr, OK: rapid.Bool().Draw(t, "ok"), Reason: "because"}})
 			},
 			"requests end": func(t *rapid.T) {
 				_, _, n := l.pick(t)
@@ -476,7 +476,7 @@ func TestIdleTickAndProbeDoNotAllocate(t *testing.T) {
 	w := NewWorld(newOrigin(1))
 	now := int64(0)
 	w.Step(now, Configured{twoNodes(1)})
-	var e Event = Probed{roost.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: true}}
+	var e Event = Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: true}}
 	quiet := func() {
 		now += int64(tickEvery)
 		w.Step(now, Tick{})

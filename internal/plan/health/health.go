@@ -13,28 +13,28 @@ import (
 	"fmt"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Node is the health state of one node. The zero value is a node that has not been probed yet. It
 // receives traffic, so that startup need not wait for probes.
 type Node struct {
-	Verdict roost.Verdict
+	Verdict core.Verdict
 	Reason  string // why the node is dead, ailing or on probation; empty if healthy
 	Since   int64  // time of the last verdict change in Unix nanoseconds; 0 if none
 
-	passes, failures int          // consecutive probe results
-	errorsInRow      uint64       // consecutive bad responses
-	failingKeys      roost.KeySet // the keys of those responses
-	ejections        int          // recent ejections, at most maxDoublings
+	passes, failures int         // consecutive probe results
+	errorsInRow      uint64      // consecutive bad responses
+	failingKeys      core.KeySet // the keys of those responses
+	ejections        int         // recent ejections, at most maxDoublings
 	ejectedUntil     int64
 	returnedAt       int64 // when slow start began; 0 if it never did
 
-	served, servedBefore roost.KeySet // keys with good responses in this and the previous servedSpan
-	servedSince          int64        // start of the current span
+	served, servedBefore core.KeySet // keys with good responses in this and the previous servedSpan
+	servedSince          int64       // start of the current span
 
 	reported struct { // state at the last call of changed
-		verdict   roost.Verdict
+		verdict   core.Verdict
 		reduction uint32 // fullFactor minus the factor
 	}
 }
@@ -67,9 +67,9 @@ type Probe struct {
 // Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
-	Failing, Served                   roost.KeySet // keys of the Broken or Errors requests, and of the Good ones
-	Others                            roost.KeySet // keys with recent good responses from any node in the pool
-	LastReason                        string       // cause of a failure, for operators; may be empty
+	Failing, Served                   core.KeySet // keys of the Broken or Errors requests, and of the Good ones
+	Others                            core.KeySet // keys with recent good responses from any node in the pool
+	LastReason                        string      // cause of a failure, for operators; may be empty
 }
 
 // Probed records a probe result and reports whether the verdict or the factor changed.
@@ -78,26 +78,26 @@ type Passive struct {
 // failure makes the node ailing, which only halves its share. cfg.Fall consecutive failures make it
 // dead, and one success makes an ailing node healthy again. A dead node recovers, with slow start,
 // after cfg.Rise consecutive successes once its ejection has ended.
-func (n *Node) Probed(cfg *roost.HealthSettings, now int64, p Probe) (changed bool) {
+func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed bool) {
 	if p.OK {
 		n.passes, n.failures = n.passes+1, 0
 		switch n.Verdict {
-		case roost.Unproven, roost.Ailing:
-			n.setVerdict(roost.Well, "", now)
-		case roost.Dead:
+		case core.Unproven, core.Ailing:
+			n.setVerdict(core.Well, "", now)
+		case core.Dead:
 			n.endEjection(cfg, now)
 		}
 		return n.changed(cfg, now)
 	}
 	n.passes, n.failures = 0, n.failures+1
 	switch {
-	case n.Verdict == roost.Dead && now < n.ejectedUntil: // keep the ejection's more specific reason
-	case n.Verdict == roost.Dead:
+	case n.Verdict == core.Dead && now < n.ejectedUntil: // keep the ejection's more specific reason
+	case n.Verdict == core.Dead:
 		n.Reason = p.Reason
-	case n.Verdict == roost.Unproven || n.failures >= cfg.Fall:
-		n.setVerdict(roost.Dead, p.Reason, now)
+	case n.Verdict == core.Unproven || n.failures >= cfg.Fall:
+		n.setVerdict(core.Dead, p.Reason, now)
 	default:
-		n.setVerdict(roost.Ailing, p.Reason, now)
+		n.setVerdict(core.Ailing, p.Reason, now)
 	}
 	return n.changed(cfg, now)
 }
@@ -110,8 +110,8 @@ func (n *Node) Probed(cfg *roost.HealthSettings, now int64, p Probe) (changed bo
 // (see isAtFault). Outcomes within one call are unordered, so errors count as consecutive only
 // across calls without a good response. A node that fails every request is ejected within a call or
 // two.
-func (n *Node) RequestsEnded(cfg *roost.HealthSettings, now int64, p Passive) (changed bool) {
-	if n.Verdict == roost.Dead {
+func (n *Node) RequestsEnded(cfg *core.HealthSettings, now int64, p Passive) (changed bool) {
+	if n.Verdict == core.Dead {
 		return false // late requests, or those tried in panic, must not extend the ejection
 	}
 	n.errorsInRow += p.Broken + p.Errors
@@ -122,11 +122,11 @@ func (n *Node) RequestsEnded(cfg *roost.HealthSettings, now int64, p Passive) (c
 	}
 	switch {
 	case p.ConnectFail > 0:
-		n.eject(cfg, now, cfg.Kind != roost.HealthNone, reason(p, "a connection failed"))
+		n.eject(cfg, now, cfg.Kind != core.HealthNone, reason(p, "a connection failed"))
 	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && n.isAtFault(cfg.Burst, p.Others):
 		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
-	case cfg.Kind == roost.HealthNone && p.Good > 0:
-		n.setVerdict(roost.Well, "", now) // without probes, this is the best evidence
+	case cfg.Kind == core.HealthNone && p.Good > 0:
+		n.setVerdict(core.Well, "", now) // without probes, this is the best evidence
 	}
 	return n.changed(cfg, now)
 }
@@ -140,7 +140,7 @@ func (n *Node) RequestsEnded(cfg *roost.HealthSettings, now int64, p Passive) (c
 // whole site uses one key. Ejection then moves no other key, and the site may work elsewhere. If
 // one of many functions fails, the function is the likelier cause, and probes still detect a broken
 // node.
-func (n *Node) isAtFault(burst int, others roost.KeySet) bool {
+func (n *Node) isAtFault(burst int, others core.KeySet) bool {
 	failing := n.failingKeys.Len()
 	if failing <= 1 {
 		return (others|n.Served())&^n.failingKeys == 0
@@ -149,7 +149,7 @@ func (n *Node) isAtFault(burst int, others roost.KeySet) bool {
 }
 
 // Served returns the keys for which the node has recently returned good responses.
-func (n *Node) Served() roost.KeySet { return n.served | n.servedBefore }
+func (n *Node) Served() core.KeySet { return n.served | n.servedBefore }
 
 func reason(p Passive, what string) string {
 	if p.LastReason == "" {
@@ -162,7 +162,7 @@ func reason(p Passive, what string) string {
 // is set, probes can detect recovery, and the first ejection lasts only until they do. One refused
 // connection, caused by a restart or a briefly full backlog, must not displace the node's keys for
 // long.
-func (n *Node) eject(cfg *roost.HealthSettings, now int64, probed bool, reason string) {
+func (n *Node) eject(cfg *core.HealthSettings, now int64, probed bool, reason string) {
 	doublings := n.ejections
 	if probed {
 		doublings--
@@ -173,17 +173,17 @@ func (n *Node) eject(cfg *roost.HealthSettings, now int64, probed bool, reason s
 	}
 	n.ejections = min(n.ejections+1, maxDoublings)
 	n.passes = 0 // earlier successes no longer count
-	n.setVerdict(roost.Dead, reason, now)
+	n.setVerdict(core.Dead, reason, now)
 }
 
 // Tick ends expired ejections and advances slow start. It reports whether the verdict or the factor
 // changed.
-func (n *Node) Tick(cfg *roost.HealthSettings, now int64) (changed bool) {
+func (n *Node) Tick(cfg *core.HealthSettings, now int64) (changed bool) {
 	if now-n.servedSince >= int64(servedSpan) {
 		n.served, n.servedBefore, n.servedSince = 0, n.served, now
 	}
 	switch {
-	case n.Verdict == roost.Dead:
+	case n.Verdict == core.Dead:
 		n.endEjection(cfg, now)
 	case n.ejections > 0 && now-n.returnedAt >= backoffResetPeriods*int64(cfg.Eject):
 		n.ejections = 0
@@ -193,23 +193,23 @@ func (n *Node) Tick(cfg *roost.HealthSettings, now int64) (changed bool) {
 
 // endEjection returns a dead node to service once its ejection has ended and enough probes have
 // succeeded. A node without probes returns on probation.
-func (n *Node) endEjection(cfg *roost.HealthSettings, now int64) {
+func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	if now < n.ejectedUntil {
 		return
 	}
 	n.ejectedUntil = 0
 	switch {
 	case n.passes >= max(1, cfg.Rise):
-		n.setVerdict(roost.Well, "", now)
-	case cfg.Kind == roost.HealthNone:
-		n.setVerdict(roost.Unproven, "on probation after: "+n.Reason, now)
+		n.setVerdict(core.Well, "", now)
+	case cfg.Kind == core.HealthNone:
+		n.setVerdict(core.Unproven, "on probation after: "+n.Reason, now)
 	default:
 		return
 	}
 	n.errorsInRow, n.failingKeys, n.returnedAt = 0, 0, now
 }
 
-func (n *Node) setVerdict(v roost.Verdict, reason string, now int64) {
+func (n *Node) setVerdict(v core.Verdict, reason string, now int64) {
 	if n.Verdict != v {
 		n.Verdict, n.Since = v, now
 	}
@@ -218,12 +218,12 @@ func (n *Node) setVerdict(v roost.Verdict, reason string, now int64) {
 
 // Factor returns the fraction of its planned share that the node should receive, in thousandths:
 // none when dead, half when ailing, and from a tenth to all of it during slow start.
-func (n *Node) Factor(cfg *roost.HealthSettings, now int64) uint32 {
+func (n *Node) Factor(cfg *core.HealthSettings, now int64) uint32 {
 	f := uint32(fullFactor)
 	switch n.Verdict {
-	case roost.Dead:
+	case core.Dead:
 		return 0
-	case roost.Ailing:
+	case core.Ailing:
 		f = ailingFactor
 	}
 	if age := now - n.returnedAt; n.returnedAt != 0 && age < int64(cfg.SlowStart) {
@@ -234,7 +234,7 @@ func (n *Node) Factor(cfg *roost.HealthSettings, now int64) uint32 {
 }
 
 // changed reports whether the verdict or the factor has changed since the last call.
-func (n *Node) changed(cfg *roost.HealthSettings, now int64) bool {
+func (n *Node) changed(cfg *core.HealthSettings, now int64) bool {
 	before := n.reported
 	n.reported.verdict, n.reported.reduction = n.Verdict, fullFactor-n.Factor(cfg, now)
 	return n.reported != before
@@ -243,5 +243,5 @@ func (n *Node) changed(cfg *roost.HealthSettings, now int64) bool {
 // Steady reports whether the node takes its full share, and did so at the last update. Time alone
 // then changes neither its verdict nor its factor.
 func (n *Node) Steady() bool {
-	return (n.Verdict == roost.Well || n.Verdict == roost.Unproven) && n.reported.verdict == n.Verdict && n.reported.reduction == 0
+	return (n.Verdict == core.Well || n.Verdict == core.Unproven) && n.reported.verdict == n.Verdict && n.reported.reduction == 0
 }

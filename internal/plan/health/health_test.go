@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/health"
 )
 
@@ -56,7 +56,7 @@ func TestTranscripts(t *testing.T) {
 
 func replay(text string) (string, error) {
 	var out strings.Builder
-	var cfg roost.HealthSettings
+	var cfg core.HealthSettings
 	var n health.Node
 	for i, line := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
 		line, _, _ = strings.Cut(line, "|")
@@ -82,14 +82,14 @@ func replay(text string) (string, error) {
 	return out.String(), nil
 }
 
-func config(words []string) (cfg roost.HealthSettings, err error) {
+func config(words []string) (cfg core.HealthSettings, err error) {
 	for _, w := range words {
 		name, value, _ := strings.Cut(w, "=")
 		d, _ := time.ParseDuration(value)
 		num, _ := strconv.Atoi(value)
 		switch name {
 		case "kind":
-			cfg.Kind = roost.HealthKind(slices.Index([]string{"tcp", "http", "none"}, value))
+			cfg.Kind = core.HealthKind(slices.Index([]string{"tcp", "http", "none"}, value))
 		case "rise":
 			cfg.Rise = num
 		case "fall":
@@ -107,7 +107,7 @@ func config(words []string) (cfg roost.HealthSettings, err error) {
 	return cfg, nil
 }
 
-func event(n *health.Node, cfg *roost.HealthSettings, line string) (string, error) {
+func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error) {
 	line, quoted, _ := strings.Cut(line, `"`)
 	reason := strings.TrimSuffix(quoted, `"`)
 	words := strings.Fields(line)
@@ -128,9 +128,9 @@ func event(n *health.Node, cfg *roost.HealthSettings, line string) (string, erro
 		p := health.Passive{LastReason: reason}
 		for _, w := range words[2:] {
 			name, value, _ := strings.Cut(w, "=")
-			if set := map[string]*roost.KeySet{"failing": &p.Failing, "served": &p.Served, "others": &p.Others}[name]; set != nil {
+			if set := map[string]*core.KeySet{"failing": &p.Failing, "served": &p.Served, "others": &p.Others}[name]; set != nil {
 				for _, letter := range value { // each is a key
-					*set |= roost.KeySetOf(roost.KeyHash(letter))
+					*set |= core.KeySetOf(core.KeyHash(letter))
 				}
 				continue
 			}
@@ -170,8 +170,8 @@ const start = 1_790_000_000_000_000_000
 func TestRandomEventsKeepInvariants(t *testing.T) {
 	for seed := range uint64(3000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		cfg := roost.HealthSettings{
-			Kind: roost.HealthKind(rnd.IntN(3)), Rise: rnd.IntN(4), Fall: rnd.IntN(4), Burst: rnd.IntN(4),
+		cfg := core.HealthSettings{
+			Kind: core.HealthKind(rnd.IntN(3)), Rise: rnd.IntN(4), Fall: rnd.IntN(4), Burst: rnd.IntN(4),
 			SlowStart: time.Duration(rnd.IntN(3)) * 7 * time.Second, Eject: time.Duration(rnd.IntN(3)) * 5 * time.Second,
 		}
 		var n health.Node
@@ -185,7 +185,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			var changed, cause, probed, passed bool
 			switch rnd.IntN(5) {
 			case 0, 1:
-				if cfg.Kind == roost.HealthNone {
+				if cfg.Kind == core.HealthNone {
 					continue
 				}
 				probed, passed = true, rnd.IntN(3) > 0
@@ -194,7 +194,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 				} else {
 					passes, fails = 0, fails+1
 				}
-				cause = !passed && (before == roost.Unproven || fails >= cfg.Fall)
+				cause = !passed && (before == core.Unproven || fails >= cfg.Fall)
 				changed = n.Probed(&cfg, now, health.Probe{OK: passed, Reason: "probe"})
 			case 2:
 				p := health.Passive{ConnectFail: uint64(max(0, rnd.IntN(8)-6)), Broken: uint64(rnd.IntN(2)), Errors: uint64(rnd.IntN(2)), Good: uint64(rnd.IntN(2))}
@@ -208,25 +208,25 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			}
 			factor := n.Factor(&cfg, now)
 			switch {
-			case before != roost.Dead && (n.Verdict == roost.Dead) != cause:
+			case before != core.Dead && (n.Verdict == core.Dead) != cause:
 				t.Fatalf("seed %d: %v became %v, cause %v", seed, before, n.Verdict, cause)
-			case n.Verdict == roost.Dead && (factor != 0 || n.Reason == ""):
+			case n.Verdict == core.Dead && (factor != 0 || n.Reason == ""):
 				t.Fatalf("seed %d: dead with factor %d, reason %q", seed, factor, n.Reason)
-			case n.Verdict != roost.Dead && (factor < 100 || factor > 1000):
+			case n.Verdict != core.Dead && (factor < 100 || factor > 1000):
 				t.Fatalf("seed %d: %v with factor %d", seed, n.Verdict, factor)
-			case n.Verdict == roost.Well && n.Reason != "":
+			case n.Verdict == core.Well && n.Reason != "":
 				t.Fatalf("seed %d: well, but %q", seed, n.Reason)
-			case n.Verdict == roost.Ailing && !(probed && !passed) && before != roost.Ailing:
+			case n.Verdict == core.Ailing && !(probed && !passed) && before != core.Ailing:
 				t.Fatalf("seed %d: ailing from %v without a failed probe", seed, before)
-			case before == roost.Dead && n.Verdict != roost.Dead && cfg.Kind != roost.HealthNone && passes < cfg.Rise:
+			case before == core.Dead && n.Verdict != core.Dead && cfg.Kind != core.HealthNone && passes < cfg.Rise:
 				t.Fatalf("seed %d: back after %d good probes, rise is %d", seed, passes, cfg.Rise)
 			case changed != (n.Verdict != lastVerdict || factor != lastFactor):
 				t.Fatalf("seed %d: changed is %v: %v %d, before %v %d", seed, changed, n.Verdict, factor, lastVerdict, lastFactor)
 			}
-			if before == roost.Dead && n.Verdict != roost.Dead {
+			if before == core.Dead && n.Verdict != core.Dead {
 				row = 0
 			}
-			if before != roost.Dead && n.Verdict == roost.Dead && !probed {
+			if before != core.Dead && n.Verdict == core.Dead && !probed {
 				passes = 0
 			}
 			lastVerdict, lastFactor = n.Verdict, factor
@@ -236,7 +236,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 		end := now + 32*int64(cfg.Eject) + int64(cfg.SlowStart) + int64(10*time.Second)
 		for ; now < end; now += int64(time.Second) {
 			n.Tick(&cfg, now)
-			if cfg.Kind != roost.HealthNone {
+			if cfg.Kind != core.HealthNone {
 				n.Probed(&cfg, now, health.Probe{OK: true})
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -29,16 +29,16 @@ const causeOperator = "operator"
 
 // Apply applies one change to the edits e, which it does not modify and which may be nil. It
 // returns e itself if nothing changes. Otherwise it returns new edits with the next Rev that share
-// their unchanged parts with e. The error is a *roost.ChangeError. Merge applies every change that
+// their unchanged parts with e. The error is a *core.ChangeError. Merge applies every change that
 // Apply accepts.
-func Apply(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, c roost.Change) (*roost.Edits, error) {
+func Apply(cfg *core.Config, e *core.Edits, listed []core.Listing, c core.Change) (*core.Edits, error) {
 	id := c.On()
-	i := slices.IndexFunc(cfg.Pools, func(p roost.Pool) bool { return p.ID == id })
+	i := slices.IndexFunc(cfg.Pools, func(p core.Pool) bool { return p.ID == id })
 	if i < 0 {
-		return nil, refuse(roost.CodeNoPool, "there is no pool %s; to see them: roost pools ls", quoted(string(id)))
+		return nil, refuse(core.CodeNoPool, "there is no pool %s; to see them: roost pools ls", quoted(string(id)))
 	}
 	before := editsOf(e, id)
-	listed = slices.DeleteFunc(slices.Clone(listed), func(l roost.Listing) bool { return l.Pool != id })
+	listed = slices.DeleteFunc(slices.Clone(listed), func(l core.Listing) bool { return l.Pool != id })
 	a := applier{merger: merge(&cfg.Pools[i], before, listed, 0), conf: &cfg.Pools[i], edits: before, listed: listed}
 	if len(cfg.Pools) > 1 {
 		a.flag = " --pool " + string(id)
@@ -50,16 +50,16 @@ func Apply(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, c roost.Ch
 	case !changed:
 		return e, nil
 	case countEdits(a.edits) > countEdits(before) && countAllEdits(e) >= MaxEdits:
-		return nil, refuse(roost.CodeBadChange, "there are %d changes already, which is the limit; undo some, or write them into the configuration", MaxEdits)
+		return nil, refuse(core.CodeBadChange, "there are %d changes already, which is the limit; undo some, or write them into the configuration", MaxEdits)
 	}
-	next := &roost.Edits{}
+	next := &core.Edits{}
 	if e != nil {
 		*next = *e
 	}
 	next.Rev++
 	next.Pools = maps.Clone(next.Pools)
 	if next.Pools == nil {
-		next.Pools = map[roost.PoolID]roost.PoolEdits{}
+		next.Pools = map[core.PoolID]core.PoolEdits{}
 	}
 	next.Pools[id] = a.edits
 	if isEmpty(a.edits) {
@@ -68,7 +68,7 @@ func Apply(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, c roost.Ch
 	return next, nil
 }
 
-func countAllEdits(e *roost.Edits) (n int) {
+func countAllEdits(e *core.Edits) (n int) {
 	if e != nil {
 		for _, p := range e.Pools {
 			n += countEdits(p)
@@ -77,54 +77,54 @@ func countAllEdits(e *roost.Edits) (n int) {
 	return n
 }
 
-func refuse(code, format string, args ...any) *roost.ChangeError {
-	return &roost.ChangeError{Code: code, Text: fmt.Sprintf(format, args...)}
+func refuse(code, format string, args ...any) *core.ChangeError {
+	return &core.ChangeError{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
 // applier applies one change to the edits of one pool.
 type applier struct {
 	merger // the merged pool before the change
-	conf   *roost.Pool
-	listed []roost.Listing // the listings for this pool
-	edits  roost.PoolEdits // shared with the previous edits, so copy before writing
-	flag   string          // --pool flag for the commands suggested in errors
+	conf   *core.Pool
+	listed []core.Listing // the listings for this pool
+	edits  core.PoolEdits // shared with the previous edits, so copy before writing
+	flag   string         // --pool flag for the commands suggested in errors
 }
 
-func (a *applier) apply(c roost.Change) (changed bool, err error) {
+func (a *applier) apply(c core.Change) (changed bool, err error) {
 	switch c := c.(type) {
-	case roost.AddNode:
+	case core.AddNode:
 		return a.addNode(c.Node)
-	case roost.RemoveNode:
+	case core.RemoveNode:
 		return a.removeNode(c.Node)
-	case roost.SetWeight:
+	case core.SetWeight:
 		return a.setWeight(c.Node, c.Weight)
-	case roost.SetHold:
+	case core.SetHold:
 		return a.setHold(c.Node, c.Hold, c.Force)
-	case roost.LiftHold:
+	case core.LiftHold:
 		return a.liftHold(c.Node)
-	case roost.SetPin:
+	case core.SetPin:
 		return a.setPin(c.Pin)
-	case roost.RemovePin:
+	case core.RemovePin:
 		return a.removePin(c.Key)
-	case roost.SetHomes:
+	case core.SetHomes:
 		return a.setHomes(c.Homes)
 	}
 	return false, nil
 }
 
-func (a *applier) noNode(id roost.NodeID) error {
-	return refuse(roost.CodeNoNode, "pool %s has no node %s; to see them: roost nodes ls%s", quoted(string(a.pool.ID)), quoted(string(id)), a.flag)
+func (a *applier) noNode(id core.NodeID) error {
+	return refuse(core.CodeNoNode, "pool %s has no node %s; to see them: roost nodes ls%s", quoted(string(a.pool.ID)), quoted(string(id)), a.flag)
 }
 
-func (a *applier) addNode(n roost.Node) (bool, error) {
+func (a *applier) addNode(n core.Node) (bool, error) {
 	if a.pool.Announced {
-		return false, refuse(roost.CodeBadChange, "pool %s is an announced service: only its agents can add nodes", quoted(string(a.pool.ID)))
+		return false, refuse(core.CodeBadChange, "pool %s is an announced service: only its agents can add nodes", quoted(string(a.pool.ID)))
 	}
 	n.Sources, n.Holds, n.Ports = nil, nil, addPorts(nil, n.Ports)
 	n.Public = strings.ToLower(strings.Trim(n.Public, "[]"))
 	completeAddress(&n, &a.pool)
 	if why := cmp.Or(nodeProblem(&n, a.pool.Settings.AllowLinkLocal), missingPort(&n, &a.pool)); why != "" {
-		return false, refuse(roost.CodeBadChange, "node %s cannot be added: %s", quoted(string(n.ID)), why)
+		return false, refuse(core.CodeBadChange, "node %s cannot be added: %s", quoted(string(n.ID)), why)
 	}
 	mine, found := findNode(a.edits.Nodes, n.ID)
 	switch {
@@ -141,52 +141,52 @@ func (a *applier) addNode(n roost.Node) (bool, error) {
 		}
 		return false, a.nodeExists(have, &n, sourceName(have))
 	}
-	if i := slices.IndexFunc(a.pool.Intent.Nodes, func(o roost.Node) bool { return o.Addr == n.Addr }); i >= 0 {
-		return false, refuse(roost.CodeNodeExists, "address %s is already used by node %s of pool %s; a node can have only one name", n.Addr,
+	if i := slices.IndexFunc(a.pool.Intent.Nodes, func(o core.Node) bool { return o.Addr == n.Addr }); i >= 0 {
+		return false, refuse(core.CodeNodeExists, "address %s is already used by node %s of pool %s; a node can have only one name", n.Addr,
 			quoted(string(a.pool.Intent.Nodes[i].ID)), quoted(string(a.pool.ID)))
 	}
-	if len(a.pool.Intent.Nodes) >= roost.MaxNodes || len(a.edits.Nodes) >= roost.MaxNodes {
-		return false, refuse(roost.CodeBadChange, "pool %s has %d nodes, which is the limit; make another pool", quoted(string(a.pool.ID)), roost.MaxNodes)
+	if len(a.pool.Intent.Nodes) >= core.MaxNodes || len(a.edits.Nodes) >= core.MaxNodes {
+		return false, refuse(core.CodeBadChange, "pool %s has %d nodes, which is the limit; make another pool", quoted(string(a.pool.ID)), core.MaxNodes)
 	}
 	a.edits.Nodes = slices.Insert(slices.Clone(a.edits.Nodes), mine, n)
 	return true, nil
 }
 
 // sameNode reports whether two nodes have the same settings.
-func sameNode(a, b *roost.Node) bool {
+func sameNode(a, b *core.Node) bool {
 	return a.ID == b.ID && a.Addr == b.Addr && a.Weight == b.Weight && a.Zone == b.Zone && a.Host == b.Host && a.Sleeps == b.Sleeps &&
 		a.Public == b.Public && maps.Equal(a.Ports, b.Ports)
 }
 
 // nodeExists returns the error for adding a node that already exists with different settings.
-func (a *applier) nodeExists(have, requested *roost.Node, who string) error {
+func (a *applier) nodeExists(have, requested *core.Node, who string) error {
 	id := quoted(string(have.ID))
 	switch {
 	case have.Addr != requested.Addr:
-		return refuse(roost.CodeNodeExists, "node %s already exists at %s, listed by %s; use another name, or remove the existing node first", id, have.Addr, who)
+		return refuse(core.CodeNodeExists, "node %s already exists at %s, listed by %s; use another name, or remove the existing node first", id, have.Addr, who)
 	case have.Weight != requested.Weight:
-		return refuse(roost.CodeNodeExists, "node %s already exists with another weight, listed by %s; to change the weight: roost nodes weight%s %s WEIGHT", id, who, a.flag, have.ID)
+		return refuse(core.CodeNodeExists, "node %s already exists with another weight, listed by %s; to change the weight: roost nodes weight%s %s WEIGHT", id, who, a.flag, have.ID)
 	}
-	return refuse(roost.CodeNodeExists, "node %s already exists with other properties, listed by %s; remove the existing node first", id, who)
+	return refuse(core.CodeNodeExists, "node %s already exists with other properties, listed by %s; remove the existing node first", id, who)
 }
 
 // findNode returns the index of a node in a sorted slice, or its insertion point, and whether it
 // was found.
-func findNode(nodes []roost.Node, id roost.NodeID) (int, bool) {
-	return slices.BinarySearchFunc(nodes, id, func(n roost.Node, id roost.NodeID) int { return cmp.Compare(n.ID, id) })
+func findNode(nodes []core.Node, id core.NodeID) (int, bool) {
+	return slices.BinarySearchFunc(nodes, id, func(n core.Node, id core.NodeID) int { return cmp.Compare(n.ID, id) })
 }
 
-func (a *applier) removeNode(id roost.NodeID) (bool, error) {
+func (a *applier) removeNode(id core.NodeID) (bool, error) {
 	mine, found := findNode(a.edits.Nodes, id)
 	if other := a.listedElsewhere(id); other != nil {
-		return false, refuse(roost.CodeListedByFile, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
+		return false, refuse(core.CodeListedByFile, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
 			quoted(string(a.pool.ID)), sourceName(other), a.flag, id)
 	}
 	if !found {
 		return false, a.noNode(id)
 	}
 	if a.isLastAvailable(id) {
-		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; drain it first, with --force",
+		return false, refuse(core.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; drain it first, with --force",
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
 	a.edits.Nodes = slices.Delete(slices.Clone(a.edits.Nodes), mine, mine+1)
@@ -198,19 +198,19 @@ func (a *applier) removeNode(id roost.NodeID) (bool, error) {
 
 // listedElsewhere returns the node as listed by a source other than the API, even if that listing
 // is not in effect. It returns nil if there is none.
-func (a *applier) listedElsewhere(id roost.NodeID) *roost.Node {
-	others := listedNodes(a.conf, roost.PoolEdits{}, a.listed)
+func (a *applier) listedElsewhere(id core.NodeID) *core.Node {
+	others := listedNodes(a.conf, core.PoolEdits{}, a.listed)
 	if i := slices.IndexFunc(others, func(o listedNode) bool { return o.ID == id }); i >= 0 {
 		return &others[i].Node
 	}
 	return nil
 }
 
-func (a *applier) setWeight(id roost.NodeID, weight uint32) (bool, error) {
+func (a *applier) setWeight(id core.NodeID, weight uint32) (bool, error) {
 	was, set := a.edits.Weights[id]
 	switch {
-	case weight > roost.MaxWeight:
-		return false, refuse(roost.CodeBadChange, "weight must be at most %d", roost.MaxWeight/roost.WeightOne)
+	case weight > core.MaxWeight:
+		return false, refuse(core.CodeBadChange, "weight must be at most %d", core.MaxWeight/core.WeightOne)
 	case a.node(id) == nil && (weight > 0 || !set):
 		return false, a.noNode(id)
 	case weight == was:
@@ -223,22 +223,22 @@ func (a *applier) setWeight(id roost.NodeID, weight uint32) (bool, error) {
 	return true, nil
 }
 
-func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, error) {
+func (a *applier) setHold(id core.NodeID, h core.Hold, force bool) (bool, error) {
 	h.Cause = causeOperator
 	was, held := a.edits.Holds[id]
 	switch {
-	case h.Kind != roost.Draining && h.Kind != roost.Down:
-		return false, refuse(roost.CodeBadChange, "invalid hold: it must either drain the node or take it down")
-	case h.Kind == roost.Down && h.Deadline != 0:
-		return false, refuse(roost.CodeBadChange, "cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain%s %s", a.flag, id)
+	case h.Kind != core.Draining && h.Kind != core.Down:
+		return false, refuse(core.CodeBadChange, "invalid hold: it must either drain the node or take it down")
+	case h.Kind == core.Down && h.Deadline != 0:
+		return false, refuse(core.CodeBadChange, "cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain%s %s", a.flag, id)
 	case h.Deadline < 0 || h.Deadline > MaxDeadline:
-		return false, refuse(roost.CodeBadChange, "a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely")
+		return false, refuse(core.CodeBadChange, "a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely")
 	case a.node(id) == nil:
 		return false, a.noNode(id)
 	case held && was.Kind == h.Kind && was.Deadline == h.Deadline:
 		return false, nil // keep the existing hold, so that a repeated request does not extend the deadline
 	case !force && a.isLastAvailable(id):
-		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; use --force to do it anyway",
+		return false, refuse(core.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; use --force to do it anyway",
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
 	a.edits.Holds = with(a.edits.Holds, id, h)
@@ -247,8 +247,8 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 
 // isLastAvailable reports whether a node is the only one in its pool whose holds allow new
 // requests.
-func (a *applier) isLastAvailable(id roost.NodeID) bool {
-	open := func(n *roost.Node) bool { return roost.DutyOf(n.Holds) < roost.DutyDraining }
+func (a *applier) isLastAvailable(id core.NodeID) bool {
+	open := func(n *core.Node) bool { return core.DutyOf(n.Holds) < core.DutyDraining }
 	for i := range a.pool.Intent.Nodes {
 		if n := &a.pool.Intent.Nodes[i]; n.ID != id && open(n) {
 			return false
@@ -258,7 +258,7 @@ func (a *applier) isLastAvailable(id roost.NodeID) bool {
 	return n != nil && open(n)
 }
 
-func (a *applier) liftHold(id roost.NodeID) (bool, error) {
+func (a *applier) liftHold(id core.NodeID) (bool, error) {
 	if _, held := a.edits.Holds[id]; !held {
 		if a.node(id) == nil {
 			return false, a.noNode(id)
@@ -269,9 +269,9 @@ func (a *applier) liftHold(id roost.NodeID) (bool, error) {
 	return true, nil
 }
 
-func (a *applier) setPin(p roost.PinIntent) (bool, error) {
+func (a *applier) setPin(p core.PinIntent) (bool, error) {
 	if why := pinProblem(&p); why != "" {
-		return false, refuse(roost.CodeBadChange, "key %s cannot be pinned: %s", quoted(p.Key), why)
+		return false, refuse(core.CodeBadChange, "key %s cannot be pinned: %s", quoted(p.Key), why)
 	}
 	for _, id := range p.Nodes {
 		if a.node(id) == nil {
@@ -283,7 +283,7 @@ func (a *applier) setPin(p roost.PinIntent) (bool, error) {
 	case found && comparePins(a.edits.Pins[i], p) == 0:
 		return false, nil
 	case !found && len(a.edits.Pins) >= MaxPins:
-		return false, refuse(roost.CodeBadChange, "pool %s has %d pins, which is the limit; use another pool for more", quoted(string(a.pool.ID)), MaxPins)
+		return false, refuse(core.CodeBadChange, "pool %s has %d pins, which is the limit; use another pool for more", quoted(string(a.pool.ID)), MaxPins)
 	}
 	p.Nodes = slices.Clone(p.Nodes)
 	pins := slices.Clone(a.edits.Pins)
@@ -297,25 +297,25 @@ func (a *applier) setPin(p roost.PinIntent) (bool, error) {
 }
 
 func (a *applier) findPin(key string) (int, bool) {
-	return slices.BinarySearchFunc(a.edits.Pins, key, func(p roost.PinIntent, key string) int { return cmp.Compare(p.Key, key) })
+	return slices.BinarySearchFunc(a.edits.Pins, key, func(p core.PinIntent, key string) int { return cmp.Compare(p.Key, key) })
 }
 
 func (a *applier) removePin(key string) (bool, error) {
 	i, found := a.findPin(key)
 	if !found {
-		if slices.ContainsFunc(a.conf.Intent.Pins, func(p roost.PinIntent) bool { return p.Key == key }) {
-			return false, refuse(roost.CodeListedByFile, "the configuration pins key %s of pool %s; remove the pin there, or override it with another: roost keys pin%s KEY NODE...",
+		if slices.ContainsFunc(a.conf.Intent.Pins, func(p core.PinIntent) bool { return p.Key == key }) {
+			return false, refuse(core.CodeListedByFile, "the configuration pins key %s of pool %s; remove the pin there, or override it with another: roost keys pin%s KEY NODE...",
 				quoted(key), quoted(string(a.pool.ID)), a.flag)
 		}
-		return false, refuse(roost.CodeNoPin, "pool %s has no pin of key %s; to see them: roost keys ls%s", quoted(string(a.pool.ID)), quoted(key), a.flag)
+		return false, refuse(core.CodeNoPin, "pool %s has no pin of key %s; to see them: roost keys ls%s", quoted(string(a.pool.ID)), quoted(key), a.flag)
 	}
 	a.edits.Pins = slices.Delete(slices.Clone(a.edits.Pins), i, i+1)
 	return true, nil
 }
 
 func (a *applier) setHomes(homes uint8) (bool, error) {
-	if homes > roost.MaxHomes {
-		return false, refuse(roost.CodeBadChange, "the number of homes must be 1 to %d; to give one key more, pin it: roost keys pin%s", roost.MaxHomes, a.flag)
+	if homes > core.MaxHomes {
+		return false, refuse(core.CodeBadChange, "the number of homes must be 1 to %d; to give one key more, pin it: roost keys pin%s", core.MaxHomes, a.flag)
 	}
 	changed := homes != a.edits.Homes
 	a.edits.Homes = homes
@@ -323,15 +323,15 @@ func (a *applier) setHomes(homes uint8) (bool, error) {
 }
 
 // with returns a copy of m in which k maps to v.
-func with[V any](m map[roost.NodeID]V, k roost.NodeID, v V) map[roost.NodeID]V {
-	next := make(map[roost.NodeID]V, len(m)+1)
+func with[V any](m map[core.NodeID]V, k core.NodeID, v V) map[core.NodeID]V {
+	next := make(map[core.NodeID]V, len(m)+1)
 	maps.Copy(next, m)
 	next[k] = v
 	return next
 }
 
 // without returns a copy of m without k, or nil if the copy would be empty.
-func without[V any](m map[roost.NodeID]V, k roost.NodeID) map[roost.NodeID]V {
+func without[V any](m map[core.NodeID]V, k core.NodeID) map[core.NodeID]V {
 	next := maps.Clone(m)
 	if delete(next, k); len(next) == 0 {
 		return nil

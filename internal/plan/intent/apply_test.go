@@ -11,12 +11,12 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // codeOf is a refusal's code, "" for none.
 func codeOf(err error) string {
-	var ce *roost.ChangeError
+	var ce *core.ChangeError
 	if errors.As(err, &ce) {
 		return ce.Code
 	}
@@ -25,23 +25,23 @@ func codeOf(err error) string {
 
 // model is what edits should be, told plainly. It changes as Apply does, or says why not.
 type model struct {
-	cfg    *roost.Config
-	listed []roost.Listing
-	pools  map[roost.PoolID]*edited
+	cfg    *core.Config
+	listed []core.Listing
+	pools  map[core.PoolID]*edited
 }
 
 type edited struct {
-	nodes   map[roost.NodeID]roost.Node
-	weights map[roost.NodeID]uint32
-	holds   map[roost.NodeID]roost.Hold
-	pins    map[string]roost.PinIntent
+	nodes   map[core.NodeID]core.Node
+	weights map[core.NodeID]uint32
+	holds   map[core.NodeID]core.Hold
+	pins    map[string]core.PinIntent
 	homes   uint8
 }
 
 // pool is the configuration of a pool, and what operators made of it.
-func (m *model) pool(id roost.PoolID) (*roost.Pool, *edited) {
+func (m *model) pool(id core.PoolID) (*core.Pool, *edited) {
 	if m.pools[id] == nil {
-		m.pools[id] = &edited{map[roost.NodeID]roost.Node{}, map[roost.NodeID]uint32{}, map[roost.NodeID]roost.Hold{}, map[string]roost.PinIntent{}, 0}
+		m.pools[id] = &edited{map[core.NodeID]core.Node{}, map[core.NodeID]uint32{}, map[core.NodeID]core.Hold{}, map[string]core.PinIntent{}, 0}
 	}
 	for i := range m.cfg.Pools {
 		if m.cfg.Pools[i].ID == id {
@@ -51,8 +51,8 @@ func (m *model) pool(id roost.PoolID) (*roost.Pool, *edited) {
 	return nil, m.pools[id]
 }
 
-func (e *edited) value() roost.PoolEdits {
-	p := roost.PoolEdits{Homes: e.homes}
+func (e *edited) value() core.PoolEdits {
+	p := core.PoolEdits{Homes: e.homes}
 	p.Nodes = slices.Collect(maps.Values(e.nodes))
 	if len(e.weights) > 0 {
 		p.Weights = maps.Clone(e.weights)
@@ -61,15 +61,15 @@ func (e *edited) value() roost.PoolEdits {
 		p.Holds = maps.Clone(e.holds)
 	}
 	p.Pins = slices.Collect(maps.Values(e.pins))
-	slices.SortFunc(p.Nodes, func(a, b roost.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	slices.SortFunc(p.Pins, func(a, b roost.PinIntent) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(p.Nodes, func(a, b core.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	slices.SortFunc(p.Pins, func(a, b core.PinIntent) int { return strings.Compare(a.Key, b.Key) })
 	return p
 }
 
 func (m *model) text() string {
 	var lines []string
 	for id, e := range m.pools {
-		if text := fmt.Sprint(e.value()); text != fmt.Sprint(roost.PoolEdits{}) {
+		if text := fmt.Sprint(e.value()); text != fmt.Sprint(core.PoolEdits{}) {
 			lines = append(lines, fmt.Sprint(id, text))
 		}
 	}
@@ -77,7 +77,7 @@ func (m *model) text() string {
 	return strings.Join(lines, "\n")
 }
 
-func textOfEdits(e *roost.Edits) string {
+func textOfEdits(e *core.Edits) string {
 	var lines []string
 	for id, p := range e.Pools {
 		lines = append(lines, fmt.Sprint(id, p))
@@ -87,8 +87,8 @@ func textOfEdits(e *roost.Edits) string {
 }
 
 // isLastAvailable reports whether a node of the pool is the only one that no hold closes.
-func isLastAvailable(p *modelPool, id roost.NodeID) bool {
-	var open []roost.NodeID
+func isLastAvailable(p *modelPool, id core.NodeID) bool {
+	var open []core.NodeID
 	for _, n := range p.nodes {
 		if n.open() {
 			open = append(open, n.ID)
@@ -98,15 +98,15 @@ func isLastAvailable(p *modelPool, id roost.NodeID) bool {
 }
 
 // change makes c and returns the code of its refusal.
-func (m *model) change(c roost.Change) string {
+func (m *model) change(c core.Change) string {
 	switch c := c.(type) {
-	case roost.AddNode:
+	case core.AddNode:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
 		if slices.Contains(badAddresses, c.Node.Addr) {
-			return roost.CodeBadChange
+			return core.CodeBadChange
 		}
 		p := modelOf(conf, e.value(), m.listed, 0)
 		have, there := e.nodes[c.Node.ID]
@@ -117,152 +117,152 @@ func (m *model) change(c roost.Change) string {
 			if have.Addr == c.Node.Addr && have.Weight == c.Node.Weight && have.Zone == c.Node.Zone {
 				return ""
 			}
-			return roost.CodeNodeExists
+			return core.CodeNodeExists
 		}
 		for _, n := range p.nodes {
 			if n.Addr == c.Node.Addr {
-				return roost.CodeNodeExists
+				return core.CodeNodeExists
 			}
 		}
 		e.nodes[c.Node.ID] = c.Node
-	case roost.RemoveNode:
+	case core.RemoveNode:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
 		for _, kinds := range modelSources[1:] {
 			for _, kind := range kinds {
-				for _, n := range modelList(conf, roost.PoolEdits{}, m.listed, kind) {
+				for _, n := range modelList(conf, core.PoolEdits{}, m.listed, kind) {
 					if n.ID == c.Node {
-						return roost.CodeListedByFile
+						return core.CodeListedByFile
 					}
 				}
 			}
 		}
 		if _, there := e.nodes[c.Node]; !there {
-			return roost.CodeNoNode
+			return core.CodeNoNode
 		}
 		if isLastAvailable(modelOf(conf, e.value(), m.listed, 0), c.Node) {
-			return roost.CodeLastNode
+			return core.CodeLastNode
 		}
 		delete(e.nodes, c.Node)
 		delete(e.weights, c.Node)
 		delete(e.holds, c.Node)
-	case roost.SetWeight:
+	case core.SetWeight:
 		conf, e := m.pool(c.Pool)
 		_, set := e.weights[c.Node]
 		switch {
 		case conf == nil:
-			return roost.CodeNoPool
-		case c.Weight > roost.MaxWeight:
-			return roost.CodeBadChange
+			return core.CodeNoPool
+		case c.Weight > core.MaxWeight:
+			return core.CodeBadChange
 		case c.Weight == 0 && set:
 			delete(e.weights, c.Node)
 		case modelOf(conf, e.value(), m.listed, 0).node(c.Node) == nil:
-			return roost.CodeNoNode
+			return core.CodeNoNode
 		case c.Weight > 0:
 			e.weights[c.Node] = c.Weight
 		}
-	case roost.SetHold:
+	case core.SetHold:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
 		p := modelOf(conf, e.value(), m.listed, 0)
 		was := e.holds[c.Node]
 		switch {
-		case c.Hold.Kind != roost.Draining && c.Hold.Kind != roost.Down, c.Hold.Kind == roost.Down && c.Hold.Deadline > 0, c.Hold.Deadline < 0:
-			return roost.CodeBadChange
+		case c.Hold.Kind != core.Draining && c.Hold.Kind != core.Down, c.Hold.Kind == core.Down && c.Hold.Deadline > 0, c.Hold.Deadline < 0:
+			return core.CodeBadChange
 		case p.node(c.Node) == nil:
-			return roost.CodeNoNode
+			return core.CodeNoNode
 		case was.Kind == c.Hold.Kind && was.Deadline == c.Hold.Deadline:
 		case isLastAvailable(p, c.Node) && !c.Force:
-			return roost.CodeLastNode
+			return core.CodeLastNode
 		default:
 			e.holds[c.Node] = c.Hold
 		}
-	case roost.LiftHold:
+	case core.LiftHold:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
 		if _, held := e.holds[c.Node]; !held && modelOf(conf, e.value(), m.listed, 0).node(c.Node) == nil {
-			return roost.CodeNoNode
+			return core.CodeNoNode
 		}
 		delete(e.holds, c.Node)
-	case roost.SetPin:
+	case core.SetPin:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
 		if c.Pin.Key == "" || (len(c.Pin.Nodes) > 0) == (c.Pin.Homes > 0) || c.Pin.Homes > 64 {
-			return roost.CodeBadChange
+			return core.CodeBadChange
 		}
 		p := modelOf(conf, e.value(), m.listed, 0)
 		for _, id := range c.Pin.Nodes {
 			if p.node(id) == nil {
-				return roost.CodeNoNode
+				return core.CodeNoNode
 			}
 		}
 		e.pins[c.Pin.Key] = c.Pin
-	case roost.RemovePin:
+	case core.RemovePin:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
 		if _, pinned := e.pins[c.Key]; !pinned {
 			for _, pin := range conf.Intent.Pins {
 				if pin.Key == c.Key {
-					return roost.CodeListedByFile
+					return core.CodeListedByFile
 				}
 			}
-			return roost.CodeNoPin
+			return core.CodeNoPin
 		}
 		delete(e.pins, c.Key)
-	case roost.SetHomes:
+	case core.SetHomes:
 		conf, e := m.pool(c.Pool)
 		if conf == nil {
-			return roost.CodeNoPool
+			return core.CodeNoPool
 		}
-		if c.Homes > roost.MaxHomes {
-			return roost.CodeBadChange
+		if c.Homes > core.MaxHomes {
+			return core.CodeBadChange
 		}
 		e.homes = c.Homes
 	}
 	return ""
 }
 
-func drawChange(t *rapid.T, cfg *roost.Config) roost.Change {
+func drawChange(t *rapid.T, cfg *core.Config) core.Change {
 	pool := cfg.Pools[0].ID // mostly, so that changes meet
 	if rapid.IntRange(0, 9).Draw(t, "elsewhere") == 0 {
 		pool = rapid.SampledFrom(append(everyPool, "nosuch")).Draw(t, "pool")
 	}
 	id := rapid.SampledFrom(everyID).Draw(t, "node")
-	kinds := []roost.HoldKind{roost.Draining, roost.Draining, roost.Draining, roost.Down, roost.Down, 0, 3}
+	kinds := []core.HoldKind{core.Draining, core.Draining, core.Draining, core.Down, core.Down, 0, 3}
 	switch rapid.IntRange(0, 9).Draw(t, "change") {
 	case 0, 1:
-		return roost.AddNode{Pool: pool, Node: drawNode(t, "api")}
+		return core.AddNode{Pool: pool, Node: drawNode(t, "api")}
 	case 2:
-		return roost.RemoveNode{Pool: pool, Node: id}
+		return core.RemoveNode{Pool: pool, Node: id}
 	case 3:
-		return roost.SetWeight{Pool: pool, Node: id, Weight: rapid.SampledFrom([]uint32{0, 0, 1, 1000, roost.MaxWeight, roost.MaxWeight + 1}).Draw(t, "weight")}
+		return core.SetWeight{Pool: pool, Node: id, Weight: rapid.SampledFrom([]uint32{0, 0, 1, 1000, core.MaxWeight, core.MaxWeight + 1}).Draw(t, "weight")}
 	case 4, 5:
-		return roost.SetHold{Pool: pool, Node: id, Hold: drawHold(t, rapid.SampledFrom(kinds).Draw(t, "kind")), Force: rapid.Bool().Draw(t, "force")}
+		return core.SetHold{Pool: pool, Node: id, Hold: drawHold(t, rapid.SampledFrom(kinds).Draw(t, "kind")), Force: rapid.Bool().Draw(t, "force")}
 	case 6:
-		return roost.LiftHold{Pool: pool, Node: id}
+		return core.LiftHold{Pool: pool, Node: id}
 	case 7:
-		return roost.SetPin{Pool: pool, Pin: drawPin(t, rapid.SampledFrom(append(everyKey, "")).Draw(t, "key"))}
+		return core.SetPin{Pool: pool, Pin: drawPin(t, rapid.SampledFrom(append(everyKey, "")).Draw(t, "key"))}
 	case 8:
-		return roost.RemovePin{Pool: pool, Key: rapid.SampledFrom(everyKey).Draw(t, "key")}
+		return core.RemovePin{Pool: pool, Key: rapid.SampledFrom(everyKey).Draw(t, "key")}
 	}
-	return roost.SetHomes{Pool: pool, Homes: rapid.Uint8Range(0, roost.MaxHomes+1).Draw(t, "homes")}
+	return core.SetHomes{Pool: pool, Homes: rapid.Uint8Range(0, core.MaxHomes+1).Draw(t, "homes")}
 }
 
 func TestRandomChangesMatchModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := &model{drawConfig(t), drawListed(t), map[roost.PoolID]*edited{}}
-		var e *roost.Edits
-		tables := map[roost.PoolID]*roost.Table{}
+		m := &model{drawConfig(t), drawListed(t), map[core.PoolID]*edited{}}
+		var e *core.Edits
+		tables := map[core.PoolID]*core.Table{}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			switch rapid.IntRange(0, 19).Draw(t, "step") {
 			case 0:
@@ -289,7 +289,7 @@ func TestRandomChangesMatchModel(t *testing.T) {
 }
 
 // change makes c in both worlds.
-func change(t *rapid.T, m *model, e *roost.Edits, c roost.Change) *roost.Edits {
+func change(t *rapid.T, m *model, e *core.Edits, c core.Change) *core.Edits {
 	before, was := "", m.text()
 	rev := uint64(0)
 	if e != nil {
@@ -325,47 +325,47 @@ func change(t *rapid.T, m *model, e *roost.Edits, c roost.Change) *roost.Edits {
 
 func TestRefusalsIncludeARemedy(t *testing.T) {
 	cfg := one("a=10.0.0.1:80", "b=10.0.0.2:80")
-	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "theirs", Homes: 1}}
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "theirs", Homes: 1}}
 	several := *cfg
-	several.Pools = append(slices.Clone(cfg.Pools), roost.Pool{ID: "web"})
-	drained := edits(roost.PoolEdits{Holds: map[roost.NodeID]roost.Hold{"b": {Kind: roost.Draining}}})
-	alone := edits(roost.PoolEdits{Nodes: listing("api", "c=10.0.0.3:80").Nodes})
-	node := func(text string) roost.Node { return listing("api", text).Nodes[0] }
+	several.Pools = append(slices.Clone(cfg.Pools), core.Pool{ID: "web"})
+	drained := edits(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"b": {Kind: core.Draining}}})
+	alone := edits(core.PoolEdits{Nodes: listing("api", "c=10.0.0.3:80").Nodes})
+	node := func(text string) core.Node { return listing("api", text).Nodes[0] }
 	heavy := node("a=10.0.0.1:80")
 	heavy.Weight = 2000
 	zoned := node("a=10.0.0.1:80")
 	zoned.Zone = "z"
 	for _, c := range []struct {
-		cfg        *roost.Config
-		e          *roost.Edits
-		change     roost.Change
+		cfg        *core.Config
+		e          *core.Edits
+		change     core.Change
 		code, text string
 	}{
-		{cfg, nil, roost.SetHomes{Pool: "x"}, roost.CodeNoPool, `there is no pool "x"; to see them: roost pools ls`},
-		{cfg, nil, roost.RemoveNode{Pool: "fn", Node: "a"}, roost.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down a`},
-		{&several, nil, roost.RemoveNode{Pool: "fn", Node: "a"}, roost.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down --pool fn a`},
-		{cfg, nil, roost.RemoveNode{Pool: "fn", Node: "x"}, roost.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
-		{one(), alone, roost.RemoveNode{Pool: "fn", Node: "c"}, roost.CodeLastNode, `node "c" is the last available node of pool "fn": without it every request there fails; drain it first, with --force`},
-		{cfg, drained, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down}}, roost.CodeLastNode, `node "a" is the last available node of pool "fn": without it every request there fails; use --force to do it anyway`},
-		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a"}, roost.CodeBadChange, `invalid hold: it must either drain the node or take it down`},
-		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down, Deadline: 1}}, roost.CodeBadChange, `cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain a`},
-		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Deadline: MaxDeadline + 1}}, roost.CodeBadChange, `a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely`},
-		{cfg, nil, roost.SetWeight{Pool: "fn", Node: "a", Weight: roost.MaxWeight + 1}, roost.CodeBadChange, `weight must be at most 1000`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("a=10.0.0.9:80")}, roost.CodeNodeExists, `node "a" already exists at 10.0.0.1:80, listed by the configuration; use another name, or remove the existing node first`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: heavy}, roost.CodeNodeExists, `node "a" already exists with another weight, listed by the configuration; to change the weight: roost nodes weight a WEIGHT`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: zoned}, roost.CodeNodeExists, `node "a" already exists with other properties, listed by the configuration; remove the existing node first`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("c=10.0.0.1:80")}, roost.CodeNodeExists, `address 10.0.0.1:80 is already used by node "a" of pool "fn"; a node can have only one name`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("c=169.254.169.254:80")}, roost.CodeBadChange, `node "c" cannot be added: address "169.254.169.254:80" is a link-local or metadata address, which could expose credentials`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("-=10.0.0.3:80")}, roost.CodeBadChange, `node "-" cannot be added: a name must have 1 to 63 characters: letters, digits and, except at the start, - _ .`},
-		{cfg, nil, roost.AddNode{Pool: "fn"}, roost.CodeBadChange, `node "" cannot be added: it has no name`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"x"}}}, roost.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"a", "a"}}}, roost.CodeBadChange, `key "k" cannot be pinned: node "a" is listed twice`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Homes: 65}}, roost.CodeBadChange, `key "k" cannot be pinned: a pin can have at most 64 homes`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k"}}, roost.CodeBadChange, `key "k" cannot be pinned: nodes or a number of homes is required`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "\xff", Homes: 1}}, roost.CodeBadChange, `key "\xff" cannot be pinned: the key is not valid UTF-8, so it cannot be stored or displayed`},
-		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "k"}, roost.CodeNoPin, `pool "fn" has no pin of key "k"; to see them: roost keys ls`},
-		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "theirs"}, roost.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; remove the pin there, or override it with another: roost keys pin KEY NODE...`},
-		{cfg, nil, roost.SetHomes{Pool: "fn", Homes: 5}, roost.CodeBadChange, `the number of homes must be 1 to 4; to give one key more, pin it: roost keys pin`},
+		{cfg, nil, core.SetHomes{Pool: "x"}, core.CodeNoPool, `there is no pool "x"; to see them: roost pools ls`},
+		{cfg, nil, core.RemoveNode{Pool: "fn", Node: "a"}, core.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down a`},
+		{&several, nil, core.RemoveNode{Pool: "fn", Node: "a"}, core.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down --pool fn a`},
+		{cfg, nil, core.RemoveNode{Pool: "fn", Node: "x"}, core.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
+		{one(), alone, core.RemoveNode{Pool: "fn", Node: "c"}, core.CodeLastNode, `node "c" is the last available node of pool "fn": without it every request there fails; drain it first, with --force`},
+		{cfg, drained, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Down}}, core.CodeLastNode, `node "a" is the last available node of pool "fn": without it every request there fails; use --force to do it anyway`},
+		{cfg, nil, core.SetHold{Pool: "fn", Node: "a"}, core.CodeBadChange, `invalid hold: it must either drain the node or take it down`},
+		{cfg, nil, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Down, Deadline: 1}}, core.CodeBadChange, `cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain a`},
+		{cfg, nil, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining, Deadline: MaxDeadline + 1}}, core.CodeBadChange, `a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely`},
+		{cfg, nil, core.SetWeight{Pool: "fn", Node: "a", Weight: core.MaxWeight + 1}, core.CodeBadChange, `weight must be at most 1000`},
+		{cfg, nil, core.AddNode{Pool: "fn", Node: node("a=10.0.0.9:80")}, core.CodeNodeExists, `node "a" already exists at 10.0.0.1:80, listed by the configuration; use another name, or remove the existing node first`},
+		{cfg, nil, core.AddNode{Pool: "fn", Node: heavy}, core.CodeNodeExists, `node "a" already exists with another weight, listed by the configuration; to change the weight: roost nodes weight a WEIGHT`},
+		{cfg, nil, core.AddNode{Pool: "fn", Node: zoned}, core.CodeNodeExists, `node "a" already exists with other properties, listed by the configuration; remove the existing node first`},
+		{cfg, nil, core.AddNode{Pool: "fn", Node: node("c=10.0.0.1:80")}, core.CodeNodeExists, `address 10.0.0.1:80 is already used by node "a" of pool "fn"; a node can have only one name`},
+		{cfg, nil, core.AddNode{Pool: "fn", Node: node("c=169.254.169.254:80")}, core.CodeBadChange, `node "c" cannot be added: address "169.254.169.254:80" is a link-local or metadata address, which could expose credentials`},
+		{cfg, nil, core.AddNode{Pool: "fn", Node: node("-=10.0.0.3:80")}, core.CodeBadChange, `node "-" cannot be added: a name must have 1 to 63 characters: letters, digits and, except at the start, - _ .`},
+		{cfg, nil, core.AddNode{Pool: "fn"}, core.CodeBadChange, `node "" cannot be added: it has no name`},
+		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k", Nodes: []core.NodeID{"x"}}}, core.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
+		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k", Nodes: []core.NodeID{"a", "a"}}}, core.CodeBadChange, `key "k" cannot be pinned: node "a" is listed twice`},
+		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k", Homes: 65}}, core.CodeBadChange, `key "k" cannot be pinned: a pin can have at most 64 homes`},
+		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k"}}, core.CodeBadChange, `key "k" cannot be pinned: nodes or a number of homes is required`},
+		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "\xff", Homes: 1}}, core.CodeBadChange, `key "\xff" cannot be pinned: the key is not valid UTF-8, so it cannot be stored or displayed`},
+		{cfg, nil, core.RemovePin{Pool: "fn", Key: "k"}, core.CodeNoPin, `pool "fn" has no pin of key "k"; to see them: roost keys ls`},
+		{cfg, nil, core.RemovePin{Pool: "fn", Key: "theirs"}, core.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; remove the pin there, or override it with another: roost keys pin KEY NODE...`},
+		{cfg, nil, core.SetHomes{Pool: "fn", Homes: 5}, core.CodeBadChange, `the number of homes must be 1 to 4; to give one key more, pin it: roost keys pin`},
 	} {
 		next, err := Apply(c.cfg, c.e, nil, c.change)
 		if next != nil || codeOf(err) != c.code || err.Error() != c.text {
@@ -376,12 +376,12 @@ func TestRefusalsIncludeARemedy(t *testing.T) {
 
 func TestRemovingNodeDropsWeightAndHoldButKeepsPins(t *testing.T) {
 	cfg := one("a=10.0.0.1:80")
-	e := (*roost.Edits)(nil)
-	for _, c := range []roost.Change{
-		roost.AddNode{Pool: "fn", Node: listing("api", "c=10.0.0.3:80").Nodes[0]},
-		roost.SetWeight{Pool: "fn", Node: "c", Weight: 5},
-		roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"c"}}},
-		roost.SetHold{Pool: "fn", Node: "c", Hold: roost.Hold{Kind: roost.Draining, Cause: "somebody", Deadline: time.Minute}},
+	e := (*core.Edits)(nil)
+	for _, c := range []core.Change{
+		core.AddNode{Pool: "fn", Node: listing("api", "c=10.0.0.3:80").Nodes[0]},
+		core.SetWeight{Pool: "fn", Node: "c", Weight: 5},
+		core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k", Nodes: []core.NodeID{"c"}}},
+		core.SetHold{Pool: "fn", Node: "c", Hold: core.Hold{Kind: core.Draining, Cause: "somebody", Deadline: time.Minute}},
 	} {
 		var err error
 		if e, err = Apply(cfg, e, nil, c); err != nil {
@@ -391,11 +391,11 @@ func TestRemovingNodeDropsWeightAndHoldButKeepsPins(t *testing.T) {
 	if h := e.Pools["fn"].Holds["c"]; h.Cause != "operator" {
 		t.Errorf("the hold is %+v", h)
 	}
-	e, err := Apply(cfg, e, nil, roost.RemoveNode{Pool: "fn", Node: "c"})
+	e, err := Apply(cfg, e, nil, core.RemoveNode{Pool: "fn", Node: "c"})
 	if p := e.Pools["fn"]; err != nil || e.Rev != 5 || len(p.Nodes) > 0 || p.Weights != nil || p.Holds != nil || len(p.Pins) != 1 {
 		t.Errorf("%+v, %v", e, err)
 	}
-	if e, err = Apply(cfg, e, nil, roost.RemovePin{Pool: "fn", Key: "k"}); err != nil || len(e.Pools) > 0 {
+	if e, err = Apply(cfg, e, nil, core.RemovePin{Pool: "fn", Key: "k"}); err != nil || len(e.Pools) > 0 {
 		t.Errorf("edits that say nothing are kept: %+v, %v", e, err)
 	}
 }
@@ -403,13 +403,13 @@ func TestRemovingNodeDropsWeightAndHoldButKeepsPins(t *testing.T) {
 func TestApplyDoesNotAliasItsArguments(t *testing.T) {
 	cfg := one("a=10.0.0.1:80")
 	n := listing("api", "c=10.0.0.3:80").Nodes[0]
-	n.Sources, n.Holds = []roost.Source{{Kind: "file"}}, []roost.Hold{{Kind: roost.Down}}
-	pin := roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"a"}}
-	e, _ := Apply(cfg, nil, nil, roost.AddNode{Pool: "fn", Node: n})
-	e, _ = Apply(cfg, e, nil, roost.SetPin{Pool: "fn", Pin: pin})
+	n.Sources, n.Holds = []core.Source{{Kind: "file"}}, []core.Hold{{Kind: core.Down}}
+	pin := core.PinIntent{Key: "k", Nodes: []core.NodeID{"a"}}
+	e, _ := Apply(cfg, nil, nil, core.AddNode{Pool: "fn", Node: n})
+	e, _ = Apply(cfg, e, nil, core.SetPin{Pool: "fn", Pin: pin})
 	pin.Nodes[0] = "x"
-	roomy := edits(roost.PoolEdits{Nodes: append(make([]roost.Node, 0, 9), e.Pools["fn"].Nodes...)})
-	if _, err := Apply(cfg, roomy, nil, roost.AddNode{Pool: "fn", Node: listing("api", "b=10.0.0.2:80").Nodes[0]}); err != nil || roomy.Pools["fn"].Nodes[0].ID != "c" {
+	roomy := edits(core.PoolEdits{Nodes: append(make([]core.Node, 0, 9), e.Pools["fn"].Nodes...)})
+	if _, err := Apply(cfg, roomy, nil, core.AddNode{Pool: "fn", Node: listing("api", "b=10.0.0.2:80").Nodes[0]}); err != nil || roomy.Pools["fn"].Nodes[0].ID != "c" {
 		t.Errorf("%+v, %v", roomy, err)
 	}
 	if p := e.Pools["fn"]; p.Nodes[0].Sources != nil || p.Nodes[0].Holds != nil || p.Pins[0].Nodes[0] != "a" {
@@ -419,12 +419,12 @@ func TestApplyDoesNotAliasItsArguments(t *testing.T) {
 
 func TestEditsHaveLimits(t *testing.T) {
 	cfg := one("a=10.0.0.1:80")
-	p := roost.PoolEdits{}
+	p := core.PoolEdits{}
 	for i := range MaxPins {
-		p.Pins = append(p.Pins, roost.PinIntent{Key: fmt.Sprintf("k%05d", i), Homes: 1})
+		p.Pins = append(p.Pins, core.PinIntent{Key: fmt.Sprintf("k%05d", i), Homes: 1})
 	}
-	pin := roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "one more", Homes: 1}}
-	if _, err := Apply(cfg, edits(p), nil, pin); codeOf(err) != roost.CodeBadChange || err.Error() != `pool "fn" has 10000 pins, which is the limit; use another pool for more` {
+	pin := core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "one more", Homes: 1}}
+	if _, err := Apply(cfg, edits(p), nil, pin); codeOf(err) != core.CodeBadChange || err.Error() != `pool "fn" has 10000 pins, which is the limit; use another pool for more` {
 		t.Errorf("a pin more than the most: %v", err)
 	}
 	pin.Pin.Key, pin.Pin.Homes = "k00007", 2
@@ -433,29 +433,29 @@ func TestEditsHaveLimits(t *testing.T) {
 	}
 
 	crowd := listing("dns")
-	for i := range roost.MaxNodes - 1 {
+	for i := range core.MaxNodes - 1 {
 		addr := fmt.Sprintf("10.%d.%d.%d:80", 1+i>>16, i>>8&255, i&255)
-		crowd.Nodes = append(crowd.Nodes, roost.Node{ID: roost.NodeID(addr), Addr: addr, Weight: roost.WeightOne})
+		crowd.Nodes = append(crowd.Nodes, core.Node{ID: core.NodeID(addr), Addr: addr, Weight: core.WeightOne})
 	}
-	one := roost.AddNode{Pool: "fn", Node: listing("api", "z=10.9.0.2:80").Nodes[0]}
-	if _, err := Apply(cfg, nil, []roost.Listing{crowd}, one); codeOf(err) != roost.CodeBadChange || err.Error() != `pool "fn" has 65535 nodes, which is the limit; make another pool` {
+	one := core.AddNode{Pool: "fn", Node: listing("api", "z=10.9.0.2:80").Nodes[0]}
+	if _, err := Apply(cfg, nil, []core.Listing{crowd}, one); codeOf(err) != core.CodeBadChange || err.Error() != `pool "fn" has 65535 nodes, which is the limit; make another pool` {
 		t.Errorf("a node more than the most: %v", err)
 	}
 
 	full := edits(p)
-	other := roost.PoolEdits{Weights: map[roost.NodeID]uint32{}}
+	other := core.PoolEdits{Weights: map[core.NodeID]uint32{}}
 	for i := range MaxEdits - MaxPins {
-		other.Weights[roost.NodeID(fmt.Sprint(i))] = 1
+		other.Weights[core.NodeID(fmt.Sprint(i))] = 1
 	}
 	full.Pools["other"] = other
-	add := roost.AddNode{Pool: "fn", Node: listing("api", "b=10.0.0.2:80").Nodes[0]}
-	if _, err := Apply(cfg, full, nil, add); codeOf(err) != roost.CodeBadChange || !strings.HasPrefix(err.Error(), "there are 100000 changes already, which is the limit") {
+	add := core.AddNode{Pool: "fn", Node: listing("api", "b=10.0.0.2:80").Nodes[0]}
+	if _, err := Apply(cfg, full, nil, add); codeOf(err) != core.CodeBadChange || !strings.HasPrefix(err.Error(), "there are 100000 changes already, which is the limit") {
 		t.Errorf("a node more than the most edits: %v", err)
 	}
-	if _, err := Apply(cfg, full, nil, roost.RemovePin{Pool: "fn", Key: "k00007"}); err != nil {
+	if _, err := Apply(cfg, full, nil, core.RemovePin{Pool: "fn", Key: "k00007"}); err != nil {
 		t.Errorf("one is taken back: %v", err)
 	}
-	if _, err := Apply(cfg, full, nil, roost.SetHomes{Pool: "fn", Homes: 1}); err != nil {
+	if _, err := Apply(cfg, full, nil, core.SetHomes{Pool: "fn", Homes: 1}); err != nil {
 		t.Errorf("what does not grow in number: %v", err)
 	}
 }

@@ -4,21 +4,21 @@ import (
 	"fmt"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // crowd is a pool of a thousand nodes, half of them listed by fnlb's table too, with a hundred edits.
-func crowd() (*roost.Config, *roost.Edits, []roost.Listing) {
+func crowd() (*core.Config, *core.Edits, []core.Listing) {
 	var names []string
 	for i := range 1000 {
 		names = append(names, fmt.Sprintf("n%d=10.0.%d.%d:80", i, i>>8, i&255))
 	}
-	p := roost.PoolEdits{Weights: map[roost.NodeID]uint32{}, Holds: map[roost.NodeID]roost.Hold{}}
+	p := core.PoolEdits{Weights: map[core.NodeID]uint32{}, Holds: map[core.NodeID]core.Hold{}}
 	for i := range 50 {
-		p.Weights[roost.NodeID(fmt.Sprintf("n%d", i))] = 500
-		p.Holds[roost.NodeID(fmt.Sprintf("n%d", i))] = roost.Hold{Kind: roost.Draining}
+		p.Weights[core.NodeID(fmt.Sprintf("n%d", i))] = 500
+		p.Holds[core.NodeID(fmt.Sprintf("n%d", i))] = core.Hold{Kind: core.Draining}
 	}
-	return one(names...), edits(p), []roost.Listing{listing("lb_nodes", names[500:]...)}
+	return one(names...), edits(p), []core.Listing{listing("lb_nodes", names[500:]...)}
 }
 
 func BenchmarkMergeOf1000Nodes(b *testing.B) {
@@ -31,7 +31,7 @@ func BenchmarkMergeOf1000Nodes(b *testing.B) {
 func BenchmarkApplyAmong1000Nodes(b *testing.B) {
 	cfg, e, listed := crowd()
 	for b.Loop() {
-		if _, err := Apply(cfg, e, listed, roost.SetWeight{Pool: "fn", Node: "n77", Weight: 2000}); err != nil {
+		if _, err := Apply(cfg, e, listed, core.SetWeight{Pool: "fn", Node: "n77", Weight: 2000}); err != nil {
 			b.Fatal(err)
 		}
 	}

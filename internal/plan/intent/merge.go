@@ -16,8 +16,8 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
-	"roost/internal/format/sourcekind"
+	"roost/internal/core"
+	"roost/internal/core/sourcekind"
 )
 
 // maxNotes is the maximum number of notes per pool. More would not be read, and a source with
@@ -33,8 +33,8 @@ const maxNotes = 50
 // finally service discovery. If two IDs have the same address, the source with the higher
 // precedence wins. The operators' weights, holds, pins and homes are applied last. A Draining hold
 // whose deadline has passed becomes Down.
-func Merge(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, now int64) (pools []roost.Pool, notes map[roost.PoolID][]string) {
-	pools, notes = make([]roost.Pool, len(cfg.Pools)), map[roost.PoolID][]string{}
+func Merge(cfg *core.Config, e *core.Edits, listed []core.Listing, now int64) (pools []core.Pool, notes map[core.PoolID][]string) {
+	pools, notes = make([]core.Pool, len(cfg.Pools)), map[core.PoolID][]string{}
 	in := byPool(listed)
 	for i := range cfg.Pools {
 		id := cfg.Pools[i].ID
@@ -47,8 +47,8 @@ func Merge(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, now int64)
 	return pools, notes
 }
 
-func byPool(listed []roost.Listing) map[roost.PoolID][]roost.Listing {
-	in := map[roost.PoolID][]roost.Listing{}
+func byPool(listed []core.Listing) map[core.PoolID][]core.Listing {
+	in := map[core.PoolID][]core.Listing{}
 	for _, l := range listed {
 		in[l.Pool] = append(in[l.Pool], l)
 	}
@@ -57,23 +57,23 @@ func byPool(listed []roost.Listing) map[roost.PoolID][]roost.Listing {
 
 // Beaten holds the configured or listed values of a pool that edits override.
 type Beaten struct {
-	Weights map[roost.NodeID]uint32
+	Weights map[core.NodeID]uint32
 	Homes   uint8 // configured number of homes; 0 if not overridden
 	Pins    int   // number of configured pins that are overridden
 }
 
 // Beat returns the values that edits override, by pool. Pools without overridden values are
 // omitted.
-func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.PoolID]Beaten {
-	all, in := map[roost.PoolID]Beaten{}, byPool(listed)
+func Beat(cfg *core.Config, e *core.Edits, listed []core.Listing) map[core.PoolID]Beaten {
+	all, in := map[core.PoolID]Beaten{}, byPool(listed)
 	for i := range cfg.Pools {
 		conf, of := &cfg.Pools[i], editsOf(e, cfg.Pools[i].ID)
 		if isEmpty(of) {
 			continue
 		}
-		b := Beaten{Weights: map[roost.NodeID]uint32{}}
+		b := Beaten{Weights: map[core.NodeID]uint32{}}
 		if len(of.Weights)+len(of.Nodes) > 0 {
-			inForce, says := map[roost.NodeID]uint32{}, map[roost.NodeID]listedNode{}
+			inForce, says := map[core.NodeID]uint32{}, map[core.NodeID]listedNode{}
 			for _, o := range listedNodes(conf, of, in[conf.ID]) {
 				if inForce[o.ID] == 0 {
 					inForce[o.ID] = cmp.Or(of.Weights[o.ID], o.Weight)
@@ -84,16 +84,16 @@ func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.P
 				}
 			}
 			for id, o := range says {
-				if inForce[id] != o.Weight && (of.Weights[id] > 0 || slices.ContainsFunc(of.Nodes, func(n roost.Node) bool { return n.ID == id })) {
+				if inForce[id] != o.Weight && (of.Weights[id] > 0 || slices.ContainsFunc(of.Nodes, func(n core.Node) bool { return n.ID == id })) {
 					b.Weights[id] = o.Weight
 				}
 			}
 		}
-		if of.Homes > 0 && of.Homes <= roost.MaxHomes && of.Homes != conf.Intent.Policy.Homes {
+		if of.Homes > 0 && of.Homes <= core.MaxHomes && of.Homes != conf.Intent.Policy.Homes {
 			b.Homes = conf.Intent.Policy.Homes
 		}
 		for _, p := range conf.Intent.Pins {
-			j, found := slices.BinarySearchFunc(of.Pins, p.Key, func(p roost.PinIntent, key string) int { return cmp.Compare(p.Key, key) })
+			j, found := slices.BinarySearchFunc(of.Pins, p.Key, func(p core.PinIntent, key string) int { return cmp.Compare(p.Key, key) })
 			if found && comparePins(of.Pins[j], p) != 0 {
 				b.Pins++
 			}
@@ -106,22 +106,22 @@ func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.P
 }
 
 // editsOf returns the edits of one pool. e may be nil.
-func editsOf(e *roost.Edits, pool roost.PoolID) roost.PoolEdits {
+func editsOf(e *core.Edits, pool core.PoolID) core.PoolEdits {
 	if e == nil {
-		return roost.PoolEdits{}
+		return core.PoolEdits{}
 	}
 	return e.Pools[pool]
 }
 
 // merger builds one merged pool.
 type merger struct {
-	pool    roost.Pool
-	indexOf map[roost.NodeID]int // index into pool.Intent.Nodes
+	pool    core.Pool
+	indexOf map[core.NodeID]int // index into pool.Intent.Nodes
 	notes   notes
 }
 
 // merge builds one pool from its configuration, edits and listings.
-func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int64) merger {
+func merge(conf *core.Pool, e core.PoolEdits, listed []core.Listing, now int64) merger {
 	m := merger{pool: *conf}
 	// With node sources, pins may name nodes that are not listed yet, so a full merge is needed.
 	if len(listed) == 0 && isEmpty(e) && len(conf.Sources) == 0 && conf.Service == "" {
@@ -132,8 +132,8 @@ func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int6
 	m.applyHolds(e.Holds, now)
 	m.mergePins(conf.Intent.Pins, e.Pins)
 	switch {
-	case e.Homes > roost.MaxHomes:
-		m.notes.add("%d homes were requested, but the maximum is %d; using the configured %d", e.Homes, roost.MaxHomes, conf.Intent.Policy.Homes)
+	case e.Homes > core.MaxHomes:
+		m.notes.add("%d homes were requested, but the maximum is %d; using the configured %d", e.Homes, core.MaxHomes, conf.Intent.Policy.Homes)
 	case e.Homes > 0:
 		m.pool.Intent.Policy.Homes = e.Homes
 	}
@@ -141,18 +141,18 @@ func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int6
 }
 
 // isEmpty reports whether a pool has no edits.
-func isEmpty(e roost.PoolEdits) bool { return countEdits(e) == 0 && e.Homes == 0 }
+func isEmpty(e core.PoolEdits) bool { return countEdits(e) == 0 && e.Homes == 0 }
 
 // countEdits returns the number of node, weight, hold and pin edits of a pool.
-func countEdits(e roost.PoolEdits) int {
+func countEdits(e core.PoolEdits) int {
 	return len(e.Nodes) + len(e.Weights) + len(e.Holds) + len(e.Pins)
 }
 
 // listedNode is a node as one source lists it.
 type listedNode struct {
-	roost.Node // Sources holds only that source
-	strength   int
-	inConfig   bool // from the local configuration, not another balancer's
+	core.Node // Sources holds only that source
+	strength  int
+	inConfig  bool // from the local configuration, not another balancer's
 }
 
 // Precedence of node sources, highest first.
@@ -167,7 +167,7 @@ const (
 )
 
 func strength(kind string) int {
-	scheme, _, _ := strings.Cut(kind, ":") // the scheme of a roost.NodeSource
+	scheme, _, _ := strings.Cut(kind, ":") // the scheme of a core.NodeSource
 	switch scheme {
 	case "api":
 		return strengthAPI
@@ -190,22 +190,22 @@ func strength(kind string) int {
 
 // listedNodes returns the nodes of all sources, highest precedence first. The order does not depend
 // on the order of the input.
-func listedNodes(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing) []listedNode {
+func listedNodes(conf *core.Pool, e core.PoolEdits, listed []core.Listing) []listedNode {
 	var all []listedNode
 	for _, n := range conf.Intent.Nodes {
 		all = append(all, listedNode{n, strengthConfiguration, true})
 	}
-	add := func(s roost.Source, nodes []roost.Node) {
+	add := func(s core.Source, nodes []core.Node) {
 		rank := strength(s.Kind)
 		for _, n := range nodes {
-			n.Sources = []roost.Source{s}
+			n.Sources = []core.Source{s}
 			all = append(all, listedNode{n, rank, false})
 		}
 	}
 	// Ignore API nodes in announced pools: any member can send edits, even without the service's
 	// token.
 	if !conf.Announced {
-		add(roost.Source{Kind: "api"}, e.Nodes)
+		add(core.Source{Kind: "api"}, e.Nodes)
 	}
 	for _, l := range listed {
 		add(l.Source, l.Nodes)
@@ -224,7 +224,7 @@ func listedNodes(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing) []
 
 // compareSources orders sources by kind, then newest first. If several balancers poll the same
 // source, the node may have moved since one of them last succeeded.
-func compareSources(a, b roost.Source) int {
+func compareSources(a, b core.Source) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Rev, a.Rev), cmp.Compare(a.From, b.From))
 }
 
@@ -244,8 +244,8 @@ func (m *merger) mergeNodes(offers []listedNode) {
 		return m.leaveOut(&o, nodeProblem(&o.Node, m.pool.Settings.AllowLinkLocal || o.strength == strengthConfiguration))
 	})
 	sharePorts(offers)
-	var nodes []roost.Node
-	m.indexOf = map[roost.NodeID]int{}
+	var nodes []core.Node
+	m.indexOf = map[core.NodeID]int{}
 	byAddr := map[string]int{}
 	over := 0
 	for i := range offers {
@@ -266,7 +266,7 @@ func (m *merger) mergeNodes(offers []listedNode) {
 				quoted(string(nodes[j].ID)), sourceName(&nodes[j]))
 			continue
 		}
-		if len(nodes) == roost.MaxNodes {
+		if len(nodes) == core.MaxNodes {
 			over++
 			continue
 		}
@@ -276,7 +276,7 @@ func (m *merger) mergeNodes(offers []listedNode) {
 		nodes = append(nodes, n)
 	}
 	if over > 0 {
-		m.notes.add("%d nodes are left out: a pool has at most %d", over, roost.MaxNodes)
+		m.notes.add("%d nodes are left out: a pool has at most %d", over, core.MaxNodes)
 	}
 	m.pool.Intent.Nodes = nodes
 }
@@ -294,9 +294,9 @@ func (m *merger) leaveOut(o *listedNode, problem string) bool {
 }
 
 // addSources appends the elements of more that are not in sources.
-func addSources(sources, more []roost.Source) []roost.Source {
+func addSources(sources, more []core.Source) []core.Source {
 	for _, s := range more {
-		if !slices.ContainsFunc(sources, func(o roost.Source) bool { return o.Kind == s.Kind && o.From == s.From }) {
+		if !slices.ContainsFunc(sources, func(o core.Source) bool { return o.Kind == s.Kind && o.From == s.From }) {
 			sources = append(sources, s)
 		}
 	}
@@ -305,14 +305,14 @@ func addSources(sources, more []roost.Source) []roost.Source {
 
 // indexNodes builds indexOf for a pool that needs no merging.
 func (m *merger) indexNodes() {
-	m.indexOf = make(map[roost.NodeID]int, len(m.pool.Intent.Nodes))
+	m.indexOf = make(map[core.NodeID]int, len(m.pool.Intent.Nodes))
 	for i := range m.pool.Intent.Nodes {
 		m.indexOf[m.pool.Intent.Nodes[i].ID] = i
 	}
 }
 
 // node returns the listed node with the given ID, or nil.
-func (m *merger) node(id roost.NodeID) *roost.Node {
+func (m *merger) node(id core.NodeID) *core.Node {
 	if m.indexOf == nil {
 		m.indexNodes()
 	}
@@ -322,27 +322,27 @@ func (m *merger) node(id roost.NodeID) *roost.Node {
 	return nil
 }
 
-func (m *merger) applyWeights(weights map[roost.NodeID]uint32) {
+func (m *merger) applyWeights(weights map[core.NodeID]uint32) {
 	for _, id := range slices.Sorted(maps.Keys(weights)) {
 		w, n := weights[id], m.node(id)
 		switch {
 		case n == nil:
 			m.notes.add("a weight for node %s is not applied: the node is not in the pool now", quoted(string(id)))
-		case w < 1 || w > roost.MaxWeight:
-			m.notes.add("a weight for node %s is left out: %d thousandths; must be 1 to %d", quoted(string(id)), w, roost.MaxWeight)
+		case w < 1 || w > core.MaxWeight:
+			m.notes.add("a weight for node %s is left out: %d thousandths; must be 1 to %d", quoted(string(id)), w, core.MaxWeight)
 		default:
 			n.Weight = w
 		}
 	}
 }
 
-func (m *merger) applyHolds(holds map[roost.NodeID]roost.Hold, now int64) {
+func (m *merger) applyHolds(holds map[core.NodeID]core.Hold, now int64) {
 	for _, id := range slices.Sorted(maps.Keys(holds)) {
 		h, n := holds[id], m.node(id)
 		switch {
 		case n == nil:
 			m.notes.add("a hold on node %s is not applied: the node is not in the pool now", quoted(string(id)))
-		case h.Kind != roost.Draining && h.Kind != roost.Down:
+		case h.Kind != core.Draining && h.Kind != core.Down:
 			m.notes.add("a hold on node %s is left out: its kind is neither drain nor down", quoted(string(id)))
 		default:
 			n.Holds = append(n.Holds, h)
@@ -352,7 +352,7 @@ func (m *merger) applyHolds(holds map[roost.NodeID]roost.Hold, now int64) {
 		holds := m.pool.Intent.Nodes[i].Holds
 		for j := range holds {
 			if at, ok := holds[j].CutAt(); ok && now >= at {
-				holds[j].Kind = roost.Down
+				holds[j].Kind = core.Down
 			}
 		}
 		slices.SortFunc(holds, compareHolds)
@@ -362,15 +362,15 @@ func (m *merger) applyHolds(holds map[roost.NodeID]roost.Hold, now int64) {
 
 // compareHolds orders holds strongest first, then oldest first. The first hold determines the
 // node's admin state.
-func compareHolds(a, b roost.Hold) int {
+func compareHolds(a, b core.Hold) int {
 	return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Since.Wall, b.Since.Wall), cmp.Compare(a.Since.Count, b.Since.Count),
 		cmp.Compare(a.Since.By, b.Since.By), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Deadline, b.Deadline))
 }
 
 // mergePins merges the configured pins with the operators' pins, which take precedence.
-func (m *merger) mergePins(configured, edited []roost.PinIntent) {
-	pins := map[string]roost.PinIntent{}
-	take := func(from []roost.PinIntent, by string) {
+func (m *merger) mergePins(configured, edited []core.PinIntent) {
+	pins := map[string]core.PinIntent{}
+	take := func(from []core.PinIntent, by string) {
 		taken := map[string]bool{}
 		for _, p := range slices.SortedFunc(slices.Values(from), comparePins) {
 			if taken[p.Key] {
@@ -387,25 +387,25 @@ func (m *merger) mergePins(configured, edited []roost.PinIntent) {
 	m.pool.Intent.Pins = slices.SortedFunc(maps.Values(pins), comparePins)
 }
 
-func comparePins(a, b roost.PinIntent) int {
+func comparePins(a, b core.PinIntent) int {
 	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Homes, b.Homes), slices.Compare(a.Nodes, b.Nodes))
 }
 
 // usablePin returns p without the nodes that no source lists, and reports whether the pin can be
 // used.
-func (m *merger) usablePin(p roost.PinIntent) (roost.PinIntent, bool) {
+func (m *merger) usablePin(p core.PinIntent) (core.PinIntent, bool) {
 	if why := pinProblem(&p); why != "" {
 		m.notes.add("the pin of key %s is left out: %s", quoted(p.Key), why)
 		return p, false
 	}
-	known := slices.DeleteFunc(slices.Clone(p.Nodes), func(id roost.NodeID) bool { return m.node(id) == nil })
+	known := slices.DeleteFunc(slices.Clone(p.Nodes), func(id core.NodeID) bool { return m.node(id) == nil })
 	switch gone := len(p.Nodes) - len(known); {
 	case gone == 0:
 	case len(known) == 0:
 		m.notes.add("the pin of key %s is not applied: none of its nodes is in the pool now", quoted(p.Key))
 		return p, false
 	default:
-		i := slices.IndexFunc(p.Nodes, func(id roost.NodeID) bool { return m.node(id) == nil })
+		i := slices.IndexFunc(p.Nodes, func(id core.NodeID) bool { return m.node(id) == nil })
 		m.notes.add("the pin of key %s skips %d of its nodes, which are not in the pool now, such as %s", quoted(p.Key), gone, quoted(string(p.Nodes[i])))
 	}
 	p.Nodes = known

@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
@@ -39,7 +39,7 @@ func TestMergeMatchesModelAndYieldsBuildableTables(t *testing.T) {
 	})
 }
 
-func build(prev *roost.Table, p *roost.Pool) (*roost.Table, error) {
+func build(prev *core.Table, p *core.Pool) (*core.Table, error) {
 	return place.Build(prev, place.Input{Pool: p.ID, Hash: place.HashFor("test"), Policy: p.Intent.Policy, Nodes: p.Intent.Nodes, Pins: p.Intent.Pins})
 }
 
@@ -61,7 +61,7 @@ func TestMergeIsOrderIndependent(t *testing.T) {
 			in := &mixed.Pools[i].Intent
 			in.Nodes, in.Pins = shuffled(rnd, in.Nodes), shuffled(rnd, in.Pins)
 		}
-		other := &roost.Edits{Pools: map[roost.PoolID]roost.PoolEdits{}}
+		other := &core.Edits{Pools: map[core.PoolID]core.PoolEdits{}}
 		for id, p := range e.Pools {
 			p.Nodes, p.Pins = shuffled(rnd, p.Nodes), shuffled(rnd, p.Pins)
 			other.Pools[id] = p
@@ -89,46 +89,46 @@ func shuffled[T any](rnd *rand.Rand, list []T) []T {
 }
 
 // one is a configuration of one pool, whose nodes are ID=ADDRESS.
-func one(nodes ...string) *roost.Config {
-	cfg := &roost.Config{Pools: []roost.Pool{{ID: "fn", Intent: roost.Intent{Policy: roost.Policy{Homes: 2, WalkFloor: 4}}}}}
+func one(nodes ...string) *core.Config {
+	cfg := &core.Config{Pools: []core.Pool{{ID: "fn", Intent: core.Intent{Policy: core.Policy{Homes: 2, WalkFloor: 4}}}}}
 	for _, n := range listing("file", nodes...).Nodes {
-		n.Sources = []roost.Source{{Kind: "file"}}
+		n.Sources = []core.Source{{Kind: "file"}}
 		cfg.Pools[0].Intent.Nodes = append(cfg.Pools[0].Intent.Nodes, n)
 	}
 	return cfg
 }
 
-func listing(kind string, nodes ...string) roost.Listing {
-	l := roost.Listing{Source: roost.Source{Kind: kind}, Pool: "fn"}
+func listing(kind string, nodes ...string) core.Listing {
+	l := core.Listing{Source: core.Source{Kind: kind}, Pool: "fn"}
 	for _, text := range nodes {
 		id, addr, _ := strings.Cut(text, "=")
-		l.Nodes = append(l.Nodes, roost.Node{ID: roost.NodeID(id), Addr: addr, Weight: roost.WeightOne})
+		l.Nodes = append(l.Nodes, core.Node{ID: core.NodeID(id), Addr: addr, Weight: core.WeightOne})
 	}
 	return l
 }
 
-func edits(p roost.PoolEdits) *roost.Edits {
-	return &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": p}}
+func edits(p core.PoolEdits) *core.Edits {
+	return &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": p}}
 }
 
 func TestNotesExplainIgnoredEntries(t *testing.T) {
 	cfg := one("a=10.0.0.1:80", "b=10.0.0.2:80")
-	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "k", Homes: 1}}
-	e := edits(roost.PoolEdits{
-		Nodes: []roost.Node{
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "k", Homes: 1}}
+	e := edits(core.PoolEdits{
+		Nodes: []core.Node{
 			{ID: "a", Addr: "10.0.0.9:80", Weight: 1000},
 			{ID: "bad name", Addr: "10.0.0.3:80", Weight: 1000},
 			{ID: "c", Addr: "169.254.169.254:80", Weight: 1000},
 			{ID: "d", Addr: "10.0.0.4:80"},
 			{ID: "e", Addr: "10.0.0.5:80", Weight: 1000, Zone: "my zone"},
 		},
-		Weights: map[roost.NodeID]uint32{"gone": 1000, "b": roost.MaxWeight + 1},
-		Holds:   map[roost.NodeID]roost.Hold{"gone": {Kind: roost.Down}, "b": {Kind: 9}},
-		Pins: []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"gone"}}, {Key: "l", Nodes: []roost.NodeID{"gone", "a"}},
-			{Key: "m", Homes: 1, Nodes: []roost.NodeID{"a"}}, {Key: strings.Repeat("x", 5000), Homes: 1}},
+		Weights: map[core.NodeID]uint32{"gone": 1000, "b": core.MaxWeight + 1},
+		Holds:   map[core.NodeID]core.Hold{"gone": {Kind: core.Down}, "b": {Kind: 9}},
+		Pins: []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"gone"}}, {Key: "l", Nodes: []core.NodeID{"gone", "a"}},
+			{Key: "m", Homes: 1, Nodes: []core.NodeID{"a"}}, {Key: strings.Repeat("x", 5000), Homes: 1}},
 		Homes: 9,
 	})
-	pools, notes := Merge(cfg, e, []roost.Listing{listing("lb_nodes", "10.0.0.2:80=10.0.0.2:80"), listing("agent", "b=10.0.0.22:80"), listing("consul", "b=nowhere")}, 0)
+	pools, notes := Merge(cfg, e, []core.Listing{listing("lb_nodes", "10.0.0.2:80=10.0.0.2:80"), listing("agent", "b=10.0.0.22:80"), listing("consul", "b=nowhere")}, 0)
 	want := []string{
 		`node "bad name" from the API is left out: a name must have 1 to 63 characters: letters, digits and, except at the start, - _ .`,
 		`node "c" from the API is left out: address "169.254.169.254:80" is a link-local or metadata address, which could expose credentials`,
@@ -160,15 +160,15 @@ func TestStrongestSourceWins(t *testing.T) {
 	kinds := []string{"api", "file", "lb_nodes", "agent", "dns", "other"}
 	for i, stronger := range kinds {
 		for _, weaker := range kinds[i+1:] {
-			cfg, e := one(), &roost.Edits{}
-			var listed []roost.Listing
-			for _, l := range []roost.Listing{listing(weaker, "x=10.0.0.1:80", "same=10.0.0.2:80"), listing(stronger, "y=10.0.0.1:80", "same=10.0.0.3:80")} {
+			cfg, e := one(), &core.Edits{}
+			var listed []core.Listing
+			for _, l := range []core.Listing{listing(weaker, "x=10.0.0.1:80", "same=10.0.0.2:80"), listing(stronger, "y=10.0.0.1:80", "same=10.0.0.3:80")} {
 				switch l.Source.Kind {
 				case "api":
-					e = edits(roost.PoolEdits{Nodes: l.Nodes})
+					e = edits(core.PoolEdits{Nodes: l.Nodes})
 				case "file":
 					for _, n := range l.Nodes {
-						n.Sources = []roost.Source{l.Source}
+						n.Sources = []core.Source{l.Source}
 						cfg.Pools[0].Intent.Nodes = append(cfg.Pools[0].Intent.Nodes, n)
 					}
 				default:
@@ -193,14 +193,14 @@ func TestStrongestSourceWins(t *testing.T) {
 }
 
 func TestDrainBecomesDownAtItsDeadline(t *testing.T) {
-	hold := roost.Hold{Kind: roost.Draining, Cause: "operator", Since: roost.Stamp{Wall: uint64(time.Hour)}, Deadline: time.Minute}
-	for now, want := range map[int64]roost.HoldKind{
-		0:                                  roost.Draining,
-		int64(time.Hour + time.Minute - 1): roost.Draining,
-		int64(time.Hour + time.Minute):     roost.Down,
-		math.MaxInt64:                      roost.Down,
+	hold := core.Hold{Kind: core.Draining, Cause: "operator", Since: core.Stamp{Wall: uint64(time.Hour)}, Deadline: time.Minute}
+	for now, want := range map[int64]core.HoldKind{
+		0:                                  core.Draining,
+		int64(time.Hour + time.Minute - 1): core.Draining,
+		int64(time.Hour + time.Minute):     core.Down,
+		math.MaxInt64:                      core.Down,
 	} {
-		pools, _ := Merge(one("a=10.0.0.1:80"), edits(roost.PoolEdits{Holds: map[roost.NodeID]roost.Hold{"a": hold}}), nil, now)
+		pools, _ := Merge(one("a=10.0.0.1:80"), edits(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": hold}}), nil, now)
 		got := pools[0].Intent.Nodes[0].Holds
 		if len(got) != 1 || got[0].Kind != want || got[0].Since != hold.Since || got[0].Deadline != hold.Deadline {
 			t.Errorf("at %v: %+v, want kind %d", time.Duration(now), got, want)
@@ -210,17 +210,17 @@ func TestDrainBecomesDownAtItsDeadline(t *testing.T) {
 
 func TestHoldsOfOtherCausesStayBesideTheOperators(t *testing.T) {
 	agent := listing("agent", "a=10.0.0.1:80")
-	agent.Nodes[0].Holds = []roost.Hold{{Kind: roost.Draining, Cause: "agent", Deadline: 1}}
-	e := edits(roost.PoolEdits{Holds: map[roost.NodeID]roost.Hold{"a": {Kind: roost.Down, Cause: "operator"}}})
-	pools, _ := Merge(one("a=10.0.0.1:80"), e, []roost.Listing{agent}, 0)
+	agent.Nodes[0].Holds = []core.Hold{{Kind: core.Draining, Cause: "agent", Deadline: 1}}
+	e := edits(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": {Kind: core.Down, Cause: "operator"}}})
+	pools, _ := Merge(one("a=10.0.0.1:80"), e, []core.Listing{agent}, 0)
 	if h := pools[0].Intent.Nodes[0].Holds; len(h) != 2 || h[0].Cause != "operator" || h[1].Cause != "agent" {
 		t.Errorf("%+v", h)
 	}
-	Merge(one(), nil, []roost.Listing{agent}, 2)
-	if h := agent.Nodes[0].Holds; len(h) != 1 || h[0].Kind != roost.Draining {
+	Merge(one(), nil, []core.Listing{agent}, 2)
+	if h := agent.Nodes[0].Holds; len(h) != 1 || h[0].Kind != core.Draining {
 		t.Errorf("the listing was changed: %+v", h)
 	}
-	pools, _ = Merge(one("a=10.0.0.1:80"), nil, []roost.Listing{agent}, 0)
+	pools, _ = Merge(one("a=10.0.0.1:80"), nil, []core.Listing{agent}, 0)
 	if h := pools[0].Intent.Nodes[0].Holds; len(h) != 1 || h[0].Cause != "agent" {
 		t.Errorf("without the operator's: %+v", h)
 	}
@@ -231,8 +231,8 @@ func TestSourceIsListedOnce(t *testing.T) {
 	l.Source.From, l.Source.Rev = "m1", 7
 	older, other := l, l
 	older.Source.Rev, other.Source.From = 6, "m2"
-	pools, notes := Merge(one(), nil, []roost.Listing{older, other, l}, 0)
-	want := []roost.Source{{Kind: "agent", From: "m1", Rev: 7}, {Kind: "agent", From: "m2", Rev: 7}}
+	pools, notes := Merge(one(), nil, []core.Listing{older, other, l}, 0)
+	want := []core.Source{{Kind: "agent", From: "m1", Rev: 7}, {Kind: "agent", From: "m2", Rev: 7}}
 	if n := pools[0].Intent.Nodes; len(n) != 1 || !slices.Equal(n[0].Sources, want) || len(notes) > 0 {
 		t.Errorf("%+v, notes %q", n, notes)
 	}
@@ -240,7 +240,7 @@ func TestSourceIsListedOnce(t *testing.T) {
 
 func TestPoolWithoutEditsMatchesConfiguration(t *testing.T) {
 	cfg := one("b=10.0.0.2:80", "a=10.0.0.1:80")
-	pools, notes := Merge(cfg, edits(roost.PoolEdits{}), []roost.Listing{{Pool: "other", Nodes: listing("dns", "c=10.0.0.3:80").Nodes}}, 0)
+	pools, notes := Merge(cfg, edits(core.PoolEdits{}), []core.Listing{{Pool: "other", Nodes: listing("dns", "c=10.0.0.3:80").Nodes}}, 0)
 	if len(notes) > 0 || &pools[0].Intent.Nodes[0] != &cfg.Pools[0].Intent.Nodes[0] {
 		t.Errorf("%+v, notes %q", pools, notes)
 	}
@@ -248,13 +248,13 @@ func TestPoolWithoutEditsMatchesConfiguration(t *testing.T) {
 
 func TestMoreNodesThanAPoolCanHoldAreLeftOutWithTheWeakestFirst(t *testing.T) {
 	l := listing("dns")
-	for i := range roost.MaxNodes {
+	for i := range core.MaxNodes {
 		addr := fmt.Sprintf("10.%d.%d.%d:80", 1+i>>16, i>>8&255, i&255)
-		l.Nodes = append(l.Nodes, roost.Node{ID: roost.NodeID(addr), Addr: addr, Weight: roost.WeightOne})
+		l.Nodes = append(l.Nodes, core.Node{ID: core.NodeID(addr), Addr: addr, Weight: core.WeightOne})
 	}
-	pools, notes := Merge(one("a=10.0.0.1:80"), edits(roost.PoolEdits{Nodes: listing("api", "z=10.0.0.2:80").Nodes}), []roost.Listing{l}, 0)
+	pools, notes := Merge(one("a=10.0.0.1:80"), edits(core.PoolEdits{Nodes: listing("api", "z=10.0.0.2:80").Nodes}), []core.Listing{l}, 0)
 	nodes := pools[0].Intent.Nodes
-	if len(nodes) != roost.MaxNodes || nodes[0].ID != "z" || nodes[1].ID != "a" || !slices.Equal(notes["fn"], []string{"2 nodes are left out: a pool has at most 65535"}) {
+	if len(nodes) != core.MaxNodes || nodes[0].ID != "z" || nodes[1].ID != "a" || !slices.Equal(notes["fn"], []string{"2 nodes are left out: a pool has at most 65535"}) {
 		t.Errorf("%d nodes, notes %q", len(nodes), notes)
 	}
 }
@@ -262,9 +262,9 @@ func TestMoreNodesThanAPoolCanHoldAreLeftOutWithTheWeakestFirst(t *testing.T) {
 func TestNotesAreLimited(t *testing.T) {
 	l := listing("lb_nodes")
 	for i := range 1000 {
-		l.Nodes = append(l.Nodes, roost.Node{ID: "x", Addr: fmt.Sprint(i), Weight: roost.WeightOne})
+		l.Nodes = append(l.Nodes, core.Node{ID: "x", Addr: fmt.Sprint(i), Weight: core.WeightOne})
 	}
-	_, notes := Merge(one(), nil, []roost.Listing{l}, 0)
+	_, notes := Merge(one(), nil, []core.Listing{l}, 0)
 	if n := notes["fn"]; len(n) != maxNotes+1 || n[maxNotes] != "and 950 more" {
 		t.Errorf("%d notes, the last: %q", len(n), n[len(n)-1])
 	}
@@ -291,9 +291,9 @@ func TestAddressesMustBeCanonical(t *testing.T) {
 }
 
 func TestPeerConfiguredNodesAreValidated(t *testing.T) {
-	good, bad := roost.Node{ID: "a", Addr: "10.0.0.1:80", Weight: roost.WeightOne}, roost.Node{ID: "b", Addr: "10.0.0.2:80"} // a later version may take no weight
-	cfg := &roost.Config{Pools: []roost.Pool{{ID: "fn", Intent: roost.Intent{Nodes: []roost.Node{good}}}}}
-	pools, notes := Merge(cfg, nil, []roost.Listing{{Source: roost.Source{Kind: "file", From: "lb2"}, Pool: "fn", Nodes: []roost.Node{bad}}}, 0)
+	good, bad := core.Node{ID: "a", Addr: "10.0.0.1:80", Weight: core.WeightOne}, core.Node{ID: "b", Addr: "10.0.0.2:80"} // a later version may take no weight
+	cfg := &core.Config{Pools: []core.Pool{{ID: "fn", Intent: core.Intent{Nodes: []core.Node{good}}}}}
+	pools, notes := Merge(cfg, nil, []core.Listing{{Source: core.Source{Kind: "file", From: "lb2"}, Pool: "fn", Nodes: []core.Node{bad}}}, 0)
 	if n := pools[0].Intent.Nodes; len(n) != 1 || n[0].ID != "a" || len(notes["fn"]) != 1 {
 		t.Errorf("nodes %+v, notes %q", n, notes)
 	}
@@ -301,16 +301,16 @@ func TestPeerConfiguredNodesAreValidated(t *testing.T) {
 
 func TestOverriddenValuesComeFromStrongestSource(t *testing.T) {
 	cfg := one("a=10.0.0.1:80", "b=10.0.0.2:80", "c=10.0.0.3:80")
-	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "j", Homes: 1}, {Key: "k", Homes: 1}, {Key: "l", Homes: 1}}
-	cfg.Pools = append(cfg.Pools, roost.Pool{ID: "other"})
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "j", Homes: 1}, {Key: "k", Homes: 1}, {Key: "l", Homes: 1}}
+	cfg.Pools = append(cfg.Pools, core.Pool{ID: "other"})
 	table := listing("lb_nodes", "a=10.0.0.1:80", "d=10.0.0.4:80")
 	table.Nodes[0].Weight, table.Nodes[1].Weight = 7, 8
 	added := listing("api", "c=10.0.0.3:80", "e=10.0.0.5:80", "f=10.0.0.6:80").Nodes // the file lists the first, too
 	added[0].Weight = 3
-	e := edits(roost.PoolEdits{Nodes: added, Weights: map[roost.NodeID]uint32{"a": 500, "b": roost.WeightOne, "d": 500, "f": 500, "gone": 500}, Homes: 3,
-		Pins: []roost.PinIntent{{Key: "k", Homes: 2}, {Key: "l", Homes: 1}, {Key: "m", Homes: 1}}})
-	want := map[roost.PoolID]Beaten{"fn": {Weights: map[roost.NodeID]uint32{"a": roost.WeightOne, "c": roost.WeightOne, "d": 8, "f": roost.WeightOne}, Homes: 2, Pins: 1}}
-	if got := Beat(cfg, e, []roost.Listing{table}); !reflect.DeepEqual(got, want) {
+	e := edits(core.PoolEdits{Nodes: added, Weights: map[core.NodeID]uint32{"a": 500, "b": core.WeightOne, "d": 500, "f": 500, "gone": 500}, Homes: 3,
+		Pins: []core.PinIntent{{Key: "k", Homes: 2}, {Key: "l", Homes: 1}, {Key: "m", Homes: 1}}})
+	want := map[core.PoolID]Beaten{"fn": {Weights: map[core.NodeID]uint32{"a": core.WeightOne, "c": core.WeightOne, "d": 8, "f": core.WeightOne}, Homes: 2, Pins: 1}}
+	if got := Beat(cfg, e, []core.Listing{table}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	if got := Beat(cfg, nil, nil); len(got) > 0 {
@@ -320,13 +320,13 @@ func TestOverriddenValuesComeFromStrongestSource(t *testing.T) {
 
 // Balancers ask sources by themselves, and one of them may have asked long ago.
 func TestLatestListingDeterminesNodeAddress(t *testing.T) {
-	from := func(balancer roost.MemberID, rev uint64, nodes ...string) roost.Listing {
+	from := func(balancer core.MemberID, rev uint64, nodes ...string) core.Listing {
 		l := listing("srv:api.internal", nodes...)
 		l.Source.From, l.Source.Rev = balancer, rev
 		return l
 	}
-	cfg := &roost.Config{Pools: []roost.Pool{{ID: "fn"}}}
-	for _, listed := range [][]roost.Listing{
+	cfg := &core.Config{Pools: []core.Pool{{ID: "fn"}}}
+	for _, listed := range [][]core.Listing{
 		{from("lb1", 5, "a=10.0.0.1:80", "gone=10.0.0.3:80"), from("lb2", 9, "a=10.0.0.2:80")},
 		{from("lb2", 5, "a=10.0.0.1:80", "gone=10.0.0.3:80"), from("lb1", 9, "a=10.0.0.2:80")},
 	} {
@@ -339,15 +339,15 @@ func TestLatestListingDeterminesNodeAddress(t *testing.T) {
 
 // A start must not fail because a source lists nothing yet.
 func TestPinsWaitForNodesThatASourceMayList(t *testing.T) {
-	pins := []roost.PinIntent{{Key: "big", Nodes: []roost.NodeID{"10.0.0.9:80"}}, {Key: "two", Homes: 2}}
-	for _, pool := range []roost.Pool{{Sources: []roost.NodeSource{{Scheme: "docker", Name: "app"}}}, {Service: "shop"}} {
+	pins := []core.PinIntent{{Key: "big", Nodes: []core.NodeID{"10.0.0.9:80"}}, {Key: "two", Homes: 2}}
+	for _, pool := range []core.Pool{{Sources: []core.NodeSource{{Scheme: "docker", Name: "app"}}}, {Service: "shop"}} {
 		pool.ID, pool.Intent.Pins = "fn", pins
-		cfg := &roost.Config{Pools: []roost.Pool{pool}}
+		cfg := &core.Config{Pools: []core.Pool{pool}}
 		pools, notes := Merge(cfg, nil, nil, 0)
 		if got := pools[0].Intent.Pins; len(got) != 1 || got[0].Key != "two" || len(notes["fn"]) != 1 {
 			t.Errorf("%+v: pins %+v, %q", pool, got, notes)
 		}
-		pools, _ = Merge(cfg, nil, []roost.Listing{listing("docker:app", "10.0.0.9:80=10.0.0.9:80")}, 0)
+		pools, _ = Merge(cfg, nil, []core.Listing{listing("docker:app", "10.0.0.9:80=10.0.0.9:80")}, 0)
 		if len(pools[0].Intent.Pins) != 2 {
 			t.Errorf("once it is listed: %+v", pools[0].Intent.Pins)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The model says what a pool is in the simplest way: it asks every source about every name, and every node about every
@@ -20,21 +20,21 @@ var modelSources = [][]string{{"api"}, {"file", "flag"}, {"lb_nodes"}, {"agent"}
 
 // modelNode is a node and who lists it.
 type modelNode struct {
-	roost.Node
+	core.Node
 	by []string
 }
 
 func (n *modelNode) open() bool {
-	return !slices.ContainsFunc(n.Holds, func(h roost.Hold) bool { return h.Kind != 0 })
+	return !slices.ContainsFunc(n.Holds, func(h core.Hold) bool { return h.Kind != 0 })
 }
 
 type modelPool struct {
 	nodes []*modelNode
-	pins  map[string]roost.PinIntent
+	pins  map[string]core.PinIntent
 	homes uint8
 }
 
-func (p *modelPool) node(id roost.NodeID) *modelNode {
+func (p *modelPool) node(id core.NodeID) *modelNode {
 	for _, n := range p.nodes {
 		if n.ID == id {
 			return n
@@ -57,8 +57,8 @@ func (p *modelPool) text() string {
 }
 
 // textOf says of a merged pool what text says of its model.
-func textOf(p *roost.Pool) string {
-	t := modelPool{pins: map[string]roost.PinIntent{}, homes: p.Intent.Policy.Homes}
+func textOf(p *core.Pool) string {
+	t := modelPool{pins: map[string]core.PinIntent{}, homes: p.Intent.Policy.Homes}
 	for _, n := range p.Intent.Nodes {
 		x := &modelNode{Node: n}
 		for _, s := range n.Sources {
@@ -72,8 +72,8 @@ func textOf(p *roost.Pool) string {
 	return t.text()
 }
 
-func modelOf(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int64) *modelPool {
-	p := &modelPool{pins: map[string]roost.PinIntent{}, homes: conf.Intent.Policy.Homes}
+func modelOf(conf *core.Pool, e core.PoolEdits, listed []core.Listing, now int64) *modelPool {
+	p := &modelPool{pins: map[string]core.PinIntent{}, homes: conf.Intent.Policy.Homes}
 	for _, kinds := range modelSources {
 		for _, id := range everyID {
 			for _, kind := range kinds {
@@ -86,37 +86,37 @@ func modelOf(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now in
 		}
 	}
 	for _, n := range p.nodes {
-		if w := e.Weights[n.ID]; w >= 1 && w <= roost.MaxWeight {
+		if w := e.Weights[n.ID]; w >= 1 && w <= core.MaxWeight {
 			n.Weight = w
 		}
-		if h, ok := e.Holds[n.ID]; ok && (h.Kind == roost.Draining || h.Kind == roost.Down) {
+		if h, ok := e.Holds[n.ID]; ok && (h.Kind == core.Draining || h.Kind == core.Down) {
 			if h.Deadline > 0 && now >= int64(h.Since.Wall)+int64(h.Deadline) {
-				h.Kind = roost.Down
+				h.Kind = core.Down
 			}
-			n.Holds = []roost.Hold{h}
+			n.Holds = []core.Hold{h}
 		}
 	}
-	for _, pins := range [][]roost.PinIntent{conf.Intent.Pins, e.Pins} {
+	for _, pins := range [][]core.PinIntent{conf.Intent.Pins, e.Pins} {
 		for _, pin := range pins {
-			var nodes []roost.NodeID
+			var nodes []core.NodeID
 			for _, id := range pin.Nodes {
 				if p.node(id) != nil {
 					nodes = append(nodes, id)
 				}
 			}
 			if pin.Key != "" && (len(nodes) > 0) != (pin.Homes > 0) && (pin.Homes == 0 || len(pin.Nodes) == 0) && pin.Homes <= 64 {
-				p.pins[pin.Key] = roost.PinIntent{Key: pin.Key, Nodes: nodes, Homes: pin.Homes}
+				p.pins[pin.Key] = core.PinIntent{Key: pin.Key, Nodes: nodes, Homes: pin.Homes}
 			}
 		}
 	}
-	if e.Homes >= 1 && e.Homes <= roost.MaxHomes {
+	if e.Homes >= 1 && e.Homes <= core.MaxHomes {
 		p.homes = e.Homes
 	}
 	return p
 }
 
 // modelList is what sources of a kind list, in an order of its own.
-func modelList(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, kind string) (nodes []roost.Node) {
+func modelList(conf *core.Pool, e core.PoolEdits, listed []core.Listing, kind string) (nodes []core.Node) {
 	if kind == "api" {
 		return e.Nodes
 	}
@@ -134,7 +134,7 @@ func modelList(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, kind
 }
 
 // offer takes a node from a source that is no stronger than those before.
-func (p *modelPool) offer(n roost.Node, kind string) {
+func (p *modelPool) offer(n core.Node, kind string) {
 	if slices.Contains(badAddresses, n.Addr) || n.Weight == 0 {
 		return
 	}
@@ -155,20 +155,20 @@ func (p *modelPool) offer(n roost.Node, kind string) {
 
 // The world that tests draw from is small, so that names and addresses meet again.
 var (
-	everyID       = []roost.NodeID{"10.0.0.1:80", "10.0.0.2:80", "a", "b", "c", "d"}
+	everyID       = []core.NodeID{"10.0.0.1:80", "10.0.0.2:80", "a", "b", "c", "d"}
 	goodAddresses = []string{"10.0.0.1:80", "10.0.0.2:80", "app.internal:80", "[2001:db8::1]:80", "unix:/run/app.sock"}
 	badAddresses  = []string{"", "10.0.0.7", "169.254.169.254:80", "[fe80::1]:80", "UPPER:80", "10.0.0.1:080", "0.0.0.0:80", "unix:run"}
-	everyPool     = []roost.PoolID{"fn", "web"}
+	everyPool     = []core.PoolID{"fn", "web"}
 	everyKey      = []string{"k1", "k2", "k3"}
 )
 
-func drawNode(t *rapid.T, source string) roost.Node {
+func drawNode(t *rapid.T, source string) core.Node {
 	id := rapid.SampledFrom(everyID).Draw(t, "id")
 	addresses := goodAddresses
 	if source != "file" && rapid.IntRange(0, 5).Draw(t, "bad") == 0 {
 		addresses = badAddresses
 	}
-	n := roost.Node{ID: id, Addr: rapid.SampledFrom(addresses).Draw(t, "address"), Weight: rapid.SampledFrom([]uint32{1, 1000, 2000}).Draw(t, "weight"),
+	n := core.Node{ID: id, Addr: rapid.SampledFrom(addresses).Draw(t, "address"), Weight: rapid.SampledFrom([]uint32{1, 1000, 2000}).Draw(t, "weight"),
 		Zone: rapid.SampledFrom([]string{"", "z1"}).Draw(t, "zone")}
 	if strings.Contains(string(id), ":") {
 		n.Addr = string(id) // what is no name is an address
@@ -177,42 +177,42 @@ func drawNode(t *rapid.T, source string) roost.Node {
 }
 
 // drawNodes draws nodes of one source, each name once.
-func drawNodes(t *rapid.T, source string) []roost.Node {
-	byID := map[roost.NodeID]roost.Node{}
+func drawNodes(t *rapid.T, source string) []core.Node {
+	byID := map[core.NodeID]core.Node{}
 	for range rapid.IntRange(0, 4).Draw(t, "nodes") {
 		n := drawNode(t, source)
 		byID[n.ID] = n
 	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b roost.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	return slices.SortedFunc(maps.Values(byID), func(a, b core.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
 }
 
 // drawConfig draws a configuration as package config makes them: names and addresses once, pins to nodes that are there.
-func drawConfig(t *rapid.T) *roost.Config {
-	cfg := &roost.Config{Cluster: "test"}
+func drawConfig(t *rapid.T) *core.Config {
+	cfg := &core.Config{Cluster: "test"}
 	for _, id := range rapid.SliceOfNDistinct(rapid.SampledFrom(everyPool), 1, 2, rapid.ID).Draw(t, "pools") {
-		p := roost.Pool{ID: id, Intent: roost.Intent{Policy: roost.Policy{Homes: rapid.Uint8Range(1, roost.MaxHomes).Draw(t, "homes"), WalkFloor: 4}}}
+		p := core.Pool{ID: id, Intent: core.Intent{Policy: core.Policy{Homes: rapid.Uint8Range(1, core.MaxHomes).Draw(t, "homes"), WalkFloor: 4}}}
 		taken := map[string]bool{}
 		for _, n := range drawNodes(t, "file") {
 			if taken[n.Addr] {
 				continue
 			}
 			taken[n.Addr] = true
-			n.Sources = []roost.Source{{Kind: rapid.SampledFrom([]string{"file", "flag"}).Draw(t, "kind")}}
+			n.Sources = []core.Source{{Kind: rapid.SampledFrom([]string{"file", "flag"}).Draw(t, "kind")}}
 			p.Intent.Nodes = append(p.Intent.Nodes, n)
 		}
 		if len(p.Intent.Nodes) > 0 && rapid.Bool().Draw(t, "pin") {
-			p.Intent.Pins = []roost.PinIntent{{Key: "k1", Nodes: []roost.NodeID{p.Intent.Nodes[0].ID}}, {Key: "k2", Homes: 2}}
+			p.Intent.Pins = []core.PinIntent{{Key: "k1", Nodes: []core.NodeID{p.Intent.Nodes[0].ID}}, {Key: "k2", Homes: 2}}
 		}
 		cfg.Pools = append(cfg.Pools, p)
 	}
 	return cfg
 }
 
-func drawListed(t *rapid.T) (listed []roost.Listing) {
+func drawListed(t *rapid.T) (listed []core.Listing) {
 	for _, pool := range everyPool {
 		for _, kind := range []string{"lb_nodes", "agent", "docker:app=api", "dns:api.internal:80", "gossip"} {
 			if rapid.Bool().Draw(t, kind) {
-				listed = append(listed, roost.Listing{Source: roost.Source{Kind: kind}, Pool: pool, Nodes: drawNodes(t, kind)})
+				listed = append(listed, core.Listing{Source: core.Source{Kind: kind}, Pool: pool, Nodes: drawNodes(t, kind)})
 			}
 		}
 	}
@@ -220,20 +220,20 @@ func drawListed(t *rapid.T) (listed []roost.Listing) {
 }
 
 // drawEdits draws edits as a damaged store might give them: nothing in them is sure.
-func drawEdits(t *rapid.T) *roost.Edits {
-	e := &roost.Edits{Rev: rapid.Uint64Range(0, 5).Draw(t, "rev"), Pools: map[roost.PoolID]roost.PoolEdits{}}
+func drawEdits(t *rapid.T) *core.Edits {
+	e := &core.Edits{Rev: rapid.Uint64Range(0, 5).Draw(t, "rev"), Pools: map[core.PoolID]core.PoolEdits{}}
 	for _, id := range everyPool {
 		if !rapid.Bool().Draw(t, "edited") {
 			continue
 		}
-		p := roost.PoolEdits{Nodes: drawNodes(t, "api"), Weights: map[roost.NodeID]uint32{}, Holds: map[roost.NodeID]roost.Hold{},
-			Homes: rapid.Uint8Range(0, roost.MaxHomes+1).Draw(t, "homes")}
+		p := core.PoolEdits{Nodes: drawNodes(t, "api"), Weights: map[core.NodeID]uint32{}, Holds: map[core.NodeID]core.Hold{},
+			Homes: rapid.Uint8Range(0, core.MaxHomes+1).Draw(t, "homes")}
 		for _, n := range everyID {
 			if rapid.IntRange(0, 2).Draw(t, "weighed") == 0 {
-				p.Weights[n] = rapid.SampledFrom([]uint32{0, 1, 500, roost.MaxWeight, roost.MaxWeight + 1}).Draw(t, "weight")
+				p.Weights[n] = rapid.SampledFrom([]uint32{0, 1, 500, core.MaxWeight, core.MaxWeight + 1}).Draw(t, "weight")
 			}
 			if rapid.IntRange(0, 2).Draw(t, "held") == 0 {
-				p.Holds[n] = drawHold(t, roost.HoldKind(rapid.IntRange(0, 3).Draw(t, "kind")))
+				p.Holds[n] = drawHold(t, core.HoldKind(rapid.IntRange(0, 3).Draw(t, "kind")))
 			}
 		}
 		for _, key := range everyKey {
@@ -246,12 +246,12 @@ func drawEdits(t *rapid.T) *roost.Edits {
 	return e
 }
 
-func drawHold(t *rapid.T, kind roost.HoldKind) roost.Hold {
-	return roost.Hold{Kind: kind, Cause: "operator",
-		Since: roost.Stamp{Wall: rapid.Uint64Range(0, 10).Draw(t, "since")}, Deadline: rapid.SampledFrom([]time.Duration{0, 1, 5}).Draw(t, "deadline")}
+func drawHold(t *rapid.T, kind core.HoldKind) core.Hold {
+	return core.Hold{Kind: kind, Cause: "operator",
+		Since: core.Stamp{Wall: rapid.Uint64Range(0, 10).Draw(t, "since")}, Deadline: rapid.SampledFrom([]time.Duration{0, 1, 5}).Draw(t, "deadline")}
 }
 
-func drawPin(t *rapid.T, key string) roost.PinIntent {
-	return roost.PinIntent{Key: key, Nodes: rapid.SliceOfNDistinct(rapid.SampledFrom(everyID), 0, 3, rapid.ID).Draw(t, "nodes"),
+func drawPin(t *rapid.T, key string) core.PinIntent {
+	return core.PinIntent{Key: key, Nodes: rapid.SliceOfNDistinct(rapid.SampledFrom(everyID), 0, 3, rapid.ID).Draw(t, "nodes"),
 		Homes: rapid.SampledFrom([]uint8{0, 0, 0, 1, 64, 65}).Draw(t, "homes")}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // hostOf returns an address without its port. An IPv6 address keeps its brackets.
@@ -19,24 +19,24 @@ func hostOf(addr string) string {
 }
 
 // namedByAddress reports whether a node has a default name, which is its address or host.
-func namedByAddress(n *roost.Node) bool {
+func namedByAddress(n *core.Node) bool {
 	return string(n.ID) == n.Addr || string(n.ID) == strings.Trim(hostOf(n.Addr), "[]")
 }
 
 // completeAddress adds a port to an address that has none: the health check's port, or else the
 // first port by name. The node's name then defaults to the host.
-func completeAddress(n *roost.Node, pool *roost.Pool) {
+func completeAddress(n *core.Node, pool *core.Pool) {
 	ports := addPorts(n.Ports, pool.Ports)
 	if len(ports) == 0 || hostOf(n.Addr) != n.Addr || strings.HasPrefix(n.Addr, "unix:") {
 		return
 	}
-	n.ID = cmp.Or(n.ID, roost.NodeID(strings.Trim(n.Addr, "[]")))
-	n.Addr = fmt.Sprintf("%s:%d", n.Addr, roost.MainPort(ports, pool.Health.Port))
+	n.ID = cmp.Or(n.ID, core.NodeID(strings.Trim(n.Addr, "[]")))
+	n.Addr = fmt.Sprintf("%s:%d", n.Addr, core.MainPort(ports, pool.Health.Port))
 }
 
 // portsProblem returns the reason why a node's ports or public host are invalid, or "".
-func portsProblem(n *roost.Node) string {
-	if n.Public != "" && !roost.IsPublicHost(n.Public) {
+func portsProblem(n *core.Node) string {
+	if n.Public != "" && !core.IsPublicHost(n.Public) {
 		return fmt.Sprintf("public %s is not a host name in lower case or an IP address, without a port", quoted(n.Public))
 	}
 	if len(n.Ports) == 0 {
@@ -45,14 +45,14 @@ func portsProblem(n *roost.Node) string {
 	if strings.HasPrefix(n.Addr, "unix:") {
 		return "a unix socket has no ports"
 	}
-	if err := roost.CheckPorts(n.Ports); err != nil {
+	if err := core.CheckPorts(n.Ports); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
 // missingPort returns a message if a node lacks a port that its pool uses, or "".
-func missingPort(n *roost.Node, pool *roost.Pool) string {
+func missingPort(n *core.Node, pool *core.Pool) string {
 	for _, name := range pool.UsedPorts {
 		if n.Ports[name] == 0 && pool.Ports[name] == 0 || strings.HasPrefix(n.Addr, "unix:") {
 			return fmt.Sprintf("it has no port %s, which a route or the health check of its pool uses", quoted(name))
@@ -66,14 +66,14 @@ func missingPort(n *roost.Node, pool *roost.Pool) string {
 // without them therefore does not hide them.
 func sharePorts(offers []listedNode) {
 	type key struct {
-		id   roost.NodeID
+		id   core.NodeID
 		host string
 	}
-	shared := map[key]roost.Node{}
+	shared := map[key]core.Node{}
 	for i := range offers {
 		if o := &offers[i]; len(o.Ports) > 0 || o.Public != "" {
 			k := key{o.ID, hostOf(o.Addr)}
-			shared[k] = roost.Node{Ports: addPorts(shared[k].Ports, o.Ports), Public: cmp.Or(shared[k].Public, o.Public)}
+			shared[k] = core.Node{Ports: addPorts(shared[k].Ports, o.Ports), Public: cmp.Or(shared[k].Public, o.Public)}
 		}
 	}
 	for i := range offers {

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 type ports = map[string]uint16
 
-func mergedPorts(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) string {
+func mergedPorts(cfg *core.Config, e *core.Edits, listed []core.Listing) string {
 	pools, notes := Merge(cfg, e, listed, 0)
 	var lines []string
 	for _, n := range pools[0].Intent.Nodes {
@@ -23,39 +23,39 @@ func mergedPorts(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) stri
 func TestNodesAreAddedWithPorts(t *testing.T) {
 	both := ports{"web": 80, "mqtt": 1883}
 	for _, c := range []struct {
-		node         roost.Node
+		node         core.Node
 		pool         ports
 		probed, want string
 	}{
-		{roost.Node{ID: "a", Addr: "h:1", Ports: both, Public: "a.test"}, nil, "web", "a h:1 map[mqtt:1883 web:80] a.test"},
-		{roost.Node{Addr: "10.0.0.1", Ports: both}, nil, "", "10.0.0.1 10.0.0.1:1883 "},
-		{roost.Node{Addr: "[2001:db8::1]", Public: "[2001:DB8::2]"}, both, "web", "2001:db8::1 [2001:db8::1]:80 map[] 2001:db8::2"},
-		{roost.Node{ID: "a", Addr: "h", Ports: ports{"web": 81}}, both, "web", "a h:81 map[web:81]"},
-		{roost.Node{ID: "a", Addr: "h"}, nil, "", "does not end with a port"},
-		{roost.Node{ID: "a"}, both, "", "is neither a host"},
-		{roost.Node{ID: "a", Addr: "h", Ports: ports{"mqtt": 1}}, nil, "web", `cannot be added: it has no port "web"`},
-		{roost.Node{ID: "a", Addr: "unix:/a"}, both, "", `cannot be added: it has no port "web"`},
-		{roost.Node{ID: "a", Addr: "unix:/a", Ports: both}, nil, "", "a unix socket has no ports"},
-		{roost.Node{ID: "a", Addr: "h", Ports: ports{"web": 0}}, nil, "", `port "web" is 0`},
-		{roost.Node{ID: "a", Addr: "h", Public: "a.test:1"}, both, "", "without a port"},
+		{core.Node{ID: "a", Addr: "h:1", Ports: both, Public: "a.test"}, nil, "web", "a h:1 map[mqtt:1883 web:80] a.test"},
+		{core.Node{Addr: "10.0.0.1", Ports: both}, nil, "", "10.0.0.1 10.0.0.1:1883 "},
+		{core.Node{Addr: "[2001:db8::1]", Public: "[2001:DB8::2]"}, both, "web", "2001:db8::1 [2001:db8::1]:80 map[] 2001:db8::2"},
+		{core.Node{ID: "a", Addr: "h", Ports: ports{"web": 81}}, both, "web", "a h:81 map[web:81]"},
+		{core.Node{ID: "a", Addr: "h"}, nil, "", "does not end with a port"},
+		{core.Node{ID: "a"}, both, "", "is neither a host"},
+		{core.Node{ID: "a", Addr: "h", Ports: ports{"mqtt": 1}}, nil, "web", `cannot be added: it has no port "web"`},
+		{core.Node{ID: "a", Addr: "unix:/a"}, both, "", `cannot be added: it has no port "web"`},
+		{core.Node{ID: "a", Addr: "unix:/a", Ports: both}, nil, "", "a unix socket has no ports"},
+		{core.Node{ID: "a", Addr: "h", Ports: ports{"web": 0}}, nil, "", `port "web" is 0`},
+		{core.Node{ID: "a", Addr: "h", Public: "a.test:1"}, both, "", "without a port"},
 	} {
 		cfg := one()
 		pool := &cfg.Pools[0]
-		pool.Ports, pool.Health.Port, pool.UsedPorts, c.node.Weight = c.pool, c.probed, []string{"web"}, roost.WeightOne
-		e, err := Apply(cfg, nil, nil, roost.AddNode{Pool: "fn", Node: c.node})
+		pool.Ports, pool.Health.Port, pool.UsedPorts, c.node.Weight = c.pool, c.probed, []string{"web"}, core.WeightOne
+		e, err := Apply(cfg, nil, nil, core.AddNode{Pool: "fn", Node: c.node})
 		if got := fmt.Sprint(mergedPorts(cfg, e, nil), err); !strings.Contains(got, c.want) {
 			t.Errorf("got %s, want %s", got, c.want)
 		}
 		if err != nil {
 			continue
 		}
-		if again, err := Apply(cfg, e, nil, roost.AddNode{Pool: "fn", Node: c.node}); again != e {
+		if again, err := Apply(cfg, e, nil, core.AddNode{Pool: "fn", Node: c.node}); again != e {
 			t.Errorf("%s, added twice: %v", c.want, err)
 		}
 		morePorts, otherHost := c.node, c.node
 		morePorts.Ports, otherHost.Public = addPorts(c.node.Ports, ports{"z": 9}), "z.test"
-		for _, n := range []roost.Node{morePorts, otherHost} {
-			if _, err := Apply(cfg, e, nil, roost.AddNode{Pool: "fn", Node: n}); codeOf(err) != roost.CodeNodeExists {
+		for _, n := range []core.Node{morePorts, otherHost} {
+			if _, err := Apply(cfg, e, nil, core.AddNode{Pool: "fn", Node: n}); codeOf(err) != core.CodeNodeExists {
 				t.Errorf("%+v: %v", n, err)
 			}
 		}
@@ -63,7 +63,7 @@ func TestNodesAreAddedWithPorts(t *testing.T) {
 }
 
 func TestSourcesShareThePortsOfANode(t *testing.T) {
-	offer := func(kind, node, public string, p ports) roost.Listing {
+	offer := func(kind, node, public string, p ports) core.Listing {
 		l := listing(kind, node)
 		l.Nodes[0].Ports, l.Nodes[0].Public = p, public
 		return l
@@ -72,7 +72,7 @@ func TestSourcesShareThePortsOfANode(t *testing.T) {
 	old := offer("file", "a=h:1", "", nil)
 	cfg := one()
 	cfg.Pools[0].UsedPorts = []string{"web"}
-	for want, listed := range map[string][]roost.Listing{
+	for want, listed := range map[string][]core.Listing{
 		lacks:                             {old},
 		"a h:1 map[web:80] p":             {old, offer("file", "a=h:1", "p", ports{"web": 80})},
 		"a h:1 map[web:80]":               {offer("file", "a=h:1", "", ports{"web": 81}), offer("file", "a=h:1", "", ports{"web": 80})},

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -24,16 +24,16 @@ const (
 // nodeProblem returns the reason why a node is invalid, or "". Node sources must canonicalize
 // addresses (see Node in package config). Non-canonical ones are rejected, because two spellings of
 // one address would become two nodes.
-func nodeProblem(n *roost.Node, linkLocal bool) string {
+func nodeProblem(n *core.Node, linkLocal bool) string {
 	switch {
 	case n.ID == "":
 		return "it has no name"
-	case !namedByAddress(n) && !roost.IsName(string(n.ID)):
-		return fmt.Sprintf("a name must have 1 to %d characters: letters, digits and, except at the start, - _ .", roost.MaxName)
-	case n.Zone != "" && !roost.IsName(n.Zone):
-		return fmt.Sprintf("zone %s is not a valid name: use 1 to %d letters, digits and, except at the start, - _ .", quoted(n.Zone), roost.MaxName)
-	case n.Weight < 1 || n.Weight > roost.MaxWeight:
-		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", n.Weight, roost.MaxWeight)
+	case !namedByAddress(n) && !core.IsName(string(n.ID)):
+		return fmt.Sprintf("a name must have 1 to %d characters: letters, digits and, except at the start, - _ .", core.MaxName)
+	case n.Zone != "" && !core.IsName(n.Zone):
+		return fmt.Sprintf("zone %s is not a valid name: use 1 to %d letters, digits and, except at the start, - _ .", quoted(n.Zone), core.MaxName)
+	case n.Weight < 1 || n.Weight > core.MaxWeight:
+		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", n.Weight, core.MaxWeight)
 	}
 	if why := portsProblem(n); why != "" {
 		return why
@@ -61,7 +61,7 @@ func addressProblem(addr string, linkLocal bool) string {
 	inner = strings.TrimSuffix(inner, "]")
 	ip, err := netip.ParseAddr(inner)
 	switch {
-	case err != nil && !roost.IsHostName(host):
+	case err != nil && !core.IsHostName(host):
 		return "is neither a host and a port nor unix:/path"
 	case err != nil:
 		return "" // a host name; its address is checked when dialing
@@ -69,17 +69,17 @@ func addressProblem(addr string, linkLocal bool) string {
 		return "is not in its shortest form"
 	case ip.IsUnspecified() || ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		return "is not a unicast address"
-	case roost.Forbidden(ip) && !linkLocal:
+	case core.Forbidden(ip) && !linkLocal:
 		return "is a link-local or metadata address, which could expose credentials"
 	}
 	return ""
 }
 
 // pinProblem returns the reason why a pin is invalid regardless of which nodes are listed, or "".
-func pinProblem(p *roost.PinIntent) string {
+func pinProblem(p *core.PinIntent) string {
 	switch {
-	case p.Key == "" || len(p.Key) > roost.MaxKey:
-		return fmt.Sprintf("a key must have 1 to %d bytes, not %d", roost.MaxKey, len(p.Key))
+	case p.Key == "" || len(p.Key) > core.MaxKey:
+		return fmt.Sprintf("a key must have 1 to %d bytes, not %d", core.MaxKey, len(p.Key))
 	case !utf8.ValidString(p.Key):
 		return "the key is not valid UTF-8, so it cannot be stored or displayed"
 	case len(p.Nodes) > 0 && p.Homes > 0:
@@ -108,7 +108,7 @@ func quoted(s string) string {
 }
 
 // sourceName returns the display name of the highest-precedence source that lists a node.
-func sourceName(n *roost.Node) string {
+func sourceName(n *core.Node) string {
 	if len(n.Sources) == 0 {
 		return "the configuration"
 	}

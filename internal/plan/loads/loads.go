@@ -9,8 +9,8 @@ package loads
 import (
 	"time"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 const (
@@ -31,8 +31,8 @@ type Tracker struct {
 
 // Follow sets the pools to track. Call it before publishing a snapshot, so that a new node never
 // looks idle to requests.
-func (t *Tracker) Follow(views []roost.PoolView) {
-	old := make(map[*roost.PoolLive]*pool, len(t.pools))
+func (t *Tracker) Follow(views []core.PoolView) {
+	old := make(map[*core.PoolLive]*pool, len(t.pools))
 	for _, p := range t.pools {
 		old[p.live] = p
 	}

@@ -7,17 +7,17 @@ import (
 	"testing"
 	"time"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/wire"
 )
 
 // balancer is a Tracker with its pools.
 type balancer struct {
-	id roost.Incarnation
+	id core.Incarnation
 	loads.Tracker
-	pools []roost.PoolView
+	pools []core.PoolView
 	cut   bool // its reports are lost
 }
 
@@ -31,11 +31,11 @@ type cluster struct {
 func newCluster(t *testing.T, balancers, pools, nodes int) *cluster {
 	c := &cluster{t: t}
 	for i := range balancers {
-		b := &balancer{id: roost.Incarnation{byte(i)}}
+		b := &balancer{id: core.Incarnation{byte(i)}}
 		for p := range pools {
-			b.pools = append(b.pools, roost.PoolView{ID: roost.PoolID(fmt.Sprint("p", p)), Live: &roost.PoolLive{}})
+			b.pools = append(b.pools, core.PoolView{ID: core.PoolID(fmt.Sprint("p", p)), Live: &core.PoolLive{}})
 		}
-		b.change(func(p *roost.PoolView) {
+		b.change(func(p *core.PoolView) {
 			for range nodes {
 				addNode(p)
 			}
@@ -45,19 +45,19 @@ func newCluster(t *testing.T, balancers, pools, nodes int) *cluster {
 	return c
 }
 
-func addNode(p *roost.PoolView) {
-	p.Nodes = append(p.Nodes, roost.NodeView{ID: roost.NodeID(fmt.Sprint("n", len(p.Nodes))), Weight: roost.WeightOne, Live: &roost.Live{}})
+func addNode(p *core.PoolView) {
+	p.Nodes = append(p.Nodes, core.NodeView{ID: core.NodeID(fmt.Sprint("n", len(p.Nodes))), Weight: core.WeightOne, Live: &core.Live{}})
 }
 
 // change publishes new views and tables of all pools.
-func (b *balancer) change(change func(*roost.PoolView)) {
+func (b *balancer) change(change func(*core.PoolView)) {
 	b.pools = slices.Clone(b.pools)
 	for i := range b.pools {
 		p := &b.pools[i]
-		p.Nodes, p.Table, p.Weight, p.Takers = slices.Clone(p.Nodes), &roost.Table{}, 0, 0
+		p.Nodes, p.Table, p.Weight, p.Takers = slices.Clone(p.Nodes), &core.Table{}, 0, 0
 		change(p)
 		for _, n := range p.Nodes {
-			p.Table.Roster = append(p.Table.Roster, roost.RosterNode{ID: n.ID, Share: roost.WeightOne})
+			p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: n.ID, Share: core.WeightOne})
 			p.Weight += uint64(n.Weight)
 			p.Takers += min(int(n.Weight), 1)
 		}
@@ -172,16 +172,16 @@ func TestOverloadMustLast(t *testing.T) {
 	if c.pass(3 * time.Second); !overloaded() {
 		t.Error("a lasting load from another balancer is no overload")
 	}
-	c.all[0].change(func(p *roost.PoolView) { p.Nodes[0].Weight *= 3 })
+	c.all[0].change(func(p *core.PoolView) { p.Nodes[0].Weight *= 3 })
 	if c.pass(10 * time.Second); overloaded() {
 		t.Error("a node of weight three is overloaded by its share")
 	}
 }
 
 func TestNewAndReturningNodesDoNotLookIdle(t *testing.T) {
-	for name, steps := range map[string][2]func(*roost.PoolView){
-		"joins":   {func(*roost.PoolView) {}, addNode},
-		"returns": {func(p *roost.PoolView) { addNode(p); p.Nodes[2].Weight = 0 }, func(p *roost.PoolView) { p.Nodes[2].Weight = roost.WeightOne }},
+	for name, steps := range map[string][2]func(*core.PoolView){
+		"joins":   {func(*core.PoolView) {}, addNode},
+		"returns": {func(p *core.PoolView) { addNode(p); p.Nodes[2].Weight = 0 }, func(p *core.PoolView) { p.Nodes[2].Weight = core.WeightOne }},
 	} {
 		c := newCluster(t, 2, 1, 2)
 		c.all[1].set(10, 10)
@@ -198,7 +198,7 @@ func TestNewAndReturningNodesDoNotLookIdle(t *testing.T) {
 
 func TestReportsForAnotherRosterAreIgnored(t *testing.T) {
 	c := newCluster(t, 2, 1, 2)
-	swap := func(p *roost.PoolView) { slices.Reverse(p.Nodes) }
+	swap := func(p *core.PoolView) { slices.Reverse(p.Nodes) }
 	c.all[1].set(10, 1)
 	c.pass(20 * time.Second)
 	c.all[0].change(swap)
@@ -221,7 +221,7 @@ func TestSwitchingSpreadOffClearsTheLoads(t *testing.T) {
 	if keyload.Get(live, 1).Homes < 2 || keyload.Get(c.all[1].pools[0].Live, 1).Homes != 1 {
 		t.Fatal("the key is not hot here, or not known as concurrent at the other balancer")
 	}
-	c.all[0].change(func(p *roost.PoolView) { p.Settings.NoSpread = true })
+	c.all[0].change(func(p *core.PoolView) { p.Settings.NoSpread = true })
 	c.pass(2 * time.Second)
 	c.wantElsewhere("spread is off", 0, 0)
 	if live.Elsewhere.Load() != 0 || c.all[0].pools[0].Nodes[0].Live.Overloaded.Load() || keyload.Get(live, 1) != (keyload.Load{InFlight: 2}) {

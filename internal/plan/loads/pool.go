@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 const (
@@ -22,12 +22,12 @@ const (
 
 // pool is the load of one pool.
 type pool struct {
-	live      *roost.PoolLive
+	live      *core.PoolLive
 	rests     bool // without requests, further samples would change nothing that keys.Skip does not
 	changed   bool // there is a new view or report since the last sample
 	sampledAt int64
 
-	view   *roost.PoolView
+	view   *core.PoolView
 	roster uint64 // identifies the pool and the order of its nodes in reports
 	nodes  []node // by NodeRef
 	peers  []peerLoads
@@ -45,7 +45,7 @@ type node struct {
 }
 
 // follow switches to a new view. Nodes keep their loads if their positions in the roster change.
-func (p *pool) follow(view *roost.PoolView) {
+func (p *pool) follow(view *core.PoolView) {
 	old := p.view
 	p.view, p.live, p.changed = view, view.Live, true
 	if old == nil || old.Table != view.Table {
@@ -57,7 +57,7 @@ func (p *pool) follow(view *roost.PoolView) {
 	p.publish()
 }
 
-func rosterID(view *roost.PoolView) uint64 {
+func rosterID(view *core.PoolView) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(view.ID))
 	for i := range view.Nodes {
@@ -67,7 +67,7 @@ func rosterID(view *roost.PoolView) uint64 {
 }
 
 // reorder moves all values indexed by NodeRef from their positions in old to those in p.view.
-func (p *pool) reorder(old *roost.PoolView) {
+func (p *pool) reorder(old *core.PoolView) {
 	if old == nil {
 		p.nodes = make([]node, len(p.view.Nodes))
 		for i := range p.nodes {
@@ -75,7 +75,7 @@ func (p *pool) reorder(old *roost.PoolView) {
 		}
 		return
 	}
-	places := make(map[roost.NodeID]int, len(old.Nodes))
+	places := make(map[core.NodeID]int, len(old.Nodes))
 	for i := range old.Nodes {
 		places[old.Nodes[i].ID] = i
 	}
@@ -85,7 +85,7 @@ func (p *pool) reorder(old *roost.PoolView) {
 	}
 }
 
-func reordered[T any](values []T, places map[roost.NodeID]int, nodes []roost.NodeView) []T {
+func reordered[T any](values []T, places map[core.NodeID]int, nodes []core.NodeView) []T {
 	out := make([]T, len(nodes))
 	for i := range nodes {
 		if at, ok := places[nodes[i].ID]; ok {
@@ -183,7 +183,7 @@ func (p *pool) publish() keyload.Pool {
 		}
 	}
 	p.view.Live.Elsewhere.Store(sum)
-	return keyload.Pool{Own: own * roost.WeightOne / weight, All: (own + others) * roost.WeightOne / weight, Balancers: 1 + len(p.peers)}
+	return keyload.Pool{Own: own * core.WeightOne / weight, All: (own + others) * core.WeightOne / weight, Balancers: 1 + len(p.peers)}
 }
 
 // reset clears the live counters of a pool that is no longer tracked.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 const (
@@ -27,7 +27,7 @@ type Report struct {
 // Part holds the loads of consecutive nodes in the roster of one pool.
 type Part struct {
 	Roster   uint64 // hash of the names of the pool and its nodes
-	First    roost.NodeRef
+	First    core.NodeRef
 	Loads    []float32     // requests in flight
 	Overlaps []keyload.Tag // keys whose requests overlapped in the last second
 }
@@ -58,7 +58,7 @@ func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report 
 		for i := range loads {
 			loads[i] = float32(p.nodes[first+i].recent)
 		}
-		r.Parts = append(r.Parts, Part{p.roster, roost.NodeRef(first), loads, overlaps})
+		r.Parts = append(r.Parts, Part{p.roster, core.NodeRef(first), loads, overlaps})
 		overlaps = nil
 		first += len(loads)
 	}
@@ -67,7 +67,7 @@ func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report 
 
 // peerLoads are the loads that another balancer reported for a pool.
 type peerLoads struct {
-	from    roost.Incarnation
+	from    core.Incarnation
 	staleAt int64        // expiry of the latest report
 	nodes   []peerReport // by NodeRef
 }
@@ -79,7 +79,7 @@ type peerReport struct {
 
 // Receive records a report from another balancer. It takes effect at the next Tick. Parts whose
 // roster differs from the local one are dropped.
-func (t *Tracker) Receive(from roost.Incarnation, r Report, now int64) {
+func (t *Tracker) Receive(from core.Incarnation, r Report, now int64) {
 	for _, part := range r.Parts {
 		if p := t.byRoster[part.Roster]; p != nil && int(part.First)+len(part.Loads) <= len(p.nodes) {
 			p.receive(from, part, now+int64(staleAfter))
@@ -88,7 +88,7 @@ func (t *Tracker) Receive(from roost.Incarnation, r Report, now int64) {
 	}
 }
 
-func (p *pool) receive(from roost.Incarnation, part Part, staleAt int64) {
+func (p *pool) receive(from core.Incarnation, part Part, staleAt int64) {
 	at := slices.IndexFunc(p.peers, func(peer peerLoads) bool { return peer.from == from })
 	if at < 0 {
 		at, p.peers = len(p.peers), append(p.peers, peerLoads{from: from, nodes: make([]peerReport, len(p.nodes))})

@@ -3,7 +3,7 @@ package moves
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Clone returns a copy of p that shares no mutable state with it. Call Observe on the copy before
@@ -12,7 +12,7 @@ func (p *Planner) Clone() Planner {
 	c := *p
 	c.slots, c.used, c.recent, c.seen = slices.Clone(p.slots), slices.Clone(p.used), slices.Clone(p.recent), slices.Clone(p.seen)
 	c.step, c.nodes, c.moved = Step{}, nil, nil
-	c.byID, c.keys = make(map[roost.NodeID]*node, len(p.byID)), make(map[roost.KeyHash]*unit, len(p.keys))
+	c.byID, c.keys = make(map[core.NodeID]*node, len(p.byID)), make(map[core.KeyHash]*unit, len(p.keys))
 	copies := make(map[*node]*node, len(p.byID))
 	for id, n := range p.byID {
 		own := *n

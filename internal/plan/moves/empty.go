@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // minRefill is the minimum deficit of empty slots at which a node is given more. It avoids churn in
@@ -52,7 +52,7 @@ func (p *Planner) moveEmptySlots() {
 			u.lender = first
 		}
 		p.step.Slots[slot] = fallback.ref
-		if at := slices.IndexFunc(row[:], func(r roost.NodeRef) bool { return r != roost.NoNode && takes(p.nodes[r]) }); at >= 0 {
+		if at := slices.IndexFunc(row[:], func(r core.NodeRef) bool { return r != core.NoNode && takes(p.nodes[r]) }); at >= 0 {
 			p.step.Slots[slot] = row[at]
 		}
 	}
@@ -63,7 +63,7 @@ func (p *Planner) moveEmptySlots() {
 
 // keepEmptySlots reverts the slots that a newly built table gives to full or draining nodes because
 // they are below their share.
-func (p *Planner) keepEmptySlots(next *roost.Table, step Step) {
+func (p *Planner) keepEmptySlots(next *core.Table, step Step) {
 	t := p.pool.Table
 	for slot := range uint32(next.Slots()) {
 		old := slot >> (next.SlotBits - t.SlotBits)
@@ -92,12 +92,12 @@ func (p *Planner) refill(empty []int) {
 		return
 	}
 	to := p.nodes[at]
-	for place := 1; place <= roost.RowLen; place++ {
+	for place := 1; place <= core.RowLen; place++ {
 		for i := 0; i < len(p.slots) && lack(to) > 0; i++ {
 			row := p.pool.Table.Row(uint32(i))
 			from := p.nodes[row[0]]
 			_, taken := p.step.Slots[uint32(i)]
-			if !taken && !p.slots[i].occupied() && from.open() && lack(from) < 0 && (place == roost.RowLen || row[place] == to.ref) {
+			if !taken && !p.slots[i].occupied() && from.open() && lack(from) < 0 && (place == core.RowLen || row[place] == to.ref) {
 				p.step.Slots[uint32(i)] = to.ref
 				empty[from.ref]--
 				empty[to.ref]++

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
-// rangeBits is the number of bits of roost.KeyHash.Range.
+// rangeBits is the number of bits of core.KeyHash.Range.
 const rangeBits = 16
 
 // rangeUse records when a key range was last in use.
@@ -26,7 +26,7 @@ func (p *Planner) observeRanges() {
 
 // noteUse records that ranges were in use at time at. It does not update ranges whose recorded use
 // is at or after unless.
-func (p *Planner) noteUse(ranges roost.KeyRanges, at, unless int64) {
+func (p *Planner) noteUse(ranges core.KeyRanges, at, unless int64) {
 	known, i := len(p.seen), 0
 	for _, r := range ranges {
 		for i < known && p.seen[i].index < r {
@@ -84,26 +84,26 @@ func (p *Planner) rememberSlots() {
 // connections, and those that will return to another node. It is saved in the state directory and
 // sent to balancers that join.
 type History struct {
-	Pool      roost.PoolID  `json:"Pool"`
-	Hash      roost.KeyHash `json:"Hash"` // hash of the empty key, to detect a different hash function
-	SlotBits  uint8         `json:"SlotBits"`
-	Idle      []IdleRanges  `json:"Idle,omitempty"`
-	Displaced []Displaced   `json:"Displaced,omitempty"`
+	Pool      core.PoolID  `json:"Pool"`
+	Hash      core.KeyHash `json:"Hash"` // hash of the empty key, to detect a different hash function
+	SlotBits  uint8        `json:"SlotBits"`
+	Idle      []IdleRanges `json:"Idle,omitempty"`
+	Displaced []Displaced  `json:"Displaced,omitempty"`
 }
 
 // IdleRanges holds key ranges that have been idle for about the same time. It uses a duration
 // instead of a timestamp because clocks may differ.
 type IdleRanges struct {
-	For    time.Duration   `json:"For"`
-	Ranges roost.KeyRanges `json:"Ranges"`
+	For    time.Duration  `json:"For"`
+	Ranges core.KeyRanges `json:"Ranges"`
 }
 
 // Displaced lists the slots and large groups on node At that will return to node Home.
 type Displaced struct {
-	At    roost.NodeID    `json:"At"`
-	Home  roost.NodeID    `json:"Home"`
-	Slots []uint32        `json:"Slots,omitempty"`
-	Keys  []roost.KeyHash `json:"Keys,omitempty"`
+	At    core.NodeID    `json:"At"`
+	Home  core.NodeID    `json:"Home"`
+	Slots []uint32       `json:"Slots,omitempty"`
+	Keys  []core.KeyHash `json:"Keys,omitempty"`
 }
 
 // ageClasses is the number of distinct ages in a History. Ages are rounded down, so no group
@@ -119,7 +119,7 @@ func (p *Planner) History() (History, bool) {
 		return History{}, false
 	}
 	h := History{Pool: t.Pool, Hash: t.Hash.Sum(nil), SlotBits: t.SlotBits}
-	byAge := map[int64]roost.KeyRanges{}
+	byAge := map[int64]core.KeyRanges{}
 	for _, s := range p.seen {
 		age := (p.now - s.at) / p.ageStep() * p.ageStep()
 		byAge[age] = append(byAge[age], s.index)
@@ -150,7 +150,7 @@ func (p *Planner) History() (History, bool) {
 // Restore merges another planner's history into p. It ignores groups whose owner has changed since.
 func (p *Planner) Restore(h History) {
 	t := p.pool.Table
-	if h.Hash != t.Hash.Sum(nil) || h.SlotBits < roost.MinSlotBits || h.SlotBits > roost.MaxSlotBits {
+	if h.Hash != t.Hash.Sum(nil) || h.SlotBits < core.MinSlotBits || h.SlotBits > core.MaxSlotBits {
 		return
 	}
 	for _, idle := range h.Idle[:min(len(h.Idle), ageClasses+1)] {

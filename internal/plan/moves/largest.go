@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxGroupKeys is the number of keys listed for groups that share a slot.
@@ -12,7 +12,7 @@ const maxGroupKeys = 3
 
 // Largest returns up to n of the largest connected groups, largest first. Groups that move together
 // are listed as one.
-func (p *Planner) Largest(n int) (groups []roost.GroupLoad) {
+func (p *Planner) Largest(n int) (groups []core.GroupLoad) {
 	var top []*unit
 	p.eachOccupied(func(u *unit, _ *node) {
 		if u.size == 0 || u.owner == nil || len(top) == n && u.size < top[n-1].size {
@@ -25,7 +25,7 @@ func (p *Planner) Largest(n int) (groups []roost.GroupLoad) {
 		top = top[:min(len(top), n)]
 	})
 	keys, split := map[*unit][]string{}, map[*unit]bool{}
-	unitOf := func(k roost.KeyHash) *unit { return cmp.Or(p.keys[k], &p.slots[p.pool.Table.SlotOf(k)]) }
+	unitOf := func(k core.KeyHash) *unit { return cmp.Or(p.keys[k], &p.slots[p.pool.Table.SlotOf(k)]) }
 	for k, name := range p.pool.Census.Names {
 		if u := unitOf(k); name != "" {
 			keys[u] = append(keys[u], name)
@@ -36,7 +36,7 @@ func (p *Planner) Largest(n int) (groups []roost.GroupLoad) {
 	}
 	for _, u := range top {
 		names := slices.Sorted(slices.Values(keys[u]))
-		groups = append(groups, roost.GroupLoad{Keys: names[:min(len(names), maxGroupKeys)], Slot: u.slot, Node: p.id(u.owner), Connections: u.size, Split: split[u]})
+		groups = append(groups, core.GroupLoad{Keys: names[:min(len(names), maxGroupKeys)], Slot: u.slot, Node: p.id(u.owner), Connections: u.size, Split: split[u]})
 	}
 	return groups
 }

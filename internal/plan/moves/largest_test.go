@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestLargestListsGroupsWithTheirKeysAndOwners(t *testing.T) {
 	f := newFleet(t, 1, 3, append(times(20, 2), 6, 120, 40)...)
-	f.Census.Names = map[roost.KeyHash]string{}
-	owners := map[int]roost.NodeID{}
+	f.Census.Names = map[core.KeyHash]string{}
+	owners := map[int]core.NodeID{}
 	for k, size := range f.groups {
 		f.Census.Names[k], owners[size] = fmt.Sprint("org-", size), f.Table.Roster[f.Table.Owner(f.Dead, k)].ID
 		switch size {
 		case 40:
-			f.Census.Split = []roost.KeyHash{k}
+			f.Census.Split = []core.KeyHash{k}
 		case 6:
 			f.Census.Names[k] = "" // secret
 		}

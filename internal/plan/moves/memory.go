@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Thresholds as fractions of a node's memory.
@@ -34,7 +34,7 @@ func (p *Planner) observeMemory(n *node) {
 // report.
 func (p *Planner) relieve(from *node) {
 	switch {
-	case from.Memory <= relieveTo || !from.serves || from.Unhealthy == roost.UnhealthyInGrace:
+	case from.Memory <= relieveTo || !from.serves || from.Unhealthy == core.UnhealthyInGrace:
 		from.owed = 0
 	case from.Memory > relieveAbove && from.owed <= 0 && p.now-from.relieved >= int64(memoryLag):
 		from.owed = int(math.Ceil(float64(from.load) * (1 - relieveTo/from.Memory)))

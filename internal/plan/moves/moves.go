@@ -12,7 +12,7 @@ package moves
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -25,11 +25,11 @@ const (
 
 // Pool is the current state of a pool, as input to the planner.
 type Pool struct {
-	Table    *roost.Table
-	Dead     *roost.Liveness
-	Nodes    []Node       // by NodeRef
-	Census   roost.Census // summed over all balancers
-	Settings roost.MoveSettings
+	Table    *core.Table
+	Dead     *core.Liveness
+	Nodes    []Node      // by NodeRef
+	Census   core.Census // summed over all balancers
+	Settings core.MoveSettings
 	Raw      bool // a TCP listener routes to the pool, so groups are expected
 }
 
@@ -39,15 +39,15 @@ type Node struct {
 	Doubted  bool    // some balancer finds the node degraded or unhealthy
 	Memory   float64 // fraction of memory in use; 0 if not reported
 	// Unhealthy is set if the node has failed for all balancers but keeps its groups. See
-	// roost.NodeLoad.
+	// core.NodeLoad.
 	Unhealthy string
 }
 
 // Step holds the new first homes to pass to place.Move, and the table size to pass to place.Divide
 // afterwards.
 type Step struct {
-	Slots    map[uint32]roost.NodeRef
-	Keys     map[roost.KeyHash]roost.NodeRef
+	Slots    map[uint32]core.NodeRef
+	Keys     map[core.KeyHash]core.NodeRef
 	SlotBits uint8 // 0 if unchanged
 }
 
@@ -58,9 +58,9 @@ type Planner struct {
 	pool    Pool
 	slots   []unit
 	used    []uint32 // the occupied slots, sorted
-	keys    map[roost.KeyHash]*unit
+	keys    map[core.KeyHash]*unit
 	nodes   []*node // by NodeRef
-	byID    map[roost.NodeID]*node
+	byID    map[core.NodeID]*node
 	total   int // connections of all units
 	counted int // connections in the census; the rest are reconnecting
 
@@ -75,7 +75,7 @@ type Planner struct {
 
 type node struct {
 	Node
-	ref       roost.NodeRef
+	ref       core.NodeRef
 	weight    uint32
 	serves    bool // the node can own keys
 	short     bool // the node is short of memory
@@ -114,7 +114,7 @@ type node struct {
 func (n *node) open() bool { return n.serves && !n.Draining && !n.short && n.Unhealthy == "" }
 
 // full reports whether the node works, but has no room for more groups.
-func (n *node) full() bool { return n.short || n.Unhealthy == roost.UnhealthyServing }
+func (n *node) full() bool { return n.short || n.Unhealthy == core.UnhealthyServing }
 
 func (p *Planner) steady(n *node) bool { return p.now-n.healthyAt >= int64(steadyAfter) }
 
@@ -132,7 +132,7 @@ func (p *Planner) Observe(now int64, pool Pool) {
 
 func (p *Planner) observeNodes() {
 	known := p.byID
-	p.nodes, p.byID = p.nodes[:0], make(map[roost.NodeID]*node, len(known))
+	p.nodes, p.byID = p.nodes[:0], make(map[core.NodeID]*node, len(known))
 	for i, r := range p.pool.Table.Roster {
 		n := known[r.ID]
 		if n == nil {
@@ -142,7 +142,7 @@ func (p *Planner) observeNodes() {
 			n.failedAt = p.now
 		}
 		wasThere, weight := n.serves && !n.Draining, n.weight
-		n.Node, n.ref, n.weight = p.pool.Nodes[i], roost.NodeRef(i), r.Share
+		n.Node, n.ref, n.weight = p.pool.Nodes[i], core.NodeRef(i), r.Share
 		n.serves = r.Share > 0 && !r.Closed && !p.pool.Dead.IsDead(n.ref)
 		if !n.serves || n.Doubted || n.Draining {
 			n.healthyAt = p.now
@@ -161,7 +161,7 @@ func (p *Planner) observeNodes() {
 
 func (p *Planner) hasUnits() bool { return len(p.seen) > 0 || p.total > 0 }
 
-func (p *Planner) id(n *node) roost.NodeID { return p.pool.Table.Roster[n.ref].ID }
+func (p *Planner) id(n *node) core.NodeID { return p.pool.Table.Roster[n.ref].ID }
 
 // inRoster reports whether n is in the current table. It is false for a node that existed only in
 // the table of the other side of a partition.
@@ -171,12 +171,12 @@ func (p *Planner) inRoster(n *node) bool { return int(n.ref) < len(p.nodes) && p
 func (p *Planner) Counted() int { return p.counted }
 
 // Loads returns the load of each node, for the status.
-func (p *Planner) Loads() []roost.NodeLoad {
-	loads := []roost.NodeLoad{}
+func (p *Planner) Loads() []core.NodeLoad {
+	loads := []core.NodeLoad{}
 	for _, n := range p.nodes {
 		id := p.id(n)
 		if open := p.pool.Census.Nodes[id]; n.weight > 0 || open > 0 {
-			loads = append(loads, roost.NodeLoad{ID: id, Connections: n.load, Open: open, Share: int(n.share + 0.5), Memory: n.Memory,
+			loads = append(loads, core.NodeLoad{ID: id, Connections: n.load, Open: open, Share: int(n.share + 0.5), Memory: n.Memory,
 				Full: n.full(), Groups: n.groups, Returning: n.returning, Unhealthy: n.Unhealthy})
 		}
 	}

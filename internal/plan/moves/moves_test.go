@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
@@ -19,19 +19,19 @@ type fleet struct {
 	t      testing.TB
 	now    int64
 	in     place.Input
-	groups map[roost.KeyHash]int // their sizes
-	moves  map[roost.KeyHash]int
+	groups map[core.KeyHash]int // their sizes
+	moves  map[core.KeyHash]int
 	memory func(node, conns int) float64
 	scope  Scope
 }
 
 func newFleet(t testing.TB, seed uint64, nodes int, sizes ...int) *fleet {
-	f := &fleet{t: t, now: int64(time.Hour), groups: map[roost.KeyHash]int{}, moves: map[roost.KeyHash]int{}, scope: Scope{Relieve: true},
-		in: place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 1, Owner: roost.Available}}}
-	f.Settings, f.Dead = roost.MoveSettings{Rate: 500, PerMinute: 25, Remember: time.Hour}, &roost.Liveness{Dead: []uint64{0}}
+	f := &fleet{t: t, now: int64(time.Hour), groups: map[core.KeyHash]int{}, moves: map[core.KeyHash]int{}, scope: Scope{Relieve: true},
+		in: place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 1, Owner: core.Available}}}
+	f.Settings, f.Dead = core.MoveSettings{Rate: 500, PerMinute: 25, Remember: time.Hour}, &core.Liveness{Dead: []uint64{0}}
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	for _, size := range sizes {
-		f.groups[roost.KeyHash(rnd.Uint64())] = size
+		f.groups[core.KeyHash(rnd.Uint64())] = size
 	}
 	f.join(nodes)
 	f.now += int64(steadyAfter)
@@ -42,7 +42,7 @@ func times(n, size int) []int { return slices.Repeat([]int{size}, n) }
 
 func (f *fleet) join(nodes int) {
 	for range nodes {
-		f.in.Nodes = append(f.in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprintf("n%04d", len(f.in.Nodes))), Weight: roost.WeightOne})
+		f.in.Nodes = append(f.in.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%04d", len(f.in.Nodes))), Weight: core.WeightOne})
 		f.Nodes = append(f.Nodes, Node{})
 	}
 	built, err := place.Build(f.Table, f.in)
@@ -57,7 +57,7 @@ func (f *fleet) join(nodes int) {
 	f.count()
 }
 
-func (f *fleet) apply(t *roost.Table, s Step) {
+func (f *fleet) apply(t *core.Table, s Step) {
 	t = place.Divide(place.Move(t, s.Slots, s.Keys), s.SlotBits)
 	for k := range f.groups {
 		if t.Owner(f.Dead, k) != f.Table.Owner(f.Dead, k) {
@@ -68,8 +68,8 @@ func (f *fleet) apply(t *roost.Table, s Step) {
 }
 
 func (f *fleet) count() {
-	f.Census.Slots, f.Census.Keys = make([]uint32, f.Table.Slots()), map[roost.KeyHash]uint32{}
-	var ranges roost.KeyRangeSet
+	f.Census.Slots, f.Census.Keys = make([]uint32, f.Table.Slots()), map[core.KeyHash]uint32{}
+	var ranges core.KeyRangeSet
 	for k, size := range f.groups {
 		if size == 0 {
 			continue // it is asleep
@@ -109,7 +109,7 @@ func (f *fleet) run(d time.Duration) {
 }
 
 // newGroups is the part of new keys that a node would get.
-func (f *fleet) newGroups(node roost.NodeRef) float64 {
+func (f *fleet) newGroups(node core.NodeRef) float64 {
 	n := 0
 	for slot, conns := range f.Census.Spread(f.Table.Slots()) {
 		if conns == 0 && f.Table.SlotOwner(f.Dead, uint32(slot)) == node {
@@ -153,7 +153,7 @@ func TestGroupsStayWhenSlotsDouble(t *testing.T) {
 
 func TestADrainKeepsTheRateAndLeavesPins(t *testing.T) {
 	f := newFleet(t, 1, 2, times(400, 20)...)
-	f.in.Pins = []roost.PinIntent{{Key: "vip", Nodes: []roost.NodeID{"n0000"}}}
+	f.in.Pins = []core.PinIntent{{Key: "vip", Nodes: []core.NodeID{"n0000"}}}
 	f.join(0)
 	f.groups[f.in.Hash.Sum([]byte("vip"))] = 7
 	before := f.loads()[1]
@@ -171,11 +171,11 @@ func TestADrainKeepsTheRateAndLeavesPins(t *testing.T) {
 func TestLargeGroupMovesAlone(t *testing.T) {
 	f := newFleet(t, 1, 1)
 	const a, b, small = 1<<60 + 1<<48, 1<<60 + 2<<48, 1<<60 + 3<<48 // of one slot
-	f.groups = map[roost.KeyHash]int{a: 900, b: 1000, small: 5}
+	f.groups = map[core.KeyHash]int{a: 900, b: 1000, small: 5}
 	f.count()
 	f.join(1)
 	f.run(10 * time.Second)
-	if ex := f.Table.Exception(a); len(f.moves) != 1 || ex == nil || ex.Cause != roost.MovedGroup {
+	if ex := f.Table.Exception(a); len(f.moves) != 1 || ex == nil || ex.Cause != core.MovedGroup {
 		t.Fatalf("moves %v, exception %v", f.moves, ex)
 	}
 	delete(f.groups, a)

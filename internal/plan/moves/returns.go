@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -43,7 +43,7 @@ func (p *Planner) observeOutage(n *node) {
 	case n.Draining || p.pool.Table.Roster[n.ref].Closed:
 		n.outage = Drain
 	// The grace time may end earlier on the leader than here.
-	case !n.serves || n.Unhealthy == roost.UnhealthyInGrace:
+	case !n.serves || n.Unhealthy == core.UnhealthyInGrace:
 		n.outage = Failure
 	default:
 		if p.now-n.outageAt >= int64(tableLag) {
@@ -116,8 +116,8 @@ func (p *Planner) returnGroups() (pending bool) {
 }
 
 // Awaited returns for each node how many groups will return to it.
-func (p *Planner) Awaited() map[roost.NodeID]int {
-	awaited := map[roost.NodeID]int{}
+func (p *Planner) Awaited() map[core.NodeID]int {
+	awaited := map[core.NodeID]int{}
 	for _, n := range p.nodes {
 		awaited[p.id(n)] = n.away
 	}
@@ -126,10 +126,10 @@ func (p *Planner) Awaited() map[roost.NodeID]int {
 
 // LargeMove is a change of owner of a large group.
 type LargeMove struct {
-	Key         roost.KeyHash
+	Key         core.KeyHash
 	Name        string // empty if this balancer has too few of the group's connections
 	Connections int
-	From, To    roost.NodeID
+	From, To    core.NodeID
 	Cause       Cause
 }
 

@@ -8,19 +8,19 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
-func (f *fleet) owners() map[roost.KeyHash]roost.NodeRef {
-	owners := map[roost.KeyHash]roost.NodeRef{}
+func (f *fleet) owners() map[core.KeyHash]core.NodeRef {
+	owners := map[core.KeyHash]core.NodeRef{}
 	for k := range f.groups {
 		owners[k] = f.Table.Owner(f.Dead, k)
 	}
 	return owners
 }
 
-func (f *fleet) wantOwners(when string, want map[roost.KeyHash]roost.NodeRef) {
+func (f *fleet) wantOwners(when string, want map[core.KeyHash]core.NodeRef) {
 	f.t.Helper()
 	moved := 0
 	for k, owner := range f.owners() {
@@ -54,7 +54,7 @@ func (f *fleet) setDraining(node int, draining bool) {
 				f.run(StepEvery)
 			}
 		}
-		f.in.Nodes[node].Holds = []roost.Hold{{Kind: roost.Draining}}
+		f.in.Nodes[node].Holds = []core.Hold{{Kind: core.Draining}}
 	}
 	f.join(0)
 	f.run(StepEvery)
@@ -77,10 +77,10 @@ func (f *fleet) restart() {
 }
 
 // shareOfNewKeys is the part of random keys that go to a node.
-func (f *fleet) shareOfNewKeys(node roost.NodeRef) float64 {
+func (f *fleet) shareOfNewKeys(node core.NodeRef) float64 {
 	rnd, n := rand.New(rand.NewPCG(5, 5)), 0
 	for range 6000 {
-		if f.Table.Owner(f.Dead, roost.KeyHash(rnd.Uint64())) == node {
+		if f.Table.Owner(f.Dead, core.KeyHash(rnd.Uint64())) == node {
 			n++
 		}
 	}
@@ -180,7 +180,7 @@ func TestNewNodeTakesSleepersOnlyIfNoSlotIsFree(t *testing.T) {
 }
 
 func TestFullNodeGetsFewNewGroupsAmongThousands(t *testing.T) {
-	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "connections": {Unhealthy: roost.UnhealthyServing, Doubted: true}} {
+	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "connections": {Unhealthy: core.UnhealthyServing, Doubted: true}} {
 		f := newFleet(t, 1, 3, times(5000, 2)...)
 		f.Nodes[0] = fill
 		f.run(2 * time.Second)
@@ -203,7 +203,7 @@ func TestFullNodeOfAnEmptyTCPPoolGetsNoGroups(t *testing.T) {
 func TestEmptySlotsReturnAfterAShortFailure(t *testing.T) {
 	f := newFleet(t, 1, 3, times(30, 2)...)
 	before := f.Table
-	f.Nodes[0] = Node{Unhealthy: roost.UnhealthyInGrace, Doubted: true}
+	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Doubted: true}
 	if f.run(3 * time.Second); f.shareOfNewKeys(0) > 0.01 || len(f.moves) > 0 {
 		t.Errorf("the failed node gets %.2f of new keys, and %d groups moved", f.shareOfNewKeys(0), len(f.moves))
 	}
@@ -237,10 +237,10 @@ func TestWhenIdleMovesOnlyIdleKeys(t *testing.T) {
 func TestLargeMovesAreReportedWithTheirCause(t *testing.T) {
 	f := newFleet(t, 1, 2, 150)
 	key := slices.Collect(maps.Keys(f.groups))[0]
-	f.Census.Names = map[roost.KeyHash]string{key: "acme"}
+	f.Census.Names = map[core.KeyHash]string{key: "acme"}
 	home := f.Table.Owner(nil, key)
 	from, to := f.in.Nodes[home].ID, f.in.Nodes[1-home].ID
-	want := func(from, to roost.NodeID, cause Cause) {
+	want := func(from, to core.NodeID, cause Cause) {
 		t.Helper()
 		if got := f.TakeLargeMoves(); !slices.Equal(got, []LargeMove{{key, "acme", 150, from, to, cause}}) {
 			t.Errorf("%s: got %v", cause, got)
@@ -260,7 +260,7 @@ func TestLargeMovesAreReportedWithTheirCause(t *testing.T) {
 func TestDividedTableKeepsHomesAndCanBeSent(t *testing.T) {
 	f := newFleet(t, 1, 3, times(500, 1)...)
 	key := slices.Min(slices.Collect(maps.Keys(f.groups)))
-	small := place.Move(f.Table, nil, map[roost.KeyHash]roost.NodeRef{key: (f.Table.Owner(nil, key) + 1) % 3})
+	small := place.Move(f.Table, nil, map[core.KeyHash]core.NodeRef{key: (f.Table.Owner(nil, key) + 1) % 3})
 	large := place.Divide(small, 16)
 	for k := range f.groups {
 		if small.Owner(nil, k) != large.Owner(nil, k) {
@@ -288,9 +288,9 @@ func TestFullNodeKeepsGroupsThatTheCensusReportsLate(t *testing.T) {
 	counted, f := newFleet(t, 1, 2, times(20, 1)...), newFleet(t, 1, 2)
 	late, began := counted.groups, counted.owners()
 	f.Raw = true
-	f.Nodes[0] = Node{Unhealthy: roost.UnhealthyInGrace, Doubted: true}
+	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Doubted: true}
 	f.run(time.Second)
-	f.groups, f.Nodes[0].Unhealthy = late, roost.UnhealthyServing
+	f.groups, f.Nodes[0].Unhealthy = late, core.UnhealthyServing
 	f.run(2 * time.Second)
 	f.wantOwners("after the census", began)
 	if got := f.shareOfNewKeys(0); got > 0.01 {

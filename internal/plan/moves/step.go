@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -35,7 +35,7 @@ func (p *Planner) Next(scope Scope) (step Step, even bool) {
 	p.step = p.Keep(p.pool.Table)
 	for k, u := range p.keys {
 		if !u.occupied() && p.now-u.seenAt >= int64(keepException) {
-			p.step.Keys[k] = roost.NoNode
+			p.step.Keys[k] = core.NoNode
 		}
 	}
 	p.moveEmptySlots()

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 // unit is a set of connections that move together: all groups of a slot, or a single group that is
 // large or has an exception.
 type unit struct {
-	key        roost.KeyHash // 0 if the unit is a slot
+	key        core.KeyHash // 0 if the unit is a slot
 	slot       uint32
 	large      bool // the slot has a large group without an exception, which would move with it
 	remembered bool // in use within MoveSettings.Remember
@@ -60,10 +60,10 @@ func (u *unit) observe(now int64, conns uint32, certain bool) {
 }
 
 // followTable adapts the units to the current table. last is the previously observed table, or nil.
-func (p *Planner) followTable(last *roost.Table) {
+func (p *Planner) followTable(last *core.Table) {
 	t := p.pool.Table
 	if last == nil || last.Hash != t.Hash {
-		p.slots, p.used, p.keys, p.seen = make([]unit, t.Slots()), nil, map[roost.KeyHash]*unit{}, nil
+		p.slots, p.used, p.keys, p.seen = make([]unit, t.Slots()), nil, map[core.KeyHash]*unit{}, nil
 		return
 	}
 	if last.SlotBits == t.SlotBits {
@@ -117,7 +117,7 @@ func (p *Planner) observeSizes() {
 // slot, and the slots that contain such a group without an exception.
 func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large map[uint32]bool) {
 	t, census := p.pool.Table, &p.pool.Census
-	add := func(k roost.KeyHash) {
+	add := func(k core.KeyHash) {
 		if p.keys[k] != nil || k == 0 {
 			return
 		}
@@ -133,7 +133,7 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 		}
 	}
 	for ex := range exceptions(t) {
-		if ex.Cause == roost.MovedGroup {
+		if ex.Cause == core.MovedGroup {
 			add(ex.Key)
 		}
 	}
@@ -143,7 +143,7 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 		shrunk := ex == nil && counts[u.slot] > 0 // applies if the census does not list the key
 		u.usedAt, u.remembered = p.lastUse(k.Range())
 		u.observe(p.now, census.Keys[k], shrunk || p.pool.Settings.WhenIdle)
-		if u.size == 0 && (ex == nil && (shrunk || !u.remembered) || ex != nil && ex.Cause != roost.MovedGroup) {
+		if u.size == 0 && (ex == nil && (shrunk || !u.remembered) || ex != nil && ex.Cause != core.MovedGroup) {
 			delete(p.keys, k)
 			continue
 		}
@@ -154,8 +154,8 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 	return apart, large
 }
 
-func exceptions(t *roost.Table) iter.Seq[*roost.Exception] {
-	return func(yield func(*roost.Exception) bool) {
+func exceptions(t *core.Table) iter.Seq[*core.Exception] {
+	return func(yield func(*core.Exception) bool) {
 		for _, page := range t.Pages {
 			for i := range page.Exceptions {
 				if !yield(&page.Exceptions[i]) {
@@ -240,12 +240,12 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 func (p *Planner) eachOccupied(f func(*unit, *node)) {
 	t := p.pool.Table
 	for _, slot := range p.used {
-		if owner := t.SlotOwner(p.pool.Dead, slot); owner != roost.NoNode {
+		if owner := t.SlotOwner(p.pool.Dead, slot); owner != core.NoNode {
 			f(&p.slots[slot], p.nodes[owner])
 		}
 	}
 	for _, k := range slices.Sorted(maps.Keys(p.keys)) {
-		if owner := t.Owner(p.pool.Dead, k); owner != roost.NoNode && p.keys[k].occupied() {
+		if owner := t.Owner(p.pool.Dead, k); owner != core.NoNode && p.keys[k].occupied() {
 			f(p.keys[k], p.nodes[owner])
 		}
 	}
@@ -253,7 +253,7 @@ func (p *Planner) eachOccupied(f func(*unit, *node)) {
 
 // exception returns the unit's exception, or nil if the unit is a slot or a group that follows its
 // slot.
-func (p *Planner) exception(u *unit) *roost.Exception {
+func (p *Planner) exception(u *unit) *core.Exception {
 	if u.key == 0 {
 		return nil
 	}
@@ -262,15 +262,15 @@ func (p *Planner) exception(u *unit) *roost.Exception {
 
 func (p *Planner) pinned(u *unit) bool {
 	ex := p.exception(u)
-	return ex != nil && ex.Cause != roost.MovedGroup
+	return ex != nil && ex.Cause != core.MovedGroup
 }
 
 // Keep returns the step that keeps groups on their current nodes in next, a table built from the
 // observed one. Only empty slots therefore go to a new node immediately. If next is the observed
 // table itself, the step records the successors of dead and closed nodes as owners, so that the
 // groups later return in steps.
-func (p *Planner) Keep(next *roost.Table) Step {
-	step, t := Step{Slots: map[uint32]roost.NodeRef{}, Keys: map[roost.KeyHash]roost.NodeRef{}}, p.pool.Table
+func (p *Planner) Keep(next *core.Table) Step {
+	step, t := Step{Slots: map[uint32]core.NodeRef{}, Keys: map[core.KeyHash]core.NodeRef{}}, p.pool.Table
 	if next.Hash != t.Hash {
 		return step
 	}
@@ -283,7 +283,7 @@ func (p *Planner) Keep(next *roost.Table) Step {
 			return
 		}
 		if u.key != 0 {
-			if ex := next.Exception(u.key); ex != nil && ex.Cause == roost.MovedGroup && !slices.Contains(ex.Homes, n.ref) {
+			if ex := next.Exception(u.key); ex != nil && ex.Cause == core.MovedGroup && !slices.Contains(ex.Homes, n.ref) {
 				step.Keys[u.key] = n.ref
 			}
 			return
@@ -299,7 +299,7 @@ func (p *Planner) Keep(next *roost.Table) Step {
 
 // DelaysDrain reports whether a draining node must stay open in the table: it owns groups that
 // steps will move to another node, or that may stay until they are idle.
-func (p *Planner) DelaysDrain(id roost.NodeID) bool {
+func (p *Planner) DelaysDrain(id core.NodeID) bool {
 	n := p.byID[id]
 	if n == nil || !slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.serves && !o.Draining }) {
 		return false
@@ -308,7 +308,7 @@ func (p *Planner) DelaysDrain(id roost.NodeID) bool {
 }
 
 // HasGroups reports whether a node owns any group, connected or remembered.
-func (p *Planner) HasGroups(id roost.NodeID) bool {
+func (p *Planner) HasGroups(id core.NodeID) bool {
 	n := p.byID[id]
 	return n != nil && n.groups > 0
 }

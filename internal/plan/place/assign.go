@@ -5,18 +5,18 @@ import (
 	"math"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // rebalance gives nodes that gained weight since prev their share of slots, and assigns homes to
 // the slots that lost theirs. A node that was added while draining gets no slots until the drain
 // ends, because its keys would only pass on to other nodes.
-func (d *draft) rebalance(prev *roost.Table) {
-	in := func(ref roost.NodeRef) bool { return d.slots[ref] > 0 || !d.roster[ref].Closed }
+func (d *draft) rebalance(prev *core.Table) {
+	in := func(ref core.NodeRef) bool { return d.slots[ref] > 0 || !d.roster[ref].Closed }
 	d.setLimits(in)
 	var needs []need
 	for i, n := range d.roster {
-		ref, before := roost.NodeRef(i), uint32(0)
+		ref, before := core.NodeRef(i), uint32(0)
 		if i < len(prev.Roster) {
 			before = prev.Roster[i].Share
 		}
@@ -26,7 +26,7 @@ func (d *draft) rebalance(prev *roost.Table) {
 	}
 	d.fillAll(needs)
 	for slot, home := range d.homes {
-		if home == roost.NoNode {
+		if home == core.NoNode {
 			d.changeHome(uint32(slot), d.nextHome(uint32(slot)))
 		}
 	}
@@ -35,17 +35,17 @@ func (d *draft) rebalance(prev *roost.Table) {
 
 // nextHome returns the highest-ranked node for a slot that is not full. Such a node always exists,
 // because the fill limits add up to more than the number of slots.
-func (d *draft) nextHome(slot uint32) roost.NodeRef {
-	full := func(ref roost.NodeRef) bool { return d.slots[ref] >= d.fillLimit[ref] }
+func (d *draft) nextHome(slot uint32) core.NodeRef {
+	full := func(ref core.NodeRef) bool { return d.slots[ref] >= d.fillLimit[ref] }
 	for _, ref := range d.rows[slot] {
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if !full(ref) {
 			return ref
 		}
 	}
-	var ref [1]roost.NodeRef
+	var ref [1]core.NodeRef
 	if d.best(slot, ref[:], full) == 0 {
 		panic("place: every node is full")
 	}
@@ -68,7 +68,7 @@ func (d *draft) trim(limit []int) {
 		return
 	}
 	for slot, home := range d.homes {
-		if home != roost.NoNode && lowest[home] != nil {
+		if home != core.NoNode && lowest[home] != nil {
 			lowest[home].add(uint32(slot), d.hash(uint32(slot), home))
 		}
 	}
@@ -115,7 +115,7 @@ func (l *lowestSlots) shorten() {
 
 // need is the minimum number of slots that a node should hold.
 type need struct {
-	ref    roost.NodeRef
+	ref    core.NodeRef
 	enough int
 }
 
@@ -134,7 +134,7 @@ func (d *draft) fillAll(needs []need) {
 	d.homeless = nil
 	for slot, home := range d.homes {
 		d.noteNear(uint32(slot), nil)
-		if home == roost.NoNode {
+		if home == core.NoNode {
 			d.homeless = append(d.homeless, uint32(slot))
 		}
 	}
@@ -147,9 +147,9 @@ func (d *draft) fillAll(needs []need) {
 
 // noteNear adds a slot to d.near for each node still to be filled that is in the slot's row but not
 // in before.
-func (d *draft) noteNear(slot uint32, before []roost.NodeRef) {
+func (d *draft) noteNear(slot uint32, before []core.NodeRef) {
 	for _, ref := range d.rows[slot] {
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if slots := d.near[ref]; slots != nil && !slices.Contains(before, ref) {
@@ -161,7 +161,7 @@ func (d *draft) noteNear(slot uint32, before []roost.NodeRef) {
 // fill gives a node slots until it holds enough. It takes slots without a home first, then slots of
 // overfull nodes, then slots of nodes above their share. Within each class it prefers the slots in
 // which the node ranks best.
-func (d *draft) fill(ref roost.NodeRef, enough int) {
+func (d *draft) fill(ref core.NodeRef, enough int) {
 	for _, step := range []struct {
 		near  bool // only slots with the node in their row
 		limit []int
@@ -189,9 +189,9 @@ func (d *draft) fill(ref roost.NodeRef, enough int) {
 
 // free reports whether a slot may be taken from home, which requires that home holds more than its
 // limit. If limit is nil, only slots without a home are free.
-func (d *draft) free(home roost.NodeRef, limit []int) bool {
-	if home == roost.NoNode || limit == nil {
-		return home == roost.NoNode && limit == nil
+func (d *draft) free(home core.NodeRef, limit []int) bool {
+	if home == core.NoNode || limit == nil {
+		return home == core.NoNode && limit == nil
 	}
 	return d.slots[home] > limit[home]
 }
@@ -217,7 +217,7 @@ type slotRank struct {
 // slotsFor returns the free slots, ordered by how well the node ranks in them. If near is set, it
 // returns only slots that have the node in their row, otherwise only the others. Among slots
 // without a home, it may omit some beyond the first enough.
-func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) []slotRank {
+func (d *draft) slotsFor(ref core.NodeRef, enough int, near bool, limit []int) []slotRank {
 	var out []slotRank
 	consider := func(slot uint32) {
 		home := d.homes[slot]
@@ -228,7 +228,7 @@ func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) 
 		if (rank >= 0) != near {
 			return
 		}
-		if near && home != roost.NoNode && d.beats(slot, ref, home) {
+		if near && home != core.NoNode && d.beats(slot, ref, home) {
 			rank-- // the home comes first in the row regardless of its rank
 		}
 		out = append(out, slotRank{slot, rank, d.hash(slot, ref)})
@@ -239,7 +239,7 @@ func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) 
 			consider(slot)
 		}
 	case limit == nil:
-		d.homeless = slices.DeleteFunc(d.homeless, func(slot uint32) bool { return d.homes[slot] != roost.NoNode })
+		d.homeless = slices.DeleteFunc(d.homeless, func(slot uint32) bool { return d.homes[slot] != core.NoNode })
 		for _, slot := range d.homeless {
 			consider(slot)
 		}

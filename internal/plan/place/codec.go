@@ -9,7 +9,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // An encoded table consists of, in order: magic; the table's fields, including its digest; its
@@ -29,15 +29,15 @@ const (
 	// ranking.
 	maxRanked = 1 << 26
 	// explicit marks an entry that is not among the predictions.
-	explicit = 2 * roost.RowLen
+	explicit = 2 * core.RowLen
 )
 
 // Encode serializes a table for a store or another balancer. Any table from Build round-trips
 // through [Decode]. Stride is omitted because it follows from the roster's length.
-func Encode(t *roost.Table) []byte { return new(Workspace).Encode(t) }
+func Encode(t *core.Table) []byte { return new(Workspace).Encode(t) }
 
 // Encode is like the function [Encode].
-func (ws *Workspace) Encode(t *roost.Table) []byte {
+func (ws *Workspace) Encode(t *core.Table) []byte {
 	w := writer{[]byte(magic)}
 	w.b = append(w.b, t.Digest[:]...)
 	w.head(t)
@@ -57,7 +57,7 @@ func (ws *Workspace) Encode(t *roost.Table) []byte {
 	return w.seal()
 }
 
-func (ws *Workspace) encodeRows(t *roost.Table) (refs, guesses []byte) {
+func (ws *Workspace) encodeRows(t *core.Table) (refs, guesses []byte) {
 	var out bytes.Buffer
 	if ws.deflate == nil {
 		ws.deflate, _ = flate.NewWriter(nil, flate.DefaultCompression) // fails only for an invalid level
@@ -65,11 +65,11 @@ func (ws *Workspace) encodeRows(t *roost.Table) (refs, guesses []byte) {
 	ws.deflate.Reset(&out)
 	g := newGuesser(t)
 	var packed bitWriter
-	places := make([]byte, roost.PageSlots*g.rowLen)
-	for first := uint32(0); int(first) < t.Slots(); first += roost.PageSlots {
+	places := make([]byte, core.PageSlots*g.rowLen)
+	for first := uint32(0); int(first) < t.Slots(); first += core.PageSlots {
 		g.rankPage(first)
 		clear(places)
-		for s := range roost.PageSlots {
+		for s := range core.PageSlots {
 			slot := first + uint32(s)
 			row := t.Row(slot)
 			if g.ranking != nil && *row == g.ranked[s] {
@@ -99,12 +99,12 @@ type guesser struct {
 	ranked  pageRows // top-ranked nodes in the slots of the current page, if ranking is set
 	rowLen  int      // number of nodes in each row
 	refBits int      // width of an explicit NodeRef
-	list    [2 * roost.RowLen]roost.NodeRef
+	list    [2 * core.RowLen]core.NodeRef
 }
 
-func newGuesser(t *roost.Table) *guesser {
+func newGuesser(t *core.Table) *guesser {
 	k := newRanking(t)
-	g := &guesser{rowLen: min(len(k.nodes), roost.RowLen), refBits: bits.Len(uint(len(t.Roster)))}
+	g := &guesser{rowLen: min(len(k.nodes), core.RowLen), refBits: bits.Len(uint(len(t.Roster)))}
 	if uint64(len(k.nodes))<<t.SlotBits <= maxRanked {
 		g.ranking = &k
 	}
@@ -124,10 +124,10 @@ func splitFrom(slot uint32) uint32 { return slot & (slot - 1) }
 // row returns the predictions for a row of the current page, most likely first: the slot's
 // top-ranked nodes, then parent, the row of splitFrom(slot). The caller may modify the slice but
 // must not retain it.
-func (g *guesser) row(slot uint32, parent *roost.Row) []roost.NodeRef {
-	var best []roost.NodeRef
+func (g *guesser) row(slot uint32, parent *core.Row) []core.NodeRef {
+	var best []core.NodeRef
 	if g.ranking != nil {
-		best = g.ranked[slot%roost.PageSlots][:g.rowLen]
+		best = g.ranked[slot%core.PageSlots][:g.rowLen]
 	}
 	list := append(g.list[:0], best...)
 	if slot > 0 {
@@ -143,10 +143,10 @@ func (g *guesser) row(slot uint32, parent *roost.Row) []roost.NodeRef {
 // Decode parses the output of Encode. It is safe on arbitrary input, and returns an error if the
 // data is corrupt, has another version, or is not a usable table. It allocates at most 64 MiB for
 // rows plus a small multiple of len(b), and its ranking work is bounded by maxRanked.
-func Decode(b []byte) (*roost.Table, error) { return new(Workspace).Decode(b) }
+func Decode(b []byte) (*core.Table, error) { return new(Workspace).Decode(b) }
 
 // Decode is like the function [Decode].
-func (ws *Workspace) Decode(b []byte) (*roost.Table, error) {
+func (ws *Workspace) Decode(b []byte) (*core.Table, error) {
 	body, err := unseal(magic, b)
 	if err != nil {
 		return nil, fmt.Errorf("decode table: %w", err)
@@ -162,9 +162,9 @@ func (ws *Workspace) Decode(b []byte) (*roost.Table, error) {
 }
 
 // decode parses the bytes between magic and checksum. It does not verify the digest.
-func (ws *Workspace) decode(body []byte) (*roost.Table, error) {
+func (ws *Workspace) decode(body []byte) (*core.Table, error) {
 	d := decoder{b: body}
-	t := &roost.Table{}
+	t := &core.Table{}
 	d.copy(t.Digest[:])
 	d.head(t)
 	for range d.count("nodes") {
@@ -180,13 +180,13 @@ func (ws *Workspace) decode(body []byte) (*roost.Table, error) {
 	if d.err != nil {
 		return nil, d.err
 	}
-	setExceptions(t, exceptions, func(i uint32) *roost.Page { return t.Pages[i] })
+	setExceptions(t, exceptions, func(i uint32) *core.Page { return t.Pages[i] })
 	t.Stride = strides(len(t.Roster))
 	return t, nil
 }
 
 // decodeRows sets the rows of t, in the packed form if asPacked is set, and verifies them.
-func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked bool) error {
+func (ws *Workspace) decodeRows(t *core.Table, refs, guesses []byte, asPacked bool) error {
 	rest := bytes.NewReader(guesses)
 	if ws.inflate == nil {
 		ws.inflate = flate.NewReader(rest)
@@ -195,20 +195,20 @@ func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked b
 	}
 	g, checker := newGuesser(t), newRowChecker(t)
 	explicitRefs := bitReader{b: refs}
-	places := make([]byte, roost.PageSlots*g.rowLen)
+	places := make([]byte, core.PageSlots*g.rowLen)
 	var p packer
 	earlierRow := t.Row
 	if asPacked {
 		p = newPacker(t)
 		earlierRow = p.row
 	}
-	for first := uint32(0); int(first) < t.Slots(); first += roost.PageSlots {
+	for first := uint32(0); int(first) < t.Slots(); first += core.PageSlots {
 		if _, err := io.ReadFull(ws.inflate, places); err != nil {
 			return fmt.Errorf("rows from slot %d: %w", first, err)
 		}
 		g.rankPage(first)
 		rows := g.ranked
-		for s := 0; s < roost.PageSlots; s++ {
+		for s := 0; s < core.PageSlots; s++ {
 			if g.ranking != nil { // skip the rows that are as ranked
 				at := s * g.rowLen
 				for at < len(places) && places[at] == 0 {
@@ -235,7 +235,7 @@ func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked b
 		if asPacked {
 			p.add(rows[:])
 		} else {
-			t.Pages = append(t.Pages, &roost.Page{Rows: rows})
+			t.Pages = append(t.Pages, &core.Page{Rows: rows})
 		}
 	}
 	if n, err := ws.inflate.Read(make([]byte, 1)); n > 0 || err != io.EOF || rest.Len() > 0 || !explicitRefs.empty() {
@@ -248,7 +248,7 @@ func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked b
 }
 
 // decodeRow returns the row whose entries have the given places among the predictions in list.
-func decodeRow(list []roost.NodeRef, places []byte, explicitRefs *bitReader, refBits int) (roost.Row, error) {
+func decodeRow(list []core.NodeRef, places []byte, explicitRefs *bitReader, refBits int) (core.Row, error) {
 	row := emptyRow()
 	for i, at := range places {
 		switch {
@@ -260,7 +260,7 @@ func decodeRow(list []roost.NodeRef, places []byte, explicitRefs *bitReader, ref
 			if !ok {
 				return row, fmt.Errorf("entry %d is truncated", i)
 			}
-			row[i] = roost.NodeRef(ref)
+			row[i] = core.NodeRef(ref)
 		default:
 			return row, fmt.Errorf("entry %d has index %d, but there are only %d candidates", i, at, len(list))
 		}

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
-func comesBack(t testing.TB, tb *roost.Table) *roost.Table {
+func comesBack(t testing.TB, tb *core.Table) *core.Table {
 	t.Helper()
 	again, err := Decode(Encode(tb))
 	if err != nil {
@@ -27,7 +27,7 @@ func comesBack(t testing.TB, tb *roost.Table) *roost.Table {
 }
 
 // same compares two tables in every field.
-func same(a, b *roost.Table) error {
+func same(a, b *core.Table) error {
 	x, y := *a, *b
 	for i := range min(len(x.Pages), len(y.Pages)) {
 		if !reflect.DeepEqual(x.Pages[i], y.Pages[i]) {
@@ -44,16 +44,16 @@ func same(a, b *roost.Table) error {
 	return nil
 }
 
-func names(from, to int) (out []roost.Node) {
+func names(from, to int) (out []core.Node) {
 	for i := range to - from {
-		out = append(out, roost.Node{ID: roost.NodeID(fmt.Sprintf("10.0.%d.%d:8080", (from+i)/256, (from+i)%256)), Weight: roost.WeightOne})
+		out = append(out, core.Node{ID: core.NodeID(fmt.Sprintf("10.0.%d.%d:8080", (from+i)/256, (from+i)%256)), Weight: core.WeightOne})
 	}
 	return out
 }
 
-func follow(t testing.TB, prev *roost.Table, ns []roost.Node) *roost.Table {
+func follow(t testing.TB, prev *core.Table, ns []core.Node) *core.Table {
 	t.Helper()
-	tb, err := Build(prev, Input{Pool: "p", Hash: HashFor("codec"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}, Nodes: ns})
+	tb, err := Build(prev, Input{Pool: "p", Hash: HashFor("codec"), Policy: core.Policy{Homes: 3, WalkFloor: 4}, Nodes: ns})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,15 +62,15 @@ func follow(t testing.TB, prev *roost.Table, ns []roost.Node) *roost.Table {
 
 // histories are random ones with everything: growth over several doublings, departures, returns, weights, drains, pins and
 // other exceptions. visit gets each table with the one before, and returns the one to go on from.
-func histories(t *testing.T, visit func(prev, next *roost.Table) *roost.Table) {
+func histories(t *testing.T, visit func(prev, next *core.Table) *core.Table) {
 	histories, steps := 6, 10
 	if testing.Short() {
 		histories = 2
 	}
 	for seed := range uint64(histories) {
 		rnd := rand.New(rand.NewPCG(seed, 20))
-		in := Input{Pool: "p", Hash: HashFor(fmt.Sprint(seed)), Policy: roost.Policy{Homes: uint8(1 + rnd.IntN(4)), HoldFor: 3e9, Owner: roost.Strict}}
-		var prev *roost.Table
+		in := Input{Pool: "p", Hash: HashFor(fmt.Sprint(seed)), Policy: core.Policy{Homes: uint8(1 + rnd.IntN(4)), HoldFor: 3e9, Owner: core.Strict}}
+		var prev *core.Table
 		all := names(0, 140)
 		for step := range steps {
 			rnd.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -78,36 +78,36 @@ func histories(t *testing.T, visit func(prev, next *roost.Table) *roost.Table) {
 			for i := range in.Nodes {
 				switch rnd.IntN(60) {
 				case 0:
-					in.Nodes[i].Weight = uint32(1 + rnd.IntN(roost.MaxWeight))
+					in.Nodes[i].Weight = uint32(1 + rnd.IntN(core.MaxWeight))
 				case 1:
-					in.Nodes[i].Holds = []roost.Hold{{Kind: roost.Draining}}
+					in.Nodes[i].Holds = []core.Hold{{Kind: core.Draining}}
 				case 2:
 					in.Nodes[i].Zone = "zone \xff" // any bytes
 				}
 			}
 			in.Pins = nil
 			for i := range rnd.IntN(20) {
-				in.Pins = append(in.Pins, roost.PinIntent{Key: fmt.Sprint("pin", i), Homes: uint8(1 + rnd.IntN(255))})
+				in.Pins = append(in.Pins, core.PinIntent{Key: fmt.Sprint("pin", i), Homes: uint8(1 + rnd.IntN(255))})
 			}
 			if n := len(in.Nodes); n > 1 {
-				in.Pins = append(in.Pins, roost.PinIntent{Key: "named", Nodes: []roost.NodeID{in.Nodes[n-1].ID, in.Nodes[0].ID}})
+				in.Pins = append(in.Pins, core.PinIntent{Key: "named", Nodes: []core.NodeID{in.Nodes[n-1].ID, in.Nodes[0].ID}})
 			}
 			next, err := Build(prev, in)
 			if err != nil {
 				t.Fatal(err)
 			}
-			next.Epoch = roost.Epoch{Era: rnd.Uint64(), Term: rnd.Uint64N(9), Seq: rnd.Uint64(), Leader: roost.Incarnation{byte(step), 15: 7}}
+			next.Epoch = core.Epoch{Era: rnd.Uint64(), Term: rnd.Uint64N(9), Seq: rnd.Uint64(), Leader: core.Incarnation{byte(step), 15: 7}}
 			if n := len(next.Roster); n > 0 && step%3 == 0 { // as a leader adds them
 				next = Paged(next)
 				for i := range 8 {
-					ex := roost.Exception{Key: roost.KeyHash(rnd.Uint64()), Cause: roost.Cause(1 + rnd.IntN(4)), Name: strings.Repeat("n", i)}
+					ex := core.Exception{Key: core.KeyHash(rnd.Uint64()), Cause: core.Cause(1 + rnd.IntN(4)), Name: strings.Repeat("n", i)}
 					for _, ref := range rnd.Perm(n)[:min(n, rnd.IntN(40))] {
-						ex.Homes = append(ex.Homes, roost.NodeRef(ref))
+						ex.Homes = append(ex.Homes, core.NodeRef(ref))
 					}
-					p := next.Pages[next.SlotOf(ex.Key)>>roost.PageBits]
+					p := next.Pages[next.SlotOf(ex.Key)>>core.PageBits]
 					changed := *p // the one before may share it
 					changed.SetExceptions(append(slices.Clone(p.Exceptions), ex))
-					next.Pages[next.SlotOf(ex.Key)>>roost.PageBits] = &changed
+					next.Pages[next.SlotOf(ex.Key)>>core.PageBits] = &changed
 				}
 				next.Digest = digest(next)
 			}
@@ -117,14 +117,14 @@ func histories(t *testing.T, visit func(prev, next *roost.Table) *roost.Table) {
 }
 
 func TestTableEncodingRoundTrip(t *testing.T) {
-	histories(t, func(_, next *roost.Table) *roost.Table { return comesBack(t, next) })
+	histories(t, func(_, next *core.Table) *core.Table { return comesBack(t, next) })
 }
 
 // A table that came back is built upon as the one it was made from: what is guessed does not depend on this process.
 func TestBuildOnDecodedTableMatchesOriginal(t *testing.T) {
 	a := follow(t, follow(t, nil, names(0, 60)), names(10, 70))
 	b := comesBack(t, a)
-	for _, ns := range [][]roost.Node{names(10, 140), names(0, 100), names(0, 150)} {
+	for _, ns := range [][]core.Node{names(10, 140), names(0, 100), names(0, 150)} {
 		a, b = follow(t, a, ns), follow(t, b, ns)
 		if a.Digest != b.Digest {
 			t.Fatalf("digest %s, want %s", b.Digest, a.Digest)
@@ -172,9 +172,9 @@ func TestRoundTripWithTooManyNodesToRank(t *testing.T) {
 // What was written by earlier versions must be read for ever, whatever Build makes by then.
 func TestTablesOfEarlierVersionsDecode(t *testing.T) {
 	for name, want := range map[string]struct{ digest, epoch, pins string }{
-		"empty": {"81def65acbcf", roost.Epoch{}.String(), ""},
-		"three": {"a3255886461d", roost.Epoch{}.String(), ""},                                                       // decodes to the packed form
-		"split": {"af6e9600b654", roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{4}}.String(), "k"}, // grown from 60 nodes to 70
+		"empty": {"81def65acbcf", core.Epoch{}.String(), ""},
+		"three": {"a3255886461d", core.Epoch{}.String(), ""},                                                      // decodes to the packed form
+		"split": {"af6e9600b654", core.Epoch{Era: 1, Term: 2, Seq: 3, Leader: core.Incarnation{4}}.String(), "k"}, // grown from 60 nodes to 70
 	} {
 		b, err := os.ReadFile(filepath.Join("testdata", "encoded", name))
 		if err != nil {
@@ -222,38 +222,38 @@ func TestDecodeRejectsCorruptData(t *testing.T) {
 }
 
 // body is what decode reads.
-func body(t *roost.Table) []byte {
+func body(t *core.Table) []byte {
 	b := Encode(t)
 	return b[len(magic) : len(b)-32]
 }
 
 // Tables that no balancer could route by are refused although every checksum is right.
 func TestDecodeRejectsInvalidTables(t *testing.T) {
-	for want, change := range map[string]func(*roost.Table){
-		"homes is":                   func(t *roost.Table) { t.Policy.Homes = roost.MaxHomes + 1 },
-		"number of homes is 0":       func(t *roost.Table) { t.Policy.Homes = 0 },
-		"owner is":                   func(t *roost.Table) { t.Policy.Owner = 9 },
-		"hold time is":               func(t *roost.Table) { t.Policy.HoldFor = -1 },
-		"hash algorithm is 7":        func(t *roost.Table) { t.Hash.Algo = 7 },
-		"hash algorithm 0":           func(t *roost.Table) { t.Hash.Algo = 0 },
-		"share is":                   func(t *roost.Table) { t.Roster[1].Share = roost.MaxWeight + 1 },
-		"duplicate node name":        func(t *roost.Table) { t.Roster[2].ID = t.Roster[1].ID },
-		`node name ""`:               func(t *roost.Table) { t.Roster[2].ID = "" },
-		"entry 0 is invalid":         func(t *roost.Table) { t.Pages[3].Rows[9][0] = 77 },
-		"slot 0: entry 1 is invalid": func(t *roost.Table) { t.Pages[0].Rows[0][1] = t.Pages[0].Rows[0][0] },
-		"slot 1: entry 2 is invalid": func(t *roost.Table) { t.Pages[0].Rows[1][2] = roost.NoNode },
-		"slot 2: entry 0 is invalid": func(t *roost.Table) { t.Pages[0].Rows[2][0] = 3 }, // removed
-		"no cause":                   func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Key: 4}}) },
-		"out of order": func(t *roost.Table) {
-			t.Pages[0].SetExceptions([]roost.Exception{{Key: 4, Cause: 1}, {Key: 4, Cause: 1}})
+	for want, change := range map[string]func(*core.Table){
+		"homes is":                   func(t *core.Table) { t.Policy.Homes = core.MaxHomes + 1 },
+		"number of homes is 0":       func(t *core.Table) { t.Policy.Homes = 0 },
+		"owner is":                   func(t *core.Table) { t.Policy.Owner = 9 },
+		"hold time is":               func(t *core.Table) { t.Policy.HoldFor = -1 },
+		"hash algorithm is 7":        func(t *core.Table) { t.Hash.Algo = 7 },
+		"hash algorithm 0":           func(t *core.Table) { t.Hash.Algo = 0 },
+		"share is":                   func(t *core.Table) { t.Roster[1].Share = core.MaxWeight + 1 },
+		"duplicate node name":        func(t *core.Table) { t.Roster[2].ID = t.Roster[1].ID },
+		`node name ""`:               func(t *core.Table) { t.Roster[2].ID = "" },
+		"entry 0 is invalid":         func(t *core.Table) { t.Pages[3].Rows[9][0] = 77 },
+		"slot 0: entry 1 is invalid": func(t *core.Table) { t.Pages[0].Rows[0][1] = t.Pages[0].Rows[0][0] },
+		"slot 1: entry 2 is invalid": func(t *core.Table) { t.Pages[0].Rows[1][2] = core.NoNode },
+		"slot 2: entry 0 is invalid": func(t *core.Table) { t.Pages[0].Rows[2][0] = 3 }, // removed
+		"no cause":                   func(t *core.Table) { t.Pages[0].SetExceptions([]core.Exception{{Key: 4}}) },
+		"out of order": func(t *core.Table) {
+			t.Pages[0].SetExceptions([]core.Exception{{Key: 4, Cause: 1}, {Key: 4, Cause: 1}})
 		},
-		"node 4 is unknown": func(t *roost.Table) {
-			t.Pages[0].SetExceptions([]roost.Exception{{Cause: 1, Homes: []roost.NodeRef{4}}})
+		"node 4 is unknown": func(t *core.Table) {
+			t.Pages[0].SetExceptions([]core.Exception{{Cause: 1, Homes: []core.NodeRef{4}}})
 		},
-		"node 2 is unknown or listed twice": func(t *roost.Table) {
-			t.Pages[0].SetExceptions([]roost.Exception{{Cause: 1, Homes: []roost.NodeRef{2, 2}}})
+		"node 2 is unknown or listed twice": func(t *core.Table) {
+			t.Pages[0].SetExceptions([]core.Exception{{Cause: 1, Homes: []core.NodeRef{2, 2}}})
 		},
-		"cause is 5": func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Cause: 5}}) },
+		"cause is 5": func(t *core.Table) { t.Pages[0].SetExceptions([]core.Exception{{Cause: 5}}) },
 	} {
 		tb := Paged(follow(t, follow(t, nil, names(0, 4)), names(0, 3)))
 		change(tb)
@@ -283,13 +283,13 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for k := range roost.KeyHash(64) {
+		for k := range core.KeyHash(64) {
 			key := k << 58
 			if homes := tb.Homes(nil, key, nil); len(homes) > len(tb.Roster) {
 				t.Fatalf("%d homes of %d nodes", len(homes), len(tb.Roster))
 			}
 			w := tb.Walk(key)
-			for ref, _ := w.Next(); ref != roost.NoNode; ref, _ = w.Next() {
+			for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
 				if int(ref) >= len(tb.Roster) {
 					t.Fatalf("node %d of %d", ref, len(tb.Roster))
 				}

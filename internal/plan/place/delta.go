@@ -9,7 +9,7 @@ import (
 	"io"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A delta consists of, in order: magic; the digests of the two tables; the new table's scalar
@@ -23,13 +23,13 @@ import (
 const (
 	magicDelta = "roost delta v1\x00"
 	// newEntry marks an entry that is not in the old row.
-	newEntry = roost.RowLen
+	newEntry = core.RowLen
 )
 
 // Delta encodes the changes from old to next, a later table of the same pool, for a balancer that
 // has old. Adding or removing one of 1,000 nodes takes a few KB and a few milliseconds. For tables
 // that have little in common, as after a change of the hash, Encode's output is smaller.
-func Delta(old, next *roost.Table) []byte {
+func Delta(old, next *core.Table) []byte {
 	w := writer{[]byte(magicDelta)}
 	w.b = append(append(w.b, old.Digest[:]...), next.Digest[:]...)
 	w.head(next)
@@ -49,7 +49,7 @@ func Delta(old, next *roost.Table) []byte {
 }
 
 // roster writes the new roster's length and its changed entries.
-func (w *writer) roster(old, next []roost.RosterNode) {
+func (w *writer) roster(old, next []core.RosterNode) {
 	var changed []int
 	for ref := range next {
 		if ref >= len(old) || next[ref] != old[ref] {
@@ -66,7 +66,7 @@ func (w *writer) roster(old, next []roost.RosterNode) {
 
 // exceptionsDiffer returns the keys of removed exceptions, and the added or changed exceptions,
 // both sorted by key.
-func exceptionsDiffer(old, next *roost.Table) (gone []roost.KeyHash, came []roost.Exception) {
+func exceptionsDiffer(old, next *core.Table) (gone []core.KeyHash, came []core.Exception) {
 	a, b := exceptionsOf(old), exceptionsOf(next)
 	for len(a) > 0 || len(b) > 0 {
 		switch {
@@ -89,14 +89,14 @@ func exceptionsDiffer(old, next *roost.Table) (gone []roost.KeyHash, came []roos
 // rowBefore returns the old row to compare a slot's row with: that of the slot it was split from.
 // If the table has shrunk, which happens only in a new era, it returns the row of the first slot
 // that was merged into this one.
-func rowBefore(old, next *roost.Table, slot uint32) *roost.Row {
+func rowBefore(old, next *core.Table, slot uint32) *core.Row {
 	if next.SlotBits < old.SlotBits {
 		return old.Row(slot << (old.SlotBits - next.SlotBits))
 	}
 	return old.Row(slot >> (next.SlotBits - old.SlotBits))
 }
 
-func rowsDiffer(old, next *roost.Table) []byte {
+func rowsDiffer(old, next *core.Table) []byte {
 	var out bytes.Buffer
 	// Searching for repeats as well would save a quarter of the size, but take ten times as long
 	// when the slots double.
@@ -116,7 +116,7 @@ func rowsDiffer(old, next *roost.Table) []byte {
 		passed = 0
 		left := was[:]
 		places := len(row)
-		row = append(row, make([]byte, roost.RowLen)...)
+		row = append(row, make([]byte, core.RowLen)...)
 		for i, ref := range is {
 			at := slices.Index(left, ref)
 			if at < 0 {
@@ -137,7 +137,7 @@ func rowsDiffer(old, next *roost.Table) []byte {
 // pages with old. It does not modify old. It is safe on arbitrary input, and returns an error if
 // the delta is corrupt, has a different base table, or does not yield a usable table. The caller
 // should then fetch the whole table. Patch uses no more memory than [Decode].
-func Patch(old *roost.Table, delta []byte) (*roost.Table, error) {
+func Patch(old *core.Table, delta []byte) (*core.Table, error) {
 	body, err := unseal(magicDelta, delta)
 	if err != nil {
 		return nil, fmt.Errorf("patch table: %w", err)
@@ -153,10 +153,10 @@ func Patch(old *roost.Table, delta []byte) (*roost.Table, error) {
 }
 
 // patch parses the bytes between magic and checksum. It does not verify the new table's digest.
-func patch(old *roost.Table, body []byte) (*roost.Table, error) {
+func patch(old *core.Table, body []byte) (*core.Table, error) {
 	d := decoder{b: body}
-	t := &roost.Table{}
-	var from roost.Digest
+	t := &core.Table{}
+	var from core.Digest
 	d.copy(from[:])
 	if d.err == nil && from != old.Digest {
 		return nil, fmt.Errorf("delta applies to table %s, not %s", from, old.Digest)
@@ -172,7 +172,7 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 	if t.SlotBits > max(old.SlotBits, slotBits(len(t.Roster))) {
 		d.fail("%d slot bits are too many for %d nodes", t.SlotBits, len(t.Roster))
 	}
-	gone := make(map[roost.KeyHash]bool)
+	gone := make(map[core.KeyHash]bool)
 	for range d.count("exceptions") {
 		gone[d.key()] = true
 	}
@@ -194,12 +194,12 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 		if gone[ex.Key] || again {
 			continue
 		}
-		if i := slices.IndexFunc(ex.Homes, func(ref roost.NodeRef) bool { return int(ref) >= len(t.Roster) }); i >= 0 {
+		if i := slices.IndexFunc(ex.Homes, func(ref core.NodeRef) bool { return int(ref) >= len(t.Roster) }); i >= 0 {
 			return nil, fmt.Errorf("exception for key %x refers to node %d, but there are only %d nodes", uint64(ex.Key), ex.Homes[i], len(t.Roster))
 		}
 		exceptions = append(exceptions, ex)
 	}
-	slices.SortFunc(exceptions, func(a, b roost.Exception) int { return byKey(a, b.Key) })
+	slices.SortFunc(exceptions, func(a, b core.Exception) int { return byKey(a, b.Key) })
 	setExceptions(t, exceptions, own)
 	pack(t)
 	t.Stride = strides(len(t.Roster))
@@ -207,10 +207,10 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 }
 
 // roster reads what writer.roster wrote.
-func (d *decoder) roster(old []roost.RosterNode) []roost.RosterNode {
-	n := int(d.upTo("number of nodes", roost.MaxNodes))
-	roster := append([]roost.RosterNode(nil), old[:min(n, len(old))]...)
-	roster = append(roster, make([]roost.RosterNode, n-len(roster))...)
+func (d *decoder) roster(old []core.RosterNode) []core.RosterNode {
+	n := int(d.upTo("number of nodes", core.MaxNodes))
+	roster := append([]core.RosterNode(nil), old[:min(n, len(old))]...)
+	roster = append(roster, make([]core.RosterNode, n-len(roster))...)
 	for range d.count("changed nodes") {
 		ref := d.num()
 		if ref >= uint64(n) {
@@ -226,10 +226,10 @@ func (d *decoder) roster(old []roost.RosterNode) []roost.RosterNode {
 // inheritPages initializes t's pages from old, setting each slot's row to rowBefore. Pages may be
 // shared with old, so it returns a copy-on-write function that yields a page of t that may be
 // modified.
-func inheritPages(old, t *roost.Table) (own func(page uint32) *roost.Page) {
+func inheritPages(old, t *core.Table) (own func(page uint32) *core.Page) {
 	if t.SlotBits == old.SlotBits {
 		t.Pages = slices.Clone(old.Pages)
-		return func(page uint32) *roost.Page {
+		return func(page uint32) *core.Page {
 			if t.Pages[page] == old.Pages[page] {
 				changed := *old.Pages[page]
 				t.Pages[page] = &changed
@@ -237,17 +237,17 @@ func inheritPages(old, t *roost.Table) (own func(page uint32) *roost.Page) {
 			return t.Pages[page]
 		}
 	}
-	for range t.Slots() / roost.PageSlots {
-		t.Pages = append(t.Pages, new(roost.Page))
+	for range t.Slots() / core.PageSlots {
+		t.Pages = append(t.Pages, new(core.Page))
 	}
 	for slot := range uint32(t.Slots()) {
 		*t.Row(slot) = *rowBefore(old, t, slot)
 	}
-	return func(page uint32) *roost.Page { return t.Pages[page] }
+	return func(page uint32) *core.Page { return t.Pages[page] }
 }
 
 // patchRows applies what rowsDiffer wrote.
-func patchRows(old, t *roost.Table, own func(page uint32) *roost.Page, deflated []byte) error {
+func patchRows(old, t *core.Table, own func(page uint32) *core.Page, deflated []byte) error {
 	rest := bytes.NewReader(deflated)
 	inflate := bufio.NewReader(flate.NewReader(rest))
 	for slot := uint64(0); ; slot++ {
@@ -262,14 +262,14 @@ func patchRows(old, t *roost.Table, own func(page uint32) *roost.Page, deflated 
 			return fmt.Errorf("changed row is beyond the last of %d slots", t.Slots())
 		}
 		slot += passed
-		if err := patchRow(inflate, *rowBefore(old, t, uint32(slot)), &own(uint32(slot >> roost.PageBits)).Rows[slot%roost.PageSlots]); err != nil {
+		if err := patchRow(inflate, *rowBefore(old, t, uint32(slot)), &own(uint32(slot >> core.PageBits)).Rows[slot%core.PageSlots]); err != nil {
 			return fmt.Errorf("row of slot %d: %w", slot, err)
 		}
 	}
 }
 
-func patchRow(from *bufio.Reader, was roost.Row, row *roost.Row) error {
-	var places [roost.RowLen]byte
+func patchRow(from *bufio.Reader, was core.Row, row *core.Row) error {
+	var places [core.RowLen]byte
 	for i := range places {
 		var err error
 		places[i], err = from.ReadByte()
@@ -289,7 +289,7 @@ func patchRow(from *bufio.Reader, was roost.Row, row *roost.Row) error {
 			if err != nil {
 				return fmt.Errorf("truncated data: %w", err)
 			}
-			row[i] = roost.NodeRef(high)<<8 | roost.NodeRef(low)
+			row[i] = core.NodeRef(high)<<8 | core.NodeRef(low)
 		default:
 			return fmt.Errorf("entry %d has index %d, but only %d candidates remain", i, at, len(left))
 		}

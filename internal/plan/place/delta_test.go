@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // patched is the later table as it came by its changes.
-func patched(t testing.TB, old, next *roost.Table) *roost.Table {
+func patched(t testing.TB, old, next *core.Table) *core.Table {
 	t.Helper()
 	got, err := Patch(old, Delta(old, next))
 	if err != nil {
@@ -31,8 +31,8 @@ func patched(t testing.TB, old, next *roost.Table) *roost.Table {
 }
 
 func TestDeltaRoundTripBetweenAnyTwoTables(t *testing.T) {
-	var first *roost.Table
-	histories(t, func(prev, next *roost.Table) *roost.Table {
+	var first *core.Table
+	histories(t, func(prev, next *core.Table) *core.Table {
 		if prev == nil {
 			first = next
 			return next
@@ -54,12 +54,12 @@ func TestAChangeAmongThousandNodesTakesFewBytes(t *testing.T) {
 	}
 	all := follow(t, nil, names(0, 1024))
 	drained := names(0, 1024)
-	drained[500].Holds = []roost.Hold{{Kind: roost.Draining}}
+	drained[500].Holds = []core.Hold{{Kind: core.Draining}}
 	weighted := names(0, 1024)
-	weighted[500].Weight = 2 * roost.WeightOne
+	weighted[500].Weight = 2 * core.WeightOne
 	for _, c := range []struct {
 		what string
-		next *roost.Table
+		next *core.Table
 		most int
 	}{
 		{"nothing", all, 200},
@@ -98,42 +98,42 @@ func TestPatchRejectsInvalidDeltas(t *testing.T) {
 	old := Paged(follow(t, nil, names(0, 4)))
 	pinned := *old
 	page := *old.Pages[0]
-	page.SetExceptions([]roost.Exception{{Key: 4, Cause: roost.Pin, Homes: []roost.NodeRef{3}}})
-	pinned.Pages = append([]*roost.Page{&page}, old.Pages[1:]...)
+	page.SetExceptions([]core.Exception{{Key: 4, Cause: core.Pin, Homes: []core.NodeRef{3}}})
+	pinned.Pages = append([]*core.Page{&page}, old.Pages[1:]...)
 	pinned.Digest = digest(&pinned)
 	for _, c := range []struct {
 		want   string
-		from   *roost.Table
-		change func(*roost.Table)
+		from   *core.Table
+		change func(*core.Table)
 	}{
-		{"changes the pool", old, func(t *roost.Table) { t.Pool = "q" }},
-		{"hash algorithm 0", old, func(t *roost.Table) { t.Hash.Algo = 0 }},
-		{"number of homes is 0", old, func(t *roost.Table) { t.Policy.Homes = 0 }},
-		{"duplicate node name", old, func(t *roost.Table) { t.Roster[2].ID = t.Roster[1].ID }},
-		{`node name ""`, old, func(t *roost.Table) { t.Roster[2].ID = "" }},
-		{"slot bits is", old, func(t *roost.Table) { t.SlotBits = roost.MaxSlotBits + 1 }},
-		{"13 slot bits are too many for 4 nodes", old, func(t *roost.Table) {
+		{"changes the pool", old, func(t *core.Table) { t.Pool = "q" }},
+		{"hash algorithm 0", old, func(t *core.Table) { t.Hash.Algo = 0 }},
+		{"number of homes is 0", old, func(t *core.Table) { t.Policy.Homes = 0 }},
+		{"duplicate node name", old, func(t *core.Table) { t.Roster[2].ID = t.Roster[1].ID }},
+		{`node name ""`, old, func(t *core.Table) { t.Roster[2].ID = "" }},
+		{"slot bits is", old, func(t *core.Table) { t.SlotBits = core.MaxSlotBits + 1 }},
+		{"13 slot bits are too many for 4 nodes", old, func(t *core.Table) {
 			t.SlotBits++
 			t.Pages = append(t.Pages, t.Pages...)
 		}},
-		{"entry 0 is invalid", old, func(t *roost.Table) { t.Roster[1].Share = 0 }}, // it still has slots
-		{"slot 0: entry 2 is invalid", old, func(t *roost.Table) { t.Roster = t.Roster[:3] }},
-		{"slot 9: entry 1 is invalid", old, func(t *roost.Table) { t.Pages[0].Rows[9][1] = t.Pages[0].Rows[9][0] }},
-		{"slot 9: entry 2 is invalid", old, func(t *roost.Table) { t.Pages[0].Rows[9][2] = 77 }},
-		{"no cause", old, func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Key: 5}}) }},
-		{"refers to node 3, but there are only 3 nodes", &pinned, func(t *roost.Table) {
+		{"entry 0 is invalid", old, func(t *core.Table) { t.Roster[1].Share = 0 }}, // it still has slots
+		{"slot 0: entry 2 is invalid", old, func(t *core.Table) { t.Roster = t.Roster[:3] }},
+		{"slot 9: entry 1 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][1] = t.Pages[0].Rows[9][0] }},
+		{"slot 9: entry 2 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][2] = 77 }},
+		{"no cause", old, func(t *core.Table) { t.Pages[0].SetExceptions([]core.Exception{{Key: 5}}) }},
+		{"refers to node 3, but there are only 3 nodes", &pinned, func(t *core.Table) {
 			t.Roster = t.Roster[:3]
 			for _, p := range t.Pages {
 				for i := range p.Rows {
-					p.Rows[i] = roost.Row{0, 1, 2, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode}
+					p.Rows[i] = core.Row{0, 1, 2, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
 				}
 			}
 		}},
 	} {
 		next := Paged(follow(t, nil, names(0, 4))) // nothing shared
-		setExceptions(next, exceptionsOf(c.from), func(page uint32) *roost.Page { return next.Pages[page] })
+		setExceptions(next, exceptionsOf(c.from), func(page uint32) *core.Page { return next.Pages[page] })
 		c.change(next)
-		if next.SlotBits > roost.MaxSlotBits { // what has no rows cannot be compared
+		if next.SlotBits > core.MaxSlotBits { // what has no rows cannot be compared
 			if _, err := patch(old, append(changesBefore(old, next), 0)); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%v, want %q", err, c.want)
 			}
@@ -155,7 +155,7 @@ func TestPatchRejectsInvalidDeltas(t *testing.T) {
 }
 
 // changesBefore are the changes up to the slot bits.
-func changesBefore(old, next *roost.Table) []byte {
+func changesBefore(old, next *core.Table) []byte {
 	var w writer
 	w.b = append(append(w.b, old.Digest[:]...), next.Digest[:]...)
 	w.head(next)
@@ -165,18 +165,18 @@ func changesBefore(old, next *roost.Table) []byte {
 }
 
 // fuzzed is the table that FuzzPatch changes. Its digest is not looked at: or all changes would be to another table.
-func fuzzed(t testing.TB) *roost.Table {
+func fuzzed(t testing.TB) *core.Table {
 	old := follow(t, nil, names(0, 9))
 	p := *old.Pages[2]
-	p.SetExceptions([]roost.Exception{{Key: 2<<60 | 1, Cause: roost.MovedGroup, Homes: []roost.NodeRef{8, 1}}})
+	p.SetExceptions([]core.Exception{{Key: 2<<60 | 1, Cause: core.MovedGroup, Homes: []core.NodeRef{8, 1}}})
 	old.Pages[2] = &p
-	old.Digest = roost.Digest{}
+	old.Digest = core.Digest{}
 	return old
 }
 
 func FuzzPatch(f *testing.F) {
 	old := fuzzed(f)
-	for _, ns := range [][]roost.Node{names(0, 9), names(0, 10), names(1, 9), names(0, 70)} {
+	for _, ns := range [][]core.Node{names(0, 9), names(0, 10), names(1, 9), names(0, 70)} {
 		b := Delta(old, follow(f, old, ns))
 		f.Add(b[len(magicDelta) : len(b)-32])
 	}
@@ -197,10 +197,10 @@ func FuzzPatch(f *testing.F) {
 func BenchmarkChange(b *testing.B) {
 	all := follow(b, nil, names(0, 1000))
 	drained := slices.Clone(names(0, 1000))
-	drained[500].Holds = []roost.Hold{{Kind: roost.Draining}}
+	drained[500].Holds = []core.Hold{{Kind: core.Draining}}
 	for _, c := range []struct {
 		what string
-		next *roost.Table
+		next *core.Table
 	}{
 		{"Drain", follow(b, all, drained)},
 		{"NodeMore", follow(b, all, names(0, 1001))},

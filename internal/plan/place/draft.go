@@ -3,7 +3,7 @@ package place
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // draft is a table under construction. It holds each slot's row and its home, which in this package
@@ -14,15 +14,15 @@ import (
 // are inserted by rank.
 type draft struct {
 	ranking
-	rows      []roost.Row
-	homes     []roost.NodeRef // by slot; NoNode if unassigned
-	slots     []int           // by NodeRef: number of slots with this home
-	fairShare []int           // by NodeRef: share of the slots, rounded down
-	fillLimit []int           // by NodeRef: slot count at which the node gets no more
-	trimLimit []int           // by NodeRef: slot count above which the node loses slots
-	reranked  []bool          // by NodeRef: rebuildRow must rank the node again
-	near      []*[]uint32     // by NodeRef, during fillAll: slots that have or had the node in their row
-	homeless  []uint32        // during fillAll: slots that have or had no home
+	rows      []core.Row
+	homes     []core.NodeRef // by slot; NoNode if unassigned
+	slots     []int          // by NodeRef: number of slots with this home
+	fairShare []int          // by NodeRef: share of the slots, rounded down
+	fillLimit []int          // by NodeRef: slot count at which the node gets no more
+	trimLimit []int          // by NodeRef: slot count above which the node loses slots
+	reranked  []bool         // by NodeRef: rebuildRow must rank the node again
+	near      []*[]uint32    // by NodeRef, during fillAll: slots that have or had the node in their row
+	homeless  []uint32       // during fillAll: slots that have or had no home
 }
 
 // Tolerances around a node's share of slots, in percent.
@@ -39,21 +39,21 @@ const (
 )
 
 // emptyRow returns a row without nodes.
-func emptyRow() roost.Row {
-	const x = roost.NoNode
-	return roost.Row{x, x, x, x, x, x, x, x}
+func emptyRow() core.Row {
+	const x = core.NoNode
+	return core.Row{x, x, x, x, x, x, x, x}
 }
 
 // newDraft returns a draft in which no slot has a home. Its rows are undefined until buildFirst or
 // inherit sets them.
-func (ws *Workspace) newDraft(t *roost.Table) *draft {
+func (ws *Workspace) newDraft(t *core.Table) *draft {
 	n := len(t.Roster)
 	if len(ws.rows) != t.Slots() {
-		ws.rows, ws.homes = make([]roost.Row, t.Slots()), make([]roost.NodeRef, t.Slots())
+		ws.rows, ws.homes = make([]core.Row, t.Slots()), make([]core.NodeRef, t.Slots())
 	}
 	homes := ws.homes
 	for slot := range homes {
-		homes[slot] = roost.NoNode
+		homes[slot] = core.NoNode
 	}
 	return &draft{
 		ranking:   newRanking(t),
@@ -69,7 +69,7 @@ func (ws *Workspace) newDraft(t *roost.Table) *draft {
 
 // setLimits computes each node's share of slots and its limits. Nodes for which in returns false
 // get none.
-func (d *draft) setLimits(in func(roost.NodeRef) bool) {
+func (d *draft) setLimits(in func(core.NodeRef) bool) {
 	var sum uint64
 	for _, c := range d.nodes {
 		if in(c.ref) {
@@ -91,7 +91,7 @@ func (d *draft) setLimits(in func(roost.NodeRef) bool) {
 // buildFirst assigns the homes of a first table. Each slot gets its top-ranked node, except where a
 // node would get too many or too few slots.
 func (d *draft) buildFirst() {
-	d.setLimits(func(roost.NodeRef) bool { return true })
+	d.setLimits(func(core.NodeRef) bool { return true })
 	d.rank(0, d.rows)
 	for slot := range d.rows {
 		d.setHome(uint32(slot), d.rows[slot][0])
@@ -106,13 +106,13 @@ func (d *draft) buildFirst() {
 	d.fillAll(needs)
 }
 
-func none(roost.NodeRef) bool { return false }
+func none(core.NodeRef) bool { return false }
 
 // inherit copies homes and rows from prev, splitting slots if the new table has more. changed lists
 // the nodes whose share differs. It returns false and does nothing if none of the old homes
 // remains.
-func (d *draft) inherit(prev *roost.Table, changed []roost.NodeRef) bool {
-	lives := func(ref roost.NodeRef) bool { return ref != roost.NoNode && d.roster[ref].Share > 0 }
+func (d *draft) inherit(prev *core.Table, changed []core.NodeRef) bool {
+	lives := func(ref core.NodeRef) bool { return ref != core.NoNode && d.roster[ref].Share > 0 }
 	for slot := uint32(0); !lives(prev.Row(slot)[0]); slot++ {
 		if int(slot) == prev.Slots()-1 {
 			return false
@@ -141,18 +141,18 @@ func (d *draft) inherit(prev *roost.Table, changed []roost.NodeRef) bool {
 }
 
 // setHome makes ref the home of a slot that has none.
-func (d *draft) setHome(slot uint32, ref roost.NodeRef) {
-	if ref != roost.NoNode {
+func (d *draft) setHome(slot uint32, ref core.NodeRef) {
+	if ref != core.NoNode {
 		d.homes[slot] = ref
 		d.slots[ref]++
 	}
 }
 
 // changeHome makes ref a slot's home. The previous home returns to its ranked position in the row.
-func (d *draft) changeHome(slot uint32, ref roost.NodeRef) {
+func (d *draft) changeHome(slot uint32, ref core.NodeRef) {
 	old, row := d.homes[slot], d.rows[slot]
 	d.setHome(slot, ref)
-	if old == roost.NoNode {
+	if old == core.NoNode {
 		d.rebuildRow(slot, &group{})
 	} else {
 		d.slots[old]--
@@ -172,17 +172,17 @@ func (d *draft) changeHome(slot uint32, ref roost.NodeRef) {
 func (d *draft) rebuildRow(slot uint32, reranked *group) {
 	old, row, n := d.rows[slot], emptyRow(), 0
 	home := d.homes[slot]
-	if home != roost.NoNode {
+	if home != core.NoNode {
 		row[0], n = home, 1
 	}
 	head := n
 	for _, ref := range old {
-		if ref != roost.NoNode && ref != home && d.roster[ref].Share > 0 && !d.reranked[ref] && n < roost.RowLen {
+		if ref != core.NoNode && ref != home && d.roster[ref].Share > 0 && !d.reranked[ref] && n < core.RowLen {
 			row[n] = ref
 			n++
 		}
 	}
-	var scores [roost.RowLen]score // scores of the row's nodes, computed lazily
+	var scores [core.RowLen]score // scores of the row's nodes, computed lazily
 	scoreAt := func(i int) *score {
 		if scores[i].weight == 0 {
 			scores[i] = d.scoreIn(slot, row[i])
@@ -206,14 +206,14 @@ func (d *draft) rebuildRow(slot uint32, reranked *group) {
 			at--
 		}
 		if at < n {
-			n = min(n+1, roost.RowLen)
+			n = min(n+1, core.RowLen)
 			copy(row[at+1:n], row[at:n])
 			copy(scores[at+1:n], scores[at:n])
 			row[at], scores[at] = c.ref, s
 		}
 	}
-	if n < roost.RowLen && n < len(d.nodes) {
-		d.best(slot, row[n:], func(ref roost.NodeRef) bool { return slices.Contains(row[:n], ref) })
+	if n < core.RowLen && n < len(d.nodes) {
+		d.best(slot, row[n:], func(ref core.NodeRef) bool { return slices.Contains(row[:n], ref) })
 	}
 	d.rows[slot] = row
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
@@ -18,8 +18,8 @@ import (
 func randomHistory(t testing.TB, seed uint64, most int) string {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	weigh := []func() uint32{
-		func() uint32 { return roost.WeightOne },
-		func() uint32 { return roost.WeightOne * uint32(1+rnd.IntN(2)) },
+		func() uint32 { return core.WeightOne },
+		func() uint32 { return core.WeightOne * uint32(1+rnd.IntN(2)) },
 		func() uint32 { return uint32(500 + rnd.IntN(1500)) },
 		func() uint32 { return uint32(1 + rnd.IntN(1<<(1+rnd.IntN(19)))) },
 	}[rnd.IntN(4)]
@@ -29,16 +29,16 @@ func randomHistory(t testing.TB, seed uint64, most int) string {
 	add := func(n int) {
 		for range n {
 			named++
-			in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprint("n", named)), Weight: weigh(), Zone: fmt.Sprint(rnd.IntN(3))})
+			in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprint("n", named)), Weight: weigh(), Zone: fmt.Sprint(rnd.IntN(3))})
 		}
 	}
 	size := 1 + rnd.IntN(most>>rnd.IntN(4))
 	add(size)
-	in.Pins = []roost.PinIntent{{Key: "hot", Homes: 3}}
+	in.Pins = []core.PinIntent{{Key: "hot", Homes: 3}}
 
 	line := fmt.Sprintf("%d %d", seed, size)
-	var gone []roost.Node
-	var prev *roost.Table
+	var gone []core.Node
+	var prev *core.Table
 	for step := range 7 {
 		some := 1
 		if rnd.IntN(2) == 0 {
@@ -71,7 +71,7 @@ func randomHistory(t testing.TB, seed uint64, most int) string {
 			}
 		case 5:
 			for range some {
-				in.Nodes[rnd.IntN(len(in.Nodes))].Holds = []roost.Hold{{Kind: roost.Draining}}
+				in.Nodes[rnd.IntN(len(in.Nodes))].Holds = []core.Hold{{Kind: core.Draining}}
 			}
 		case 6: // all at once, and the new ones come draining
 			remove()
@@ -79,7 +79,7 @@ func randomHistory(t testing.TB, seed uint64, most int) string {
 			for i := range in.Nodes {
 				in.Nodes[i].Holds = nil
 			}
-			in.Nodes[len(in.Nodes)-1].Holds = []roost.Hold{{Kind: roost.Draining}}
+			in.Nodes[len(in.Nodes)-1].Holds = []core.Hold{{Kind: core.Draining}}
 			in.Nodes[0].Weight = weigh()
 		}
 		prev = build(t, prev, in)

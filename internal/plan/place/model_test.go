@@ -8,31 +8,31 @@ import (
 	"slices"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ranked is a simple model of a slot's order: every node, sorted by the formula in floating point.
-func ranked(t *roost.Table, slot uint32) []roost.NodeRef {
+func ranked(t *core.Table, slot uint32) []core.NodeRef {
 	k := newRanking(t)
-	cost := map[roost.NodeRef]float64{}
-	var refs []roost.NodeRef
+	cost := map[core.NodeRef]float64{}
+	var refs []core.NodeRef
 	for ref, n := range t.Roster {
 		if n.Share > 0 {
-			r := roost.NodeRef(ref)
+			r := core.NodeRef(ref)
 			refs = append(refs, r)
 			u := (float64(k.hash(slot, r)) + 1) / (1 << 64)
 			cost[r] = -math.Log2(u) / float64(n.Share)
 		}
 	}
-	slices.SortFunc(refs, func(a, b roost.NodeRef) int { return cmp.Compare(cost[a], cost[b]) })
+	slices.SortFunc(refs, func(a, b core.NodeRef) int { return cmp.Compare(cost[a], cost[b]) })
 	return refs
 }
 
 // rowOf is a simple model of a row: the home, then the others by rank.
-func rowOf(t *roost.Table, slot uint32) roost.Row {
+func rowOf(t *core.Table, slot uint32) core.Row {
 	row, home := emptyRow(), t.Row(slot)[0]
 	row[0] = home
-	others := slices.DeleteFunc(ranked(t, slot), func(r roost.NodeRef) bool { return r == home })
+	others := slices.DeleteFunc(ranked(t, slot), func(r core.NodeRef) bool { return r == home })
 	copy(row[1:], others)
 	return row
 }
@@ -40,11 +40,11 @@ func rowOf(t *roost.Table, slot uint32) roost.Row {
 func TestBestNodesMatchFullSort(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 1))
 	for round := range 25 {
-		in := Input{Pool: "p", Hash: HashFor(fmt.Sprint(round)), Policy: roost.Policy{Homes: 1}}
+		in := Input{Pool: "p", Hash: HashFor(fmt.Sprint(round)), Policy: core.Policy{Homes: 1}}
 		kinds := 1 + rnd.IntN(3)*rnd.IntN(50) // how many weights there are
 		for i := range 1 + rnd.IntN(120) {
 			w := uint32(math.Pow(10, 6*rnd.Float64()*float64(rnd.IntN(kinds))/float64(kinds)))
-			in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprint("n", i)), Weight: min(max(1, w), roost.MaxWeight)})
+			in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprint("n", i)), Weight: min(max(1, w), core.MaxWeight)})
 		}
 		tb, err := Build(nil, in)
 		if err != nil {
@@ -54,12 +54,12 @@ func TestBestNodesMatchFullSort(t *testing.T) {
 		for range 100 {
 			slot := uint32(rnd.IntN(tb.Slots()))
 			want := ranked(tb, slot)
-			got := make([]roost.NodeRef, 1+rnd.IntN(roost.RowLen))
+			got := make([]core.NodeRef, 1+rnd.IntN(core.RowLen))
 			n := k.best(slot, got, none)
 			if !slices.Equal(got[:n], want[:min(len(got), len(want))]) {
 				t.Fatalf("round %d slot %d: %v, want %v", round, slot, got[:n], want)
 			}
-			if n = k.best(slot, got, func(r roost.NodeRef) bool { return r == want[0] }); n > 0 && got[0] != want[1] {
+			if n = k.best(slot, got, func(r core.NodeRef) bool { return r == want[0] }); n > 0 && got[0] != want[1] {
 				t.Fatalf("round %d slot %d: %v without %v, want %v", round, slot, got[:n], want[0], want[1:])
 			}
 		}
@@ -109,7 +109,7 @@ func TestLogarithmNeverRises(t *testing.T) {
 
 func TestThresholdNeverDropsQualifyingNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
-	k := ranking{weighted: true, roster: []roost.RosterNode{{ID: "a"}, {ID: "b"}}}
+	k := ranking{weighted: true, roster: []core.RosterNode{{ID: "a"}, {ID: "b"}}}
 	dropped := 0
 	for range 200_000 {
 		weight := func() uint32 { return uint32(1 + rnd.IntN(1<<(1+rnd.IntN(19)))) }
@@ -130,7 +130,7 @@ func TestThresholdNeverDropsQualifyingNodes(t *testing.T) {
 func TestStridesVisitEveryNodeOnce(t *testing.T) {
 	for n := 1; n <= 300; n++ {
 		s := strides(n)
-		if len(s) == 0 || len(s) > roost.MaxStrides {
+		if len(s) == 0 || len(s) > core.MaxStrides {
 			t.Fatalf("%d nodes: %d strides", n, len(s))
 		}
 		if n > 100 && len(s) < 8 {
@@ -149,17 +149,17 @@ func TestRandomChangesKeepBuildInvariants(t *testing.T) {
 	histories, steps := 6, 25
 	for seed := range uint64(histories) {
 		rnd := rand.New(rand.NewPCG(seed, 5))
-		in := Input{Pool: "p", Hash: HashFor("history"), Policy: roost.Policy{Homes: 3}}
+		in := Input{Pool: "p", Hash: HashFor("history"), Policy: core.Policy{Homes: 3}}
 		named := 0
 		add := func() {
 			named++
-			in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprintf("n%d-%x", named, rnd.Uint32())), Weight: uint32(1+rnd.IntN(4)) * 500})
+			in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%d-%x", named, rnd.Uint32())), Weight: uint32(1+rnd.IntN(4)) * 500})
 		}
 		for range 1 + rnd.IntN(100) {
 			add()
 		}
-		var gone []roost.Node
-		var prev *roost.Table
+		var gone []core.Node
+		var prev *core.Table
 		for step := range steps {
 			drop := func(i int) {
 				gone = append(gone, in.Nodes[i])
@@ -186,7 +186,7 @@ func TestRandomChangesKeepBuildInvariants(t *testing.T) {
 				add()
 				drop(rnd.IntN(len(in.Nodes) - 1))
 				in.Nodes[rnd.IntN(len(in.Nodes))].Weight = uint32(1+rnd.IntN(8)) * 250
-				in.Nodes[rnd.IntN(len(in.Nodes))].Holds = []roost.Hold{{Kind: roost.Draining}}
+				in.Nodes[rnd.IntN(len(in.Nodes))].Holds = []core.Hold{{Kind: core.Draining}}
 			}
 			rnd.Shuffle(len(in.Nodes), func(i, j int) { in.Nodes[i], in.Nodes[j] = in.Nodes[j], in.Nodes[i] })
 			next, err := Build(prev, in)
@@ -202,8 +202,8 @@ func TestRandomChangesKeepBuildInvariants(t *testing.T) {
 }
 
 // promises checks one step.
-func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
-	held := map[roost.NodeRef]int{}
+func promises(prev, next *core.Table, in Input, rnd *rand.Rand) error {
+	held := map[core.NodeRef]int{}
 	for slot := range uint32(next.Slots()) {
 		held[next.Row(slot)[0]]++
 	}
@@ -212,7 +212,7 @@ func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
 		if n.Share > 0 {
 			live++
 		}
-		if !n.Closed || held[roost.NodeRef(ref)] > 0 { // one that came draining has no share yet
+		if !n.Closed || held[core.NodeRef(ref)] > 0 { // one that came draining has no share yet
 			sum += int(n.Share)
 		}
 	}
@@ -224,21 +224,21 @@ func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
 		for i, ref := range row {
 			switch {
 			case i >= live:
-				if ref != roost.NoNode {
+				if ref != core.NoNode {
 					return fmt.Errorf("slot %d: %v with %d nodes", slot, row, live)
 				}
-			case ref == roost.NoNode || next.Roster[ref].Share == 0 || slices.Contains(row[:i], ref):
+			case ref == core.NoNode || next.Roster[ref].Share == 0 || slices.Contains(row[:i], ref):
 				return fmt.Errorf("slot %d: %v has a hole, a removed node or one twice", slot, row)
 			}
 		}
 	}
 	for ref, n := range next.Roster {
 		share := float64(next.Slots()) * float64(n.Share) / float64(sum)
-		if h := held[roost.NodeRef(ref)]; float64(h) > math.Ceil(share*1.05)+1 {
+		if h := held[core.NodeRef(ref)]; float64(h) > math.Ceil(share*1.05)+1 {
 			return fmt.Errorf("node %s holds %d of %d slots, its share is %.1f", n.ID, h, next.Slots(), share)
 		}
 		if prev == nil {
-			if h := held[roost.NodeRef(ref)]; float64(h) > math.Ceil(share*1.02) || float64(h) < math.Floor(math.Floor(share)*0.98) {
+			if h := held[core.NodeRef(ref)]; float64(h) > math.Ceil(share*1.02) || float64(h) < math.Floor(math.Floor(share)*0.98) {
 				return fmt.Errorf("first table: node %s holds %d, its share is %.1f", n.ID, h, share)
 			}
 		}
@@ -262,20 +262,20 @@ func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
 		return fmt.Errorf("%d slots became %d", prev.Slots(), next.Slots())
 	}
 	split := next.SlotBits - prev.SlotBits
-	before := map[roost.NodeRef]int{}
+	before := map[core.NodeRef]int{}
 	for slot := range uint32(next.Slots()) {
 		before[prev.Row(slot >> split)[0]]++
 	}
-	share := func(t *roost.Table, ref roost.NodeRef) uint32 {
+	share := func(t *core.Table, ref core.NodeRef) uint32 {
 		if int(ref) >= len(t.Roster) {
 			return 0
 		}
 		return t.Roster[ref].Share
 	}
-	moved, orphans, came := 0, 0, map[roost.NodeRef]int{}
+	moved, orphans, came := 0, 0, map[core.NodeRef]int{}
 	lost, gained, removed := false, false, false
 	for ref := range next.Roster {
-		a, b := share(prev, roost.NodeRef(ref)), next.Roster[ref].Share
+		a, b := share(prev, core.NodeRef(ref)), next.Roster[ref].Share
 		lost = lost || b < a && b > 0
 		removed = removed || b == 0 && a > 0
 		gained = gained || b > a
@@ -317,7 +317,7 @@ func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
 			}
 			i := 0
 			for _, ref := range was {
-				if ref == roost.NoNode || share(next, ref) == 0 || ref == is[0] {
+				if ref == core.NoNode || share(next, ref) == 0 || ref == is[0] {
 					continue
 				}
 				at := slices.Index(is[:], ref)
@@ -334,12 +334,12 @@ func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
 // While slots are never split, rows follow from homes alone, whatever the history.
 func TestRowsListHomesThenRankedNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 6))
-	in := Input{Pool: "p", Hash: HashFor("rows"), Policy: roost.Policy{Homes: 3}}
+	in := Input{Pool: "p", Hash: HashFor("rows"), Policy: core.Policy{Homes: 3}}
 	for i := range 40 {
-		in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprint("n", i)), Weight: roost.WeightOne})
+		in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprint("n", i)), Weight: core.WeightOne})
 	}
 	all := slices.Clone(in.Nodes)
-	var prev *roost.Table
+	var prev *core.Table
 	for range 20 {
 		rnd.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		in.Nodes = slices.Clone(all[:5+rnd.IntN(35)])

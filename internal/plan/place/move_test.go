@@ -5,25 +5,25 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestTableWithMovesCanBeSentAndRebuilt(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	for _, nodes := range []int{2, roost.RowLen, 20} {
-		in := Input{Pool: "fleet", Hash: HashFor("test"), Policy: roost.Policy{Homes: 3, Owner: roost.Strict}}
+	for _, nodes := range []int{2, core.RowLen, 20} {
+		in := Input{Pool: "fleet", Hash: HashFor("test"), Policy: core.Policy{Homes: 3, Owner: core.Strict}}
 		for i := range nodes {
-			in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprint("n", i)), Weight: roost.WeightOne})
+			in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprint("n", i)), Weight: core.WeightOne})
 		}
 		first, err := Build(nil, in)
 		if err != nil {
 			t.Fatal(err)
 		}
-		slots, key := map[uint32]roost.NodeRef{}, roost.KeyHash(rnd.Uint64())
+		slots, key := map[uint32]core.NodeRef{}, core.KeyHash(rnd.Uint64())
 		for range 2000 {
 			slots[rnd.Uint32N(4096)] = 0
 		}
-		next := Move(first, slots, map[roost.KeyHash]roost.NodeRef{key: 1})
+		next := Move(first, slots, map[core.KeyHash]core.NodeRef{key: 1})
 		for slot := range uint32(4096) {
 			want, moved := slots[slot]
 			if !moved {
@@ -36,13 +36,13 @@ func TestTableWithMovesCanBeSentAndRebuilt(t *testing.T) {
 		if next.Owner(nil, key) != 1 || digest(first) != first.Digest {
 			t.Errorf("%d nodes: the key did not move, or the table before has changed", nodes)
 		}
-		if back := Move(next, nil, map[roost.KeyHash]roost.NodeRef{key: roost.NoNode}); back.Digest != Move(first, slots, nil).Digest {
+		if back := Move(next, nil, map[core.KeyHash]core.NodeRef{key: core.NoNode}); back.Digest != Move(first, slots, nil).Digest {
 			t.Errorf("%d nodes: the exception leaves a trace", nodes)
 		}
-		for how, f := range map[string]func() (*roost.Table, error){
-			"whole":      func() (*roost.Table, error) { return Decode(Encode(next)) },
-			"delta":      func() (*roost.Table, error) { return Patch(first, Delta(first, next)) },
-			"built anew": func() (*roost.Table, error) { return Build(next, in) },
+		for how, f := range map[string]func() (*core.Table, error){
+			"whole":      func() (*core.Table, error) { return Decode(Encode(next)) },
+			"delta":      func() (*core.Table, error) { return Patch(first, Delta(first, next)) },
+			"built anew": func() (*core.Table, error) { return Build(next, in) },
 		} {
 			if got, err := f(); err != nil || got.Digest != next.Digest {
 				t.Errorf("%d nodes, %s: another table, %v", nodes, how, err)

@@ -3,19 +3,19 @@ package place
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxPacked is the largest number of nodes in a packed table. A row of such a table is one of the
-// 120 orders of its nodes, so a slot needs at most one byte instead of 16; see [roost.Table.SetRows].
+// 120 orders of its nodes, so a slot needs at most one byte instead of 16; see [core.Table.SetRows].
 // Exceptions are stored in pages, so a table that has any is not packed.
 const maxPacked = 5
 
 // pageRows holds the rows of one page.
-type pageRows = [roost.PageSlots]roost.Row
+type pageRows = [core.PageSlots]core.Row
 
 // hasFewNodes reports whether at most maxPacked nodes of t have a share.
-func hasFewNodes(t *roost.Table) bool {
+func hasFewNodes(t *core.Table) bool {
 	nodes := 0
 	for i := range t.Roster {
 		if t.Roster[i].Share > 0 {
@@ -27,7 +27,7 @@ func hasFewNodes(t *roost.Table) bool {
 
 // packer builds the packed form of a table's rows.
 type packer struct {
-	distinct []roost.Row
+	distinct []core.Row
 	index    []uint8 // by slot
 	// known is a hash table of the distinct rows, with linear probing. A Go map would take longer
 	// than ranking the nodes.
@@ -38,16 +38,16 @@ type packer struct {
 	}
 }
 
-func newPacker(t *roost.Table) packer { return packer{index: make([]uint8, 0, t.Slots())} }
+func newPacker(t *core.Table) packer { return packer{index: make([]uint8, 0, t.Slots())} }
 
 // row returns the row of a slot that has been added.
-func (p *packer) row(slot uint32) *roost.Row { return &p.distinct[p.index[slot]] }
+func (p *packer) row(slot uint32) *core.Row { return &p.distinct[p.index[slot]] }
 
 // finish gives t the rows that have been added.
-func (p *packer) finish(t *roost.Table) { t.SetRows(p.distinct, p.index) }
+func (p *packer) finish(t *core.Table) { t.SetRows(p.distinct, p.index) }
 
 // add appends the rows of the next slots. They must be valid rows of at most maxPacked nodes.
-func (p *packer) add(rows []roost.Row) {
+func (p *packer) add(rows []core.Row) {
 	first := len(p.index)
 	p.index = p.index[:first+len(rows)]
 	index := p.index[first:]
@@ -68,8 +68,8 @@ func (p *packer) add(rows []roost.Row) {
 }
 
 // pack replaces the pages of t with the packed form, if t can be packed.
-func pack(t *roost.Table) {
-	if t.Pages == nil || !hasFewNodes(t) || slices.ContainsFunc(t.Pages, func(p *roost.Page) bool { return len(p.Exceptions) > 0 }) {
+func pack(t *core.Table) {
+	if t.Pages == nil || !hasFewNodes(t) || slices.ContainsFunc(t.Pages, func(p *core.Page) bool { return len(p.Exceptions) > 0 }) {
 		return
 	}
 	p := newPacker(t)
@@ -80,15 +80,15 @@ func pack(t *roost.Table) {
 }
 
 // Paged returns t if it has pages, and otherwise a copy that has them.
-func Paged(t *roost.Table) *roost.Table {
+func Paged(t *core.Table) *core.Table {
 	if t.Pages != nil {
 		return t
 	}
 	paged := *t
 	paged.SetRows(nil, nil)
 	for slot := range uint32(t.Slots()) {
-		if slot%roost.PageSlots == 0 {
-			paged.Pages = append(paged.Pages, new(roost.Page))
+		if slot%core.PageSlots == 0 {
+			paged.Pages = append(paged.Pages, new(core.Page))
 		}
 		*paged.Row(slot) = *t.Row(slot)
 	}

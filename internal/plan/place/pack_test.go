@@ -5,11 +5,11 @@ import (
 	"runtime"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestTablesWithFewNodesAndNoExceptionsArePacked(t *testing.T) {
-	check := func(what string, tb *roost.Table, packed bool) {
+	check := func(what string, tb *core.Table, packed bool) {
 		t.Helper()
 		if (tb.Pages == nil) != packed {
 			t.Errorf("%s has %d pages", what, len(tb.Pages))
@@ -19,7 +19,7 @@ func TestTablesWithFewNodesAndNoExceptionsArePacked(t *testing.T) {
 		}
 		comesBack(t, tb)
 	}
-	var prev *roost.Table
+	var prev *core.Table
 	for _, n := range []int{0, 1, 2, maxPacked, maxPacked + 1, maxPacked, 3} {
 		next := follow(t, prev, names(0, n))
 		check("a built table", next, n <= maxPacked)
@@ -28,10 +28,10 @@ func TestTablesWithFewNodesAndNoExceptionsArePacked(t *testing.T) {
 		}
 		prev = next
 	}
-	moved := Move(prev, map[uint32]roost.NodeRef{7: prev.Row(7)[2]}, map[roost.KeyHash]roost.NodeRef{9: 1})
+	moved := Move(prev, map[uint32]core.NodeRef{7: prev.Row(7)[2]}, map[core.KeyHash]core.NodeRef{9: 1})
 	check("a table with a moved group", moved, false)
 	check("its successor", follow(t, moved, names(0, 4)), false)
-	returned := Move(moved, nil, map[roost.KeyHash]roost.NodeRef{9: roost.NoNode})
+	returned := Move(moved, nil, map[core.KeyHash]core.NodeRef{9: core.NoNode})
 	check("a table whose group has returned", returned, true)
 	check("a divided table", Divide(returned, returned.SlotBits+1), true)
 	patched(t, prev, moved)
@@ -40,13 +40,13 @@ func TestTablesWithFewNodesAndNoExceptionsArePacked(t *testing.T) {
 
 func TestRankAllMatchesScan(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	for round := range 8 * roost.RowLen {
-		tb := &roost.Table{Hash: HashFor("rank"), SlotBits: roost.MinSlotBits}
-		for _, n := range names(round, round+1+round%roost.RowLen) {
-			most := []int{1, 2, 1000, roost.MaxWeight}[round/roost.RowLen%4]
-			tb.Roster = append(tb.Roster, roost.RosterNode{ID: n.ID, Share: uint32(1 + rnd.IntN(most))})
+	for round := range 8 * core.RowLen {
+		tb := &core.Table{Hash: HashFor("rank"), SlotBits: core.MinSlotBits}
+		for _, n := range names(round, round+1+round%core.RowLen) {
+			most := []int{1, 2, 1000, core.MaxWeight}[round/core.RowLen%4]
+			tb.Roster = append(tb.Roster, core.RosterNode{ID: n.ID, Share: uint32(1 + rnd.IntN(most))})
 		}
-		k, rows := newRanking(tb), make([]roost.Row, tb.Slots())
+		k, rows := newRanking(tb), make([]core.Row, tb.Slots())
 		k.rankAll(0, rows)
 		for slot, got := range rows {
 			want := emptyRow()
@@ -60,9 +60,9 @@ func TestRankAllMatchesScan(t *testing.T) {
 
 func TestReusedWorkspaceGivesSameResults(t *testing.T) {
 	var ws Workspace
-	var prev *roost.Table
+	var prev *core.Table
 	for _, n := range []int{2, 70, 0, 3, 9, 1} {
-		for _, from := range []*roost.Table{prev, nil} {
+		for _, from := range []*core.Table{prev, nil} {
 			want := follow(t, from, names(n, 2*n))
 			got, err := ws.Build(from, Input{Pool: want.Pool, Hash: want.Hash, Policy: want.Policy, Nodes: names(n, 2*n)})
 			if err == nil {
@@ -88,7 +88,7 @@ func TestWorkspaceAllocatesLittleForSmallTables(t *testing.T) {
 		if i == 1 {
 			runtime.ReadMemStats(&before)
 		}
-		tb, err := ws.Build(nil, Input{Pool: "p", Hash: HashFor("test"), Policy: roost.Policy{Homes: 1}, Nodes: names(i, i+2)})
+		tb, err := ws.Build(nil, Input{Pool: "p", Hash: HashFor("test"), Policy: core.Policy{Homes: 1}, Nodes: names(i, i+2)})
 		if err == nil {
 			_, err = ws.Decode(ws.Encode(tb))
 		}

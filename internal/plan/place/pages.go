@@ -8,48 +8,48 @@ import (
 	"hash"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // pages splits the rows into pages.
-func (d *draft) pages() []*roost.Page {
-	pages := make([]*roost.Page, 0, len(d.rows)/roost.PageSlots)
-	for rows := range slices.Chunk(d.rows, roost.PageSlots) {
-		pages = append(pages, &roost.Page{Rows: [roost.PageSlots]roost.Row(rows)})
+func (d *draft) pages() []*core.Page {
+	pages := make([]*core.Page, 0, len(d.rows)/core.PageSlots)
+	for rows := range slices.Chunk(d.rows, core.PageSlots) {
+		pages = append(pages, &core.Page{Rows: [core.PageSlots]core.Row(rows)})
 	}
 	return pages
 }
 
 // placeExceptions adds an exception for each pin to t's pages. It carries over prev's other
 // exceptions, unless a pin replaces them or the hash function has changed.
-func placeExceptions(t, prev *roost.Table, pins []roost.PinIntent) error {
-	placed := map[roost.KeyHash]roost.Exception{}
+func placeExceptions(t, prev *core.Table, pins []core.PinIntent) error {
+	placed := map[core.KeyHash]core.Exception{}
 	if prev != nil && prev.Hash == t.Hash {
 		for _, p := range prev.Pages {
 			for _, ex := range p.Exceptions {
-				if ex.Cause != roost.Pin {
+				if ex.Cause != core.Pin {
 					placed[ex.Key] = ex
 				}
 			}
 		}
 	}
-	refs := map[roost.NodeID]roost.NodeRef{}
+	refs := map[core.NodeID]core.NodeRef{}
 	for ref, n := range t.Roster {
-		refs[n.ID] = roost.NodeRef(ref)
+		refs[n.ID] = core.NodeRef(ref)
 	}
 	for _, pin := range pins {
 		ex, err := pinException(t, refs, pin)
 		if err != nil {
 			return fmt.Errorf("pin %q: %w", pin.Key, err)
 		}
-		if other := placed[ex.Key]; other.Cause == roost.Pin {
+		if other := placed[ex.Key]; other.Cause == core.Pin {
 			return fmt.Errorf("pin %q: duplicate of pin %q", pin.Key, other.Name)
 		}
 		placed[ex.Key] = ex
 	}
-	byPage := map[*roost.Page][]roost.Exception{}
+	byPage := map[*core.Page][]core.Exception{}
 	for _, ex := range placed {
-		p := t.Pages[t.SlotOf(ex.Key)>>roost.PageBits]
+		p := t.Pages[t.SlotOf(ex.Key)>>core.PageBits]
 		byPage[p] = append(byPage[p], ex)
 	}
 	for p, list := range byPage {
@@ -60,9 +60,9 @@ func placeExceptions(t, prev *roost.Table, pins []roost.PinIntent) error {
 
 // pinException builds a pin's exception. The pin may name a roster node that has no share, so that
 // it survives the node's absence.
-func pinException(t *roost.Table, refs map[roost.NodeID]roost.NodeRef, pin roost.PinIntent) (roost.Exception, error) {
+func pinException(t *core.Table, refs map[core.NodeID]core.NodeRef, pin core.PinIntent) (core.Exception, error) {
 	key := t.Hash.Sum([]byte(pin.Key))
-	ex := roost.Exception{Key: key, Cause: roost.Pin, Name: pin.Key}
+	ex := core.Exception{Key: key, Cause: core.Pin, Name: pin.Key}
 	switch {
 	case pin.Key == "":
 		return ex, fmt.Errorf("key is empty")
@@ -89,12 +89,12 @@ func pinException(t *roost.Table, refs map[roost.NodeID]roost.NodeRef, pin roost
 
 // firstNodes returns the first n nodes in a key's natural order, or all nodes if there are fewer. t
 // must have no exceptions yet.
-func firstNodes(t *roost.Table, key roost.KeyHash, n int) []roost.NodeRef {
-	var homes []roost.NodeRef
+func firstNodes(t *core.Table, key core.KeyHash, n int) []core.NodeRef {
+	var homes []core.NodeRef
 	w := t.Walk(key)
 	for len(homes) < n {
 		ref, _ := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if t.Roster[ref].Share > 0 && !slices.Contains(homes, ref) {
@@ -104,15 +104,15 @@ func firstNodes(t *roost.Table, key roost.KeyHash, n int) []roost.NodeRef {
 	return homes
 }
 
-func sameException(a, b roost.Exception) bool {
+func sameException(a, b core.Exception) bool {
 	return a.Key == b.Key && a.Cause == b.Cause && a.Name == b.Name && slices.Equal(a.Homes, b.Homes)
 }
 
-func byKey(ex roost.Exception, k roost.KeyHash) int { return cmp.Compare(ex.Key, k) }
+func byKey(ex core.Exception, k core.KeyHash) int { return cmp.Compare(ex.Key, k) }
 
 // exceptionsOf returns all exceptions of a table. They are sorted by key, because pages are in key
 // order.
-func exceptionsOf(t *roost.Table) (out []roost.Exception) {
+func exceptionsOf(t *core.Table) (out []core.Exception) {
 	for _, p := range t.Pages {
 		out = append(out, p.Exceptions...)
 	}
@@ -121,10 +121,10 @@ func exceptionsOf(t *roost.Table) (out []roost.Exception) {
 
 // setExceptions distributes exceptions, which must be sorted by key, over t's pages. open returns a
 // page that may be modified, and is called only for pages whose exceptions change.
-func setExceptions(t *roost.Table, exceptions []roost.Exception, open func(page uint32) *roost.Page) {
+func setExceptions(t *core.Table, exceptions []core.Exception, open func(page uint32) *core.Page) {
 	for i, p := range t.Pages {
 		n := 0
-		for n < len(exceptions) && t.SlotOf(exceptions[n].Key)>>roost.PageBits == uint32(i) {
+		for n < len(exceptions) && t.SlotOf(exceptions[n].Key)>>core.PageBits == uint32(i) {
 			n++
 		}
 		if mine := exceptions[:n:n]; n == 0 && len(p.Exceptions) > 0 {
@@ -143,7 +143,7 @@ type rowChecker struct {
 	nodes int    // number of live nodes
 }
 
-func newRowChecker(t *roost.Table) rowChecker {
+func newRowChecker(t *core.Table) rowChecker {
 	c := rowChecker{live: make([]bool, len(t.Roster))}
 	for ref := range t.Roster {
 		c.live[ref] = t.Roster[ref].Share > 0
@@ -154,9 +154,9 @@ func newRowChecker(t *roost.Table) rowChecker {
 	return c
 }
 
-func (c *rowChecker) check(slot uint32, row *roost.Row) error {
+func (c *rowChecker) check(slot uint32, row *core.Row) error {
 	for i, ref := range row {
-		if i < c.nodes && (int(ref) >= len(c.live) || !c.live[ref] || slices.Contains(row[:i], ref)) || i >= c.nodes && ref != roost.NoNode {
+		if i < c.nodes && (int(ref) >= len(c.live) || !c.live[ref] || slices.Contains(row[:i], ref)) || i >= c.nodes && ref != core.NoNode {
 			return fmt.Errorf("row of slot %d: entry %d is invalid", slot, i)
 		}
 	}
@@ -164,7 +164,7 @@ func (c *rowChecker) check(slot uint32, row *roost.Row) error {
 }
 
 // checkRows verifies all rows of a table.
-func checkRows(t *roost.Table) error {
+func checkRows(t *core.Table) error {
 	c := newRowChecker(t)
 	for slot := range uint32(t.Slots()) {
 		if err := c.check(slot, t.Row(slot)); err != nil {
@@ -176,7 +176,7 @@ func checkRows(t *roost.Table) error {
 
 // sameContent reports whether two tables of a pool would have the same digest. It is much faster
 // than computing one.
-func sameContent(a, b *roost.Table) bool {
+func sameContent(a, b *core.Table) bool {
 	if a.Hash != b.Hash || a.Policy != b.Policy || a.SlotBits != b.SlotBits || !slices.Equal(a.Roster, b.Roster) {
 		return false
 	}
@@ -189,7 +189,7 @@ func sameContent(a, b *roost.Table) bool {
 }
 
 // reusePages makes t share identical pages with prev, to save memory while both tables are in use.
-func reusePages(t, prev *roost.Table) {
+func reusePages(t, prev *core.Table) {
 	if prev == nil || len(prev.Pages) != len(t.Pages) {
 		return
 	}
@@ -202,7 +202,7 @@ func reusePages(t, prev *roost.Table) {
 
 // digest returns the SHA-256 of the whole table except its epoch. Numbers are hashed big-endian,
 // and strings and lists are length-prefixed.
-func digest(t *roost.Table) (sum roost.Digest) {
+func digest(t *core.Table) (sum core.Digest) {
 	e := encoder{sum: sha256.New(), buf: make([]byte, 0, pageBytes+512)}
 	e.text("roost table v1")
 	e.text(string(t.Pool))
@@ -220,9 +220,9 @@ func digest(t *roost.Table) (sum roost.Digest) {
 		e.text(n.Zone)
 	}
 	e.num(uint64(t.SlotBits))
-	for page := range t.Slots() / roost.PageSlots {
-		e.rows(t, uint32(page)*roost.PageSlots)
-		var exceptions []roost.Exception
+	for page := range t.Slots() / core.PageSlots {
+		e.rows(t, uint32(page)*core.PageSlots)
+		var exceptions []core.Exception
 		if t.Pages != nil {
 			exceptions = t.Pages[page].Exceptions
 		}
@@ -261,15 +261,15 @@ func (e *encoder) text(s string) {
 }
 
 // pageBytes is the size of the encoded rows of a page.
-const pageBytes = roost.PageSlots * roost.RowLen * 2
+const pageBytes = core.PageSlots * core.RowLen * 2
 
 // rows writes the rows of the page that begins at slot first. It is a specialized version of refs,
 // because rows make up nearly all of a table.
-func (e *encoder) rows(t *roost.Table, first uint32) {
+func (e *encoder) rows(t *core.Table, first uint32) {
 	n := len(e.buf)
 	e.buf = slices.Grow(e.buf, pageBytes)[:n+pageBytes]
 	page := (*[pageBytes]byte)(e.buf[n:])
-	for i := range roost.PageSlots {
+	for i := range core.PageSlots {
 		r, b := t.Row(first+uint32(i)), page[16*i:16*i+16]
 		binary.BigEndian.PutUint64(b, uint64(r[0])<<48|uint64(r[1])<<32|uint64(r[2])<<16|uint64(r[3]))
 		binary.BigEndian.PutUint64(b[8:], uint64(r[4])<<48|uint64(r[5])<<32|uint64(r[6])<<16|uint64(r[7]))
@@ -278,7 +278,7 @@ func (e *encoder) rows(t *roost.Table, first uint32) {
 }
 
 // refs writes no length prefix. Callers write one where the length is variable.
-func (e *encoder) refs(refs []roost.NodeRef) {
+func (e *encoder) refs(refs []core.NodeRef) {
 	for _, r := range refs {
 		e.buf = binary.BigEndian.AppendUint16(e.buf, uint16(r))
 	}

@@ -17,17 +17,17 @@ import (
 	"math/bits"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Input holds everything that a table is built from, other than the previous table. The order of
 // Nodes and Pins does not matter.
 type Input struct {
-	Pool   roost.PoolID
-	Hash   roost.Hash
-	Policy roost.Policy
-	Nodes  []roost.Node
-	Pins   []roost.PinIntent
+	Pool   core.PoolID
+	Hash   core.Hash
+	Policy core.Policy
+	Nodes  []core.Node
+	Pins   []core.PinIntent
 }
 
 // SlotsPerNode is the minimum number of slots per node. A slot, the granularity at which load
@@ -36,8 +36,8 @@ const SlotsPerNode = 64
 
 // HashFor derives a cluster's default hash from its name, so that balancers agree on it even if
 // they share only their flags.
-func HashFor(cluster string) roost.Hash {
-	h := roost.Hash{Algo: roost.SipHash13}
+func HashFor(cluster string) core.Hash {
+	h := core.Hash{Algo: core.SipHash13}
 	sum := sha256.Sum256([]byte("roost hash key v1\x00" + cluster))
 	copy(h.Key[:], sum[:])
 	return h
@@ -47,8 +47,8 @@ func HashFor(cluster string) roost.Hash {
 // table, allocating them costs more than the work itself. The zero value is ready for use. A
 // Workspace is not safe for concurrent use.
 type Workspace struct {
-	rows    []roost.Row
-	homes   []roost.NodeRef
+	rows    []core.Row
+	homes   []core.NodeRef
 	deflate *flate.Writer
 	inflate io.Reader
 }
@@ -75,16 +75,16 @@ type Workspace struct {
 //
 // A removed node stays in the roster without a share, so that its NodeRef is never reused for
 // another node and is restored if it returns. The roster therefore grows with every name ever used.
-// At roost.MaxNodes, Build rejects new names; dropping old ones would renumber all nodes, which
+// At core.MaxNodes, Build rejects new names; dropping old ones would renumber all nodes, which
 // requires a new era.
 //
 // A first table examines every node in every slot. Since slots grow with nodes, the cost is
 // quadratic: 1 s of CPU time for 3,000 nodes and 10 s for 10,000. A later table costs little more
 // than one pass over the slots if few nodes change, and about as much as a first table if most do.
-func Build(prev *roost.Table, in Input) (*roost.Table, error) { return new(Workspace).Build(prev, in) }
+func Build(prev *core.Table, in Input) (*core.Table, error) { return new(Workspace).Build(prev, in) }
 
 // Build is like the function [Build].
-func (ws *Workspace) Build(prev *roost.Table, in Input) (*roost.Table, error) {
+func (ws *Workspace) Build(prev *core.Table, in Input) (*core.Table, error) {
 	if prev != nil && prev.Pool != in.Pool {
 		return nil, fmt.Errorf("build table of pool %q: the previous table belongs to pool %q", in.Pool, prev.Pool)
 	}
@@ -100,7 +100,7 @@ func (ws *Workspace) Build(prev *roost.Table, in Input) (*roost.Table, error) {
 }
 
 // build returns the next table without its digest.
-func (ws *Workspace) build(prev *roost.Table, in *Input) (*roost.Table, error) {
+func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	if err := check(in); err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (ws *Workspace) build(prev *roost.Table, in *Input) (*roost.Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &roost.Table{
+	t := &core.Table{
 		Pool:     in.Pool,
 		Hash:     in.Hash,
 		Policy:   in.Policy,
@@ -123,7 +123,7 @@ func (ws *Workspace) build(prev *roost.Table, in *Input) (*roost.Table, error) {
 	d := ws.newDraft(t)
 	if prev == nil || prev.Hash != in.Hash || !d.inherit(prev, changed) {
 		d.buildFirst()
-	} else if len(changed) > 0 || in.Policy.Owner == roost.Shared || reopens(prev, t) {
+	} else if len(changed) > 0 || in.Policy.Owner == core.Shared || reopens(prev, t) {
 		// Skipped in an exclusive pool whose nodes are unchanged, to preserve the effects of Move.
 		d.rebalance(prev)
 	}
@@ -143,7 +143,7 @@ func (ws *Workspace) build(prev *roost.Table, in *Input) (*roost.Table, error) {
 }
 
 // reopens reports whether a node of prev is no longer closed in t.
-func reopens(prev, t *roost.Table) bool {
+func reopens(prev, t *core.Table) bool {
 	for ref := range prev.Roster {
 		if prev.Roster[ref].Closed && !t.Roster[ref].Closed {
 			return true
@@ -153,20 +153,20 @@ func reopens(prev, t *roost.Table) bool {
 }
 
 func check(in *Input) error {
-	if in.Hash.Algo != roost.SipHash13 {
+	if in.Hash.Algo != core.SipHash13 {
 		return fmt.Errorf("hash algorithm %d is unknown", in.Hash.Algo)
 	}
-	if h := in.Policy.Homes; h < 1 || h > roost.MaxHomes {
-		return fmt.Errorf("invalid number of homes %d: must be 1 to %d", h, roost.MaxHomes)
+	if h := in.Policy.Homes; h < 1 || h > core.MaxHomes {
+		return fmt.Errorf("invalid number of homes %d: must be 1 to %d", h, core.MaxHomes)
 	}
 	return nil
 }
 
 // buildRoster builds the roster. Nodes from prev keep their positions, and new nodes are appended
 // in name order. changed lists the nodes whose share has changed.
-func buildRoster(prev *roost.Table, nodes []roost.Node) (roster []roost.RosterNode, changed []roost.NodeRef, err error) {
-	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b roost.Node) int { return cmp.Compare(a.ID, b.ID) })
-	refs := map[roost.NodeID]int{}
+func buildRoster(prev *core.Table, nodes []core.Node) (roster []core.RosterNode, changed []core.NodeRef, err error) {
+	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b core.Node) int { return cmp.Compare(a.ID, b.ID) })
+	refs := map[core.NodeID]int{}
 	if prev != nil {
 		roster = slices.Clone(prev.Roster)
 		for ref := range roster {
@@ -180,37 +180,37 @@ func buildRoster(prev *roost.Table, nodes []roost.Node) (roster []roost.RosterNo
 			return nil, nil, fmt.Errorf("a node at %q has no id", n.Addr)
 		case i > 0 && nodes[i-1].ID == n.ID:
 			return nil, nil, fmt.Errorf("node %q is listed twice", n.ID)
-		case n.Weight < 1 || n.Weight > roost.MaxWeight:
-			return nil, nil, fmt.Errorf("node %q has a weight of %d thousandths: must be 1 to %d", n.ID, n.Weight, roost.MaxWeight)
+		case n.Weight < 1 || n.Weight > core.MaxWeight:
+			return nil, nil, fmt.Errorf("node %q has a weight of %d thousandths: must be 1 to %d", n.ID, n.Weight, core.MaxWeight)
 		}
 		ref, ok := refs[n.ID]
 		if !ok {
-			if ref = len(roster); ref == roost.MaxNodes {
+			if ref = len(roster); ref == core.MaxNodes {
 				return nil, nil, fmt.Errorf("cannot add node %q: a pool holds at most %d node names, including removed nodes",
-					n.ID, roost.MaxNodes)
+					n.ID, core.MaxNodes)
 			}
-			roster = append(roster, roost.RosterNode{})
+			roster = append(roster, core.RosterNode{})
 		}
-		closed := roost.DutyOf(n.Holds) >= roost.DutyDraining
-		roster[ref] = roost.RosterNode{ID: n.ID, Share: n.Weight, Closed: closed, Zone: n.Zone}
+		closed := core.DutyOf(n.Holds) >= core.DutyDraining
+		roster[ref] = core.RosterNode{ID: n.ID, Share: n.Weight, Closed: closed, Zone: n.Zone}
 	}
 	for ref := range roster {
 		if prev == nil || ref >= len(prev.Roster) || roster[ref].Share != prev.Roster[ref].Share {
-			changed = append(changed, roost.NodeRef(ref))
+			changed = append(changed, core.NodeRef(ref))
 		}
 	}
 	return roster, changed, nil
 }
 
 func slotBits(nodes int) uint8 {
-	return uint8(min(max(bits.Len(uint(max(1, nodes)*SlotsPerNode-1)), roost.MinSlotBits), roost.MaxSlotBits))
+	return uint8(min(max(bits.Len(uint(max(1, nodes)*SlotsPerNode-1)), core.MinSlotBits), core.MaxSlotBits))
 }
 
 // strides returns up to MaxStrides numbers coprime to n, spread between 1 and n-1.
 func strides(n int) []uint32 {
 	var out []uint32
-	for i := range roost.MaxStrides {
-		s := 1 + i*n/roost.MaxStrides
+	for i := range core.MaxStrides {
+		s := 1 + i*n/core.MaxStrides
 		for s < n && gcd(s, n) != 1 {
 			s++
 		}

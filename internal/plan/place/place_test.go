@@ -12,21 +12,21 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
 var update = flag.Bool("update", false, "write the digests that are seen")
 
-func nodes(names ...string) []roost.Node {
-	var out []roost.Node
+func nodes(names ...string) []core.Node {
+	var out []core.Node
 	for _, n := range names {
-		out = append(out, roost.Node{ID: roost.NodeID(n), Addr: n, Weight: roost.WeightOne})
+		out = append(out, core.Node{ID: core.NodeID(n), Addr: n, Weight: core.WeightOne})
 	}
 	return out
 }
 
-func many(n int) []roost.Node {
+func many(n int) []core.Node {
 	var names []string
 	for i := range n {
 		names = append(names, fmt.Sprintf("node-%d", i))
@@ -34,11 +34,11 @@ func many(n int) []roost.Node {
 	return nodes(names...)
 }
 
-func input(ns []roost.Node) place.Input {
-	return place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}, Nodes: ns}
+func input(ns []core.Node) place.Input {
+	return place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: 4}, Nodes: ns}
 }
 
-func build(t testing.TB, prev *roost.Table, in place.Input) *roost.Table {
+func build(t testing.TB, prev *core.Table, in place.Input) *core.Table {
 	t.Helper()
 	next, err := place.Build(prev, in)
 	if err != nil {
@@ -48,10 +48,10 @@ func build(t testing.TB, prev *roost.Table, in place.Input) *roost.Table {
 }
 
 // held is how many slots have each node as their i-th candidate.
-func held(t *roost.Table, i int) map[roost.NodeID]int {
-	out := map[roost.NodeID]int{}
+func held(t *core.Table, i int) map[core.NodeID]int {
+	out := map[core.NodeID]int{}
 	for slot := range uint32(t.Slots()) {
-		if ref := t.Row(slot)[i]; ref != roost.NoNode {
+		if ref := t.Row(slot)[i]; ref != core.NoNode {
 			out[t.Roster[ref].ID]++
 		}
 	}
@@ -59,7 +59,7 @@ func held(t *roost.Table, i int) map[roost.NodeID]int {
 }
 
 // moved is how many slots have another first home in b than in a.
-func moved(a, b *roost.Table) (n int) {
+func moved(a, b *core.Table) (n int) {
 	for slot := range uint32(b.Slots()) {
 		if a.Roster[a.Row(slot >> (b.SlotBits - a.SlotBits))[0]].ID != b.Roster[b.Row(slot)[0]].ID {
 			n++
@@ -100,10 +100,10 @@ func TestSharesMatchWeights(t *testing.T) {
 	for range 100 {
 		ns := nodes(names(rnd, 3)...)
 		for i := range ns {
-			ns[i].Weight = uint32(i+1) * roost.WeightOne
+			ns[i].Weight = uint32(i+1) * core.WeightOne
 		}
 		tb := build(t, nil, input(ns))
-		keys := map[roost.NodeID]float64{}
+		keys := map[core.NodeID]float64{}
 		for i := range 10_000 {
 			key := fmt.Appendf(nil, "/r/app-%d/fn-%d", i%100, i)
 			keys[tb.Roster[tb.Homes(nil, tb.Hash.Sum(key), nil)[0]].ID]++
@@ -122,7 +122,7 @@ func TestLaterHomesAreEvenToo(t *testing.T) {
 	for _, n := range []int{10, 64} {
 		tb := build(t, nil, input(many(n)))
 		mean := float64(tb.Slots()) / float64(n)
-		for i := range roost.DefaultHomes {
+		for i := range core.DefaultHomes {
 			worst := 0
 			for _, h := range held(tb, i) {
 				worst = max(worst, h)
@@ -142,11 +142,11 @@ func TestTablesAreStableAcrossReleases(t *testing.T) {
 		weighted[i].Weight = uint32(i+1) * 700
 	}
 	drained := many(5)
-	drained[2].Holds = []roost.Hold{{Kind: roost.Draining, Cause: "operator"}}
+	drained[2].Holds = []core.Hold{{Kind: core.Draining, Cause: "operator"}}
 	drained[3].Zone = "b"
 	full := input(drained)
-	full.Pins = []roost.PinIntent{{Key: "/r/a/b", Nodes: []roost.NodeID{"node-4", "node-0"}}, {Key: "/r/hot", Homes: 5}}
-	full.Policy = roost.Policy{Homes: 2, Owner: roost.Available, HoldFor: 3 * time.Second, WalkFloor: 9}
+	full.Pins = []core.PinIntent{{Key: "/r/a/b", Nodes: []core.NodeID{"node-4", "node-0"}}, {Key: "/r/hot", Homes: 5}}
+	full.Policy = core.Policy{Homes: 2, Owner: core.Available, HoldFor: 3 * time.Second, WalkFloor: 9}
 	history := build(t, nil, input(many(60)))
 	history = build(t, history, input(many(70)[10:]))
 	history = build(t, history, input(append(many(90)[20:], weighted[0])))
@@ -154,7 +154,7 @@ func TestTablesAreStableAcrossReleases(t *testing.T) {
 	var got strings.Builder
 	for _, c := range []struct {
 		name string
-		t    *roost.Table
+		t    *core.Table
 	}{
 		{"empty", build(t, nil, input(nil))},
 		{"one", build(t, nil, input(many(1)))},
@@ -183,7 +183,7 @@ func TestTablesAreStableAcrossReleases(t *testing.T) {
 
 func TestDefaultHashComesFromTheClustersName(t *testing.T) {
 	h := place.HashFor("roost")
-	if got := hex.EncodeToString(h.Key[:]); h.Algo != roost.SipHash13 || got != hashOfRoost {
+	if got := hex.EncodeToString(h.Key[:]); h.Algo != core.SipHash13 || got != hashOfRoost {
 		t.Errorf("algorithm %d, key %s, want %s", h.Algo, got, hashOfRoost)
 	}
 	if place.HashFor("other") == h {
@@ -196,7 +196,7 @@ const hashOfRoost = "80a840b046c4b8e0db5f6784485f70d3"
 
 func TestInputOrderDoesNotMatter(t *testing.T) {
 	in := input(many(30))
-	in.Pins = []roost.PinIntent{{Key: "a", Homes: 1}, {Key: "b", Homes: 2}, {Key: "c", Homes: 3}}
+	in.Pins = []core.PinIntent{{Key: "a", Homes: 1}, {Key: "b", Homes: 2}, {Key: "c", Homes: 3}}
 	want := build(t, nil, in)
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for range 5 {
@@ -230,7 +230,7 @@ func TestAdditionTakesItsShareAndNoMore(t *testing.T) {
 		before := build(t, nil, input(many(n)))
 		after := build(t, before, input(many(n+1)))
 		got, share := moved(before, after), after.Slots()/(n+1)
-		name := roost.NodeID(fmt.Sprintf("node-%d", n))
+		name := core.NodeID(fmt.Sprintf("node-%d", n))
 		if took := held(after, 0)[name]; got != took || took != share {
 			t.Errorf("%d nodes and one: %d slots moved, it holds %d, its share is %d", n, got, took, share)
 		}
@@ -315,9 +315,9 @@ func TestWeightMovesOnlyTheExcess(t *testing.T) {
 func TestStartingOrEndingADrainMovesNoSlot(t *testing.T) {
 	ns := many(6) // enough for a table with pages
 	before := build(t, nil, input(ns))
-	for _, kind := range []roost.HoldKind{roost.Draining, roost.Down} {
+	for _, kind := range []core.HoldKind{core.Draining, core.Down} {
 		held := slices.Clone(ns)
-		held[1].Holds = []roost.Hold{{Kind: kind}}
+		held[1].Holds = []core.Hold{{Kind: kind}}
 		during := build(t, before, input(held))
 		if !during.Roster[1].Closed {
 			t.Fatalf("hold %d: the node is open", kind)
@@ -339,7 +339,7 @@ func TestStartingOrEndingADrainMovesNoSlot(t *testing.T) {
 func TestNodeAddedDrainingGetsSlotsAfterTheDrain(t *testing.T) {
 	before := build(t, nil, input(many(5)))
 	ns := many(6)
-	ns[5].Holds = []roost.Hold{{Kind: roost.Draining}}
+	ns[5].Holds = []core.Hold{{Kind: core.Draining}}
 	during := build(t, before, input(ns))
 	if n := moved(before, during); n != 0 {
 		t.Errorf("%d slots moved to or for a draining node", n)
@@ -353,10 +353,10 @@ func TestNodeAddedDrainingGetsSlotsAfterTheDrain(t *testing.T) {
 func TestUnchangedPagesAreShared(t *testing.T) {
 	before := build(t, nil, input(many(10)))
 	in := input(many(10))
-	in.Pins = []roost.PinIntent{{Key: "/r/a/b", Homes: 1}}
+	in.Pins = []core.PinIntent{{Key: "/r/a/b", Homes: 1}}
 	in.Policy.Homes = 2 // rows do not depend on it
 	after := build(t, before, in)
-	page := after.SlotOf(after.Hash.Sum([]byte("/r/a/b"))) >> roost.PageBits
+	page := after.SlotOf(after.Hash.Sum([]byte("/r/a/b"))) >> core.PageBits
 	for i := range after.Pages {
 		if (after.Pages[i] == before.Pages[i]) != (uint32(i) != page) {
 			t.Errorf("page %d shared: %v, the pin is on page %d", i, after.Pages[i] == before.Pages[i], page)
@@ -369,14 +369,14 @@ func TestUnchangedPagesAreShared(t *testing.T) {
 
 func TestPins(t *testing.T) {
 	in := input(many(12))
-	in.Pins = []roost.PinIntent{
-		{Key: "named", Nodes: []roost.NodeID{"node-7", "node-2"}},
+	in.Pins = []core.PinIntent{
+		{Key: "named", Nodes: []core.NodeID{"node-7", "node-2"}},
 		{Key: "one", Homes: 1},
 		{Key: "ten", Homes: 10},
 		{Key: "all", Homes: 200},
 	}
 	tb := build(t, nil, in)
-	home := func(key string) (ids []roost.NodeID) {
+	home := func(key string) (ids []core.NodeID) {
 		for _, ref := range tb.Homes(nil, tb.Hash.Sum([]byte(key)), nil) {
 			ids = append(ids, tb.Roster[ref].ID)
 		}
@@ -389,11 +389,11 @@ func TestPins(t *testing.T) {
 	for key, n := range map[string]int{"one": 1, "ten": 10, "all": 12} {
 		hash := tb.Hash.Sum([]byte(key))
 		ex := tb.Exception(hash)
-		if ex == nil || ex.Cause != roost.Pin || ex.Name != key || len(ex.Homes) != n {
+		if ex == nil || ex.Cause != core.Pin || ex.Name != key || len(ex.Homes) != n {
 			t.Fatalf("%s: %+v", key, ex)
 		}
 		row := plain.Row(plain.SlotOf(hash))
-		if m := min(n, roost.RowLen); !slices.Equal(ex.Homes[:m], row[:m]) {
+		if m := min(n, core.RowLen); !slices.Equal(ex.Homes[:m], row[:m]) {
 			t.Errorf("%s: homes %v, the slot's row is %v", key, ex.Homes, *row)
 		}
 	}
@@ -413,19 +413,19 @@ func TestPins(t *testing.T) {
 func TestOtherExceptionsOutliveABuildButNotAPin(t *testing.T) {
 	prev := place.Paged(build(t, nil, input(many(4))))
 	hash := prev.Hash.Sum([]byte("hot"))
-	page := *prev.Pages[prev.SlotOf(hash)>>roost.PageBits]
-	page.SetExceptions([]roost.Exception{{Key: hash, Cause: roost.MovedGroup, Homes: []roost.NodeRef{1, 2, 3}}})
+	page := *prev.Pages[prev.SlotOf(hash)>>core.PageBits]
+	page.SetExceptions([]core.Exception{{Key: hash, Cause: core.MovedGroup, Homes: []core.NodeRef{1, 2, 3}}})
 	with := *prev
 	with.Pages = slices.Clone(prev.Pages)
-	with.Pages[prev.SlotOf(hash)>>roost.PageBits] = &page
+	with.Pages[prev.SlotOf(hash)>>core.PageBits] = &page
 
 	next := build(t, &with, input(many(5)))
-	if ex := next.Exception(hash); ex == nil || ex.Cause != roost.MovedGroup || !slices.Equal(ex.Homes, []roost.NodeRef{1, 2, 3}) {
+	if ex := next.Exception(hash); ex == nil || ex.Cause != core.MovedGroup || !slices.Equal(ex.Homes, []core.NodeRef{1, 2, 3}) {
 		t.Errorf("after a build: %+v", ex)
 	}
 	in := input(many(5))
-	in.Pins = []roost.PinIntent{{Key: "hot", Homes: 1}}
-	if ex := build(t, next, in).Exception(hash); ex == nil || ex.Cause != roost.Pin || len(ex.Homes) != 1 {
+	in.Pins = []core.PinIntent{{Key: "hot", Homes: 1}}
+	if ex := build(t, next, in).Exception(hash); ex == nil || ex.Cause != core.Pin || len(ex.Homes) != 1 {
 		t.Errorf("pinned: %+v", ex)
 	}
 	in = input(many(5))
@@ -436,7 +436,7 @@ func TestOtherExceptionsOutliveABuildButNotAPin(t *testing.T) {
 }
 
 func TestNewHashRebuildsTableAndKeepsRoster(t *testing.T) {
-	prev := build(t, nil, input([]roost.Node{many(3)[2]}))
+	prev := build(t, nil, input([]core.Node{many(3)[2]}))
 	prev = build(t, prev, input(many(3)))
 	in := input(many(3))
 	in.Hash = place.HashFor("another")
@@ -478,7 +478,7 @@ func TestEpochIsCopiedAndNotPartOfTheDigest(t *testing.T) {
 		t.Errorf("a first table has epoch %s", a.Epoch)
 	}
 	stamped := *a
-	stamped.Epoch = roost.Epoch{Term: 3, Seq: 7}
+	stamped.Epoch = core.Epoch{Term: 3, Seq: 7}
 	if build(t, &stamped, input(many(3))) != &stamped {
 		t.Error("a new table although nothing changed")
 	}
@@ -493,14 +493,14 @@ func TestEachPartOfTheInputShowsInTheDigest(t *testing.T) {
 		"pool":     func(in *place.Input) { in.Pool = "q" },
 		"hash":     func(in *place.Input) { in.Hash.Key[15]++ },
 		"homes":    func(in *place.Input) { in.Policy.Homes = 1 },
-		"owner":    func(in *place.Input) { in.Policy.Owner = roost.Available },
+		"owner":    func(in *place.Input) { in.Policy.Owner = core.Available },
 		"hold":     func(in *place.Input) { in.Policy.HoldFor = time.Second },
 		"floor":    func(in *place.Input) { in.Policy.WalkFloor++ },
 		"name":     func(in *place.Input) { in.Nodes[0].ID = "other" },
 		"weight":   func(in *place.Input) { in.Nodes[0].Weight++ },
 		"zone":     func(in *place.Input) { in.Nodes[0].Zone = "a" },
-		"draining": func(in *place.Input) { in.Nodes[0].Holds = []roost.Hold{{Kind: roost.Draining}} },
-		"pin":      func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Homes: 1}} },
+		"draining": func(in *place.Input) { in.Nodes[0].Holds = []core.Hold{{Kind: core.Draining}} },
+		"pin":      func(in *place.Input) { in.Pins = []core.PinIntent{{Key: "k", Homes: 1}} },
 	} {
 		in := input(many(3))
 		change(&in)
@@ -525,17 +525,17 @@ func TestBuildErrorsNameTheBadInput(t *testing.T) {
 		`node "node-1" is listed twice`:               func(in *place.Input) { in.Nodes[2].ID = "node-1" },
 		`a node at "node-2" has no id`:                func(in *place.Input) { in.Nodes[2].ID = "" },
 		`node "node-2" has a weight of 0 thousandths`: func(in *place.Input) { in.Nodes[2].Weight = 0 },
-		`node "node-2" has a weight of 1000001`:       func(in *place.Input) { in.Nodes[2].Weight = roost.MaxWeight + 1 },
-		`pin "k": the pool has no node "x"`:           func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"x"}}} },
+		`node "node-2" has a weight of 1000001`:       func(in *place.Input) { in.Nodes[2].Weight = core.MaxWeight + 1 },
+		`pin "k": the pool has no node "x"`:           func(in *place.Input) { in.Pins = []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"x"}}} },
 		`pin "k": node "node-1" is listed twice`: func(in *place.Input) {
-			in.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"node-1", "node-1"}}}
+			in.Pins = []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"node-1", "node-1"}}}
 		},
-		`pin "": key is empty`:                            func(in *place.Input) { in.Pins = []roost.PinIntent{{Homes: 1}} },
-		`pin "k": nodes or a number of homes is required`: func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k"}} },
+		`pin "": key is empty`:                            func(in *place.Input) { in.Pins = []core.PinIntent{{Homes: 1}} },
+		`pin "k": nodes or a number of homes is required`: func(in *place.Input) { in.Pins = []core.PinIntent{{Key: "k"}} },
 		`pin "k": set either nodes or a number of homes, not both`: func(in *place.Input) {
-			in.Pins = []roost.PinIntent{{Key: "k", Homes: 1, Nodes: []roost.NodeID{"node-1"}}}
+			in.Pins = []core.PinIntent{{Key: "k", Homes: 1, Nodes: []core.NodeID{"node-1"}}}
 		},
-		`pin "k": duplicate of pin`: func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Homes: 1}, {Key: "k", Homes: 2}} },
+		`pin "k": duplicate of pin`: func(in *place.Input) { in.Pins = []core.PinIntent{{Key: "k", Homes: 1}, {Key: "k", Homes: 2}} },
 	} {
 		in := input(many(3))
 		change(&in)
@@ -549,19 +549,19 @@ func TestFullRosterRejectsNewNode(t *testing.T) {
 	prev := build(t, nil, input(many(3)))
 	grown := *prev
 	grown.Roster = slices.Clone(prev.Roster)
-	for i := len(grown.Roster); i < roost.MaxNodes; i++ {
-		grown.Roster = append(grown.Roster, roost.RosterNode{ID: roost.NodeID(fmt.Sprintf("old-%d", i))})
+	for i := len(grown.Roster); i < core.MaxNodes; i++ {
+		grown.Roster = append(grown.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprintf("old-%d", i))})
 	}
 	if _, err := place.Build(&grown, input(many(4))); err == nil || !strings.Contains(err.Error(), `cannot add node "node-3"`) {
 		t.Errorf("error %v", err)
 	}
 	again := build(t, &grown, input(append(many(3), nodes("old-60000")...)))
-	if again.Roster[60000].Share != roost.WeightOne {
+	if again.Roster[60000].Share != core.WeightOne {
 		t.Error("a name that was used before has another place")
 	}
 }
 
-func benchmarkBuild(b *testing.B, prev *roost.Table, ns []roost.Node) {
+func benchmarkBuild(b *testing.B, prev *core.Table, ns []core.Node) {
 	b.ReportAllocs()
 	for b.Loop() {
 		build(b, prev, input(ns))
@@ -594,7 +594,7 @@ func BenchmarkNothingNewAmong1000(b *testing.B) {
 
 // A node whose share is hardly a slot is given it at once, or the next table would move one although nothing changed.
 func TestRebuildWithSameInputIsStableForAnyWeights(t *testing.T) {
-	for _, weights := range [][]uint32{{1, 1, 3000}, {2, 3000, 1, 3000}, {roost.MaxWeight, 1}, {roost.MaxWeight, 300, 1000}} {
+	for _, weights := range [][]uint32{{1, 1, 3000}, {2, 3000, 1, 3000}, {core.MaxWeight, 1}, {core.MaxWeight, 300, 1000}} {
 		in := input(many(len(weights)))
 		for i, w := range weights {
 			in.Nodes[i].Weight = w

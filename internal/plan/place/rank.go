@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ranking orders the nodes of a pool in each slot by weighted rendezvous hashing. Hashing slot and
@@ -13,7 +13,7 @@ import (
 // one node never changes the order of two others (Efraimidis and Spirakis, 2006; Schindler and
 // Karoulis, 2005, the logarithmic method).
 type ranking struct {
-	roster   []roost.RosterNode
+	roster   []core.RosterNode
 	seeds    []uint64    // by NodeRef
 	nodes    []candidate // nodes with a share, heaviest first
 	groups   []group     // nodes, grouped by similar weight
@@ -26,7 +26,7 @@ type ranking struct {
 type candidate struct {
 	seed   uint64
 	weight uint32
-	ref    roost.NodeRef
+	ref    core.NodeRef
 }
 
 // group is a list of nodes, laid out for the inner loop.
@@ -43,12 +43,12 @@ type score struct {
 	cost uint64 // -log2 of the draw in units of 2^-32, when weights differ
 }
 
-func newRanking(t *roost.Table) ranking {
+func newRanking(t *core.Table) ranking {
 	k := ranking{roster: t.Roster, seeds: make([]uint64, len(t.Roster)), bits: t.SlotBits}
 	for ref, n := range t.Roster {
 		k.seeds[ref] = uint64(t.Hash.Sum([]byte("roost node v1\x00" + n.ID)))
 		if n.Share > 0 {
-			k.nodes = append(k.nodes, candidate{k.seeds[ref], n.Share, roost.NodeRef(ref)})
+			k.nodes = append(k.nodes, candidate{k.seeds[ref], n.Share, core.NodeRef(ref)})
 			k.weighted = k.weighted || n.Share != k.nodes[0].weight
 		}
 	}
@@ -74,7 +74,7 @@ func groupsOf(nodes []candidate) (out []group) {
 }
 
 func newGroup(nodes []candidate) group {
-	g := group{nodes: nodes, seeds: make([]uint64, len(nodes)), lightest: roost.MaxWeight}
+	g := group{nodes: nodes, seeds: make([]uint64, len(nodes)), lightest: core.MaxWeight}
 	for i, c := range nodes {
 		g.seeds[i] = premix(c.seed)
 		g.heaviest, g.lightest = max(g.heaviest, c.weight), min(g.lightest, c.weight)
@@ -128,11 +128,11 @@ func multiply(x uint64) uint64 {
 }
 
 // hash returns a node's draw in a slot.
-func (k *ranking) hash(slot uint32, ref roost.NodeRef) uint64 {
+func (k *ranking) hash(slot uint32, ref core.NodeRef) uint64 {
 	return mix(k.seeds[ref] ^ k.slotSeed(slot))
 }
 
-func (k *ranking) candidate(ref roost.NodeRef) candidate {
+func (k *ranking) candidate(ref core.NodeRef) candidate {
 	return candidate{k.seeds[ref], k.roster[ref].Share, ref}
 }
 
@@ -159,19 +159,19 @@ func (k *ranking) ranksBefore(a, b *score) bool {
 	return k.roster[a.ref].ID < k.roster[b.ref].ID
 }
 
-func (k *ranking) scoreIn(slot uint32, ref roost.NodeRef) score {
+func (k *ranking) scoreIn(slot uint32, ref core.NodeRef) score {
 	return k.scoreOf(k.candidate(ref), k.hash(slot, ref))
 }
 
 // beats reports whether node a ranks before node b in a slot. Both must have a share.
-func (k *ranking) beats(slot uint32, a, b roost.NodeRef) bool {
+func (k *ranking) beats(slot uint32, a, b core.NodeRef) bool {
 	x, y := k.scoreIn(slot, a), k.scoreIn(slot, b)
 	return k.ranksBefore(&x, &y)
 }
 
 // rank sets rows to the top-ranked nodes of the slots that begin at first.
-func (k *ranking) rank(first uint32, rows []roost.Row) {
-	if len(k.nodes) <= roost.RowLen {
+func (k *ranking) rank(first uint32, rows []core.Row) {
+	if len(k.nodes) <= core.RowLen {
 		k.rankAll(first, rows)
 		return
 	}
@@ -182,11 +182,11 @@ func (k *ranking) rank(first uint32, rows []roost.Row) {
 
 // rankAll implements rank for nodes that all fit in a row. A node's position is the number of nodes
 // that beat it. Unlike sorting, counting has no branches that depend on the random order.
-func (k *ranking) rankAll(first uint32, rows []roost.Row) {
-	var hashes [roost.RowLen][roost.PageSlots]uint64
-	var seeds [roost.PageSlots]uint64
-	for rows := range slices.Chunk(rows, roost.PageSlots) {
-		var positions [roost.RowLen][roost.PageSlots]uint8
+func (k *ranking) rankAll(first uint32, rows []core.Row) {
+	var hashes [core.RowLen][core.PageSlots]uint64
+	var seeds [core.PageSlots]uint64
+	for rows := range slices.Chunk(rows, core.PageSlots) {
+		var positions [core.RowLen][core.PageSlots]uint8
 		for s := range seeds {
 			seeds[s] = k.slotSeed(first + uint32(s))
 		}
@@ -204,15 +204,15 @@ func (k *ranking) rankAll(first uint32, rows []roost.Row) {
 		}
 		for i, a := range k.nodes {
 			for s, at := range positions[i][:len(rows)] {
-				rows[s][at%roost.RowLen] = a.ref
+				rows[s][at%core.RowLen] = a.ref
 			}
 		}
-		first += roost.PageSlots
+		first += core.PageSlots
 	}
 }
 
 // countLosses compares two nodes in each slot of a page, and increments the loser's count.
-func (k *ranking) countLosses(a, b candidate, hashesA, hashesB *[roost.PageSlots]uint64, lossesA, lossesB *[roost.PageSlots]uint8) {
+func (k *ranking) countLosses(a, b candidate, hashesA, hashesB *[core.PageSlots]uint64, lossesA, lossesB *[core.PageSlots]uint8) {
 	if a.weight == b.weight && a.seed != b.seed { // mix is a bijection, so there are no ties
 		for s := range hashesA {
 			_, lost := bits.Sub64(hashesA[s], hashesB[s], 0)
@@ -250,8 +250,8 @@ func costBounds(hash uint64) (least, most uint64) { return costSteps[hash>>56+1]
 
 // best fills dst with a slot's top-ranked nodes, omitting those for which skip returns true, and
 // returns their number.
-func (k *ranking) best(slot uint32, dst []roost.NodeRef, skip func(roost.NodeRef) bool) int {
-	var found [roost.RowLen]score
+func (k *ranking) best(slot uint32, dst []core.NodeRef, skip func(core.NodeRef) bool) int {
+	var found [core.RowLen]score
 	n := k.scan(slot, found[:len(dst)], k.first, skip)
 	// Scan again if the initial threshold may have excluded too many nodes.
 	if k.first.loss < anyLoss && (n < len(dst) || thresholdOf(&found[n-1]).loss > k.first.loss) {
@@ -265,7 +265,7 @@ func (k *ranking) best(slot uint32, dst []roost.NodeRef, skip func(roost.NodeRef
 
 // scan fills found with a slot's top-ranked nodes among those that pass a threshold, and returns
 // their number.
-func (k *ranking) scan(slot uint32, found []score, least threshold, skip func(roost.NodeRef) bool) int {
+func (k *ranking) scan(slot uint32, found []score, least threshold, skip func(core.NodeRef) bool) int {
 	n, s := 0, k.slotSeed(slot)
 	for g := range k.groups {
 		nodes := k.groups[g].nodes

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The expected sum comes from the implementation that stored every table in pages, and ranked each
@@ -17,18 +17,18 @@ func TestSmallTablesMatchEarlierReleases(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	rows := sha256.New()
 	for pool := range 40 {
-		var prev *roost.Table
+		var prev *core.Table
 		for step := range 5 {
-			in := Input{Pool: roost.PoolID(fmt.Sprint("p", pool)), Hash: HashFor("small"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}}
+			in := Input{Pool: core.PoolID(fmt.Sprint("p", pool)), Hash: HashFor("small"), Policy: core.Policy{Homes: 3, WalkFloor: 4}}
 			first := 4*pool + rnd.IntN(3)
 			in.Nodes = names(first, first+1+rnd.IntN(2+pool%8))
 			for i := range in.Nodes {
 				if pool%3 == 0 {
-					in.Nodes[i].Weight = uint32(1 + rnd.IntN(4*roost.WeightOne))
+					in.Nodes[i].Weight = uint32(1 + rnd.IntN(4*core.WeightOne))
 				}
 			}
 			if pool%5 == 0 && step%2 == 1 {
-				in.Pins = []roost.PinIntent{{Key: "pinned", Homes: 1}}
+				in.Pins = []core.PinIntent{{Key: "pinned", Homes: 1}}
 			}
 			built, err := Build(prev, in)
 			if err != nil {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // writer produces the format that [decoder] reads. Numbers are unsigned varints, and strings are
@@ -23,7 +23,7 @@ func (w *writer) text(s string) {
 }
 
 // head writes the table's pool, epoch, hash and policy.
-func (w *writer) head(t *roost.Table) {
+func (w *writer) head(t *core.Table) {
 	w.text(string(t.Pool))
 	w.num(t.Epoch.Era)
 	w.num(t.Epoch.Term)
@@ -37,7 +37,7 @@ func (w *writer) head(t *roost.Table) {
 	w.num(uint64(t.Policy.WalkFloor))
 }
 
-func (w *writer) node(n *roost.RosterNode) {
+func (w *writer) node(n *core.RosterNode) {
 	w.text(string(n.ID))
 	share := uint64(n.Share) << 1
 	if n.Closed {
@@ -47,9 +47,9 @@ func (w *writer) node(n *roost.RosterNode) {
 	w.text(n.Zone)
 }
 
-func (w *writer) key(k roost.KeyHash) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(k)) }
+func (w *writer) key(k core.KeyHash) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(k)) }
 
-func (w *writer) exception(ex *roost.Exception) {
+func (w *writer) exception(ex *core.Exception) {
 	w.key(ex.Key)
 	w.num(uint64(ex.Cause))
 	w.text(ex.Name)
@@ -135,41 +135,41 @@ func (d *decoder) text() string { return string(d.take(d.num())) }
 func (d *decoder) copy(dst []byte) { copy(dst, d.take(uint64(len(dst)))) }
 
 // head reads what writer.head wrote.
-func (d *decoder) head(t *roost.Table) {
-	t.Pool = roost.PoolID(d.text())
-	t.Epoch = roost.Epoch{Era: d.num(), Term: d.num(), Seq: d.num()}
+func (d *decoder) head(t *core.Table) {
+	t.Pool = core.PoolID(d.text())
+	t.Epoch = core.Epoch{Era: d.num(), Term: d.num(), Seq: d.num()}
 	d.copy(t.Epoch.Leader[:])
-	t.Hash.Algo = roost.HashAlgo(d.upTo("hash algorithm", uint64(roost.SipHash13)))
+	t.Hash.Algo = core.HashAlgo(d.upTo("hash algorithm", uint64(core.SipHash13)))
 	d.copy(t.Hash.Key[:])
-	t.Policy = roost.Policy{
-		Homes:     uint8(d.upTo("homes", roost.MaxHomes)),
-		Owner:     roost.Ownership(d.upTo("owner", uint64(roost.Strict))),
+	t.Policy = core.Policy{
+		Homes:     uint8(d.upTo("homes", core.MaxHomes)),
+		Owner:     core.Ownership(d.upTo("owner", uint64(core.Strict))),
 		HoldFor:   time.Duration(d.upTo("hold time", 1<<63-1)),
 		WalkFloor: uint32(d.upTo("walk floor", 1<<32-1)),
 	}
 	switch {
 	case d.err != nil:
-	case t.Hash.Algo != roost.SipHash13:
+	case t.Hash.Algo != core.SipHash13:
 		d.fail("hash algorithm %d is unknown", t.Hash.Algo)
 	case t.Policy.Homes == 0:
 		d.fail("number of homes is 0")
 	}
 }
 
-func (d *decoder) node() roost.RosterNode {
-	n := roost.RosterNode{ID: roost.NodeID(d.text())}
-	share := d.upTo("share", roost.MaxWeight<<1|1)
+func (d *decoder) node() core.RosterNode {
+	n := core.RosterNode{ID: core.NodeID(d.text())}
+	share := d.upTo("share", core.MaxWeight<<1|1)
 	n.Share, n.Closed, n.Zone = uint32(share>>1), share&1 == 1, d.text()
 	return n
 }
 
 // checkNames checks that all nodes have unique, nonempty names and that the roster is small enough
 // for NodeRefs.
-func (d *decoder) checkNames(roster []roost.RosterNode) {
-	if len(roster) > roost.MaxNodes {
-		d.fail("%d nodes, but the maximum is %d", len(roster), roost.MaxNodes)
+func (d *decoder) checkNames(roster []core.RosterNode) {
+	if len(roster) > core.MaxNodes {
+		d.fail("%d nodes, but the maximum is %d", len(roster), core.MaxNodes)
 	}
-	known := make(map[roost.NodeID]bool, len(roster))
+	known := make(map[core.NodeID]bool, len(roster))
 	for i := range roster {
 		id := roster[i].ID
 		if id == "" || known[id] {
@@ -180,28 +180,28 @@ func (d *decoder) checkNames(roster []roost.RosterNode) {
 }
 
 func (d *decoder) slotBits() uint8 {
-	n := uint8(d.upTo("slot bits", roost.MaxSlotBits))
-	if n < roost.MinSlotBits {
-		d.fail("%d slot bits, but the minimum is %d", n, roost.MinSlotBits)
+	n := uint8(d.upTo("slot bits", core.MaxSlotBits))
+	if n < core.MinSlotBits {
+		d.fail("%d slot bits, but the minimum is %d", n, core.MinSlotBits)
 	}
 	return n
 }
 
-func (d *decoder) key() roost.KeyHash {
+func (d *decoder) key() core.KeyHash {
 	var key [8]byte
 	d.copy(key[:])
-	return roost.KeyHash(binary.BigEndian.Uint64(key[:]))
+	return core.KeyHash(binary.BigEndian.Uint64(key[:]))
 }
 
 // exceptions reads a list of exceptions, which must be sorted by key and have no duplicate keys.
-func (d *decoder) exceptions(nodes int) (out []roost.Exception) {
+func (d *decoder) exceptions(nodes int) (out []core.Exception) {
 	last := make([]int, nodes) // by NodeRef: 1-based index of the last exception that named the node
 	for i := range d.count("exceptions") {
-		ex := roost.Exception{Key: d.key()}
-		ex.Cause = roost.Cause(d.upTo("cause", uint64(roost.Quarantined)))
+		ex := core.Exception{Key: d.key()}
+		ex.Cause = core.Cause(d.upTo("cause", uint64(core.Quarantined)))
 		ex.Name = d.text()
 		for range d.count("homes") {
-			ref := roost.NodeRef(d.upTo("home", roost.MaxNodes))
+			ref := core.NodeRef(d.upTo("home", core.MaxNodes))
 			if int(ref) >= nodes || last[ref] == i+1 {
 				d.fail("exception %d: node %d is unknown or listed twice", i, ref)
 				return nil

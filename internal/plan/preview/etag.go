@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ETag returns the revision together with a digest of the tables and unhealthy nodes before and
@@ -14,21 +14,21 @@ import (
 // twice a second, so an operator could otherwise never cancel a drain in progress.
 func (t *Trial) ETag() string {
 	h := sha256.New()
-	for _, p := range []*roost.PoolView{&t.Before, &t.After} {
+	for _, p := range []*core.PoolView{&t.Before, &t.After} {
 		if p.Settings.Moves.Rate == 0 {
 			h.Write(p.Table.Digest[:])
 		} else {
 			fmt.Fprintln(h, p.ID, p.Table.Policy, p.Table.Roster, p.Settings.Moves.Rate, t.Stopped)
 			for _, page := range p.Table.Pages {
 				for _, ex := range page.Exceptions {
-					if ex.Cause == roost.Pin {
+					if ex.Cause == core.Pin {
 						fmt.Fprintln(h, ex.Key, ex.Homes)
 					}
 				}
 			}
 		}
 		for i := range p.Nodes {
-			ref := roost.NodeRef(i)
+			ref := core.NodeRef(i)
 			fmt.Fprintln(h, p.Nodes[i].Duty, p.Nodes[i].Weight > 0, unhealthy(p, ref), p.Liveness.IsDead(ref))
 		}
 	}

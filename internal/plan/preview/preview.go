@@ -11,22 +11,22 @@ import (
 	"math"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Trial is the result of applying a change to a copy of its pool. A node has the same NodeRef
 // before and after.
 type Trial struct {
-	Change        roost.Change
-	Edits, Next   *roost.Edits // identical if the change is already in effect
-	Before, After roost.PoolView
+	Change        core.Change
+	Edits, Next   *core.Edits // identical if the change is already in effect
+	Before, After core.PoolView
 
-	Loads   []roost.NodeLoad     // long connections, in a pool with moves
-	Awaited map[roost.NodeID]int // groups that left a node in a failure or drain, and will return to it
-	Stopped bool                 // an operator has stopped rebalances
-	Foreign bool                 // only other balancers serve the pool
+	Loads   []core.NodeLoad     // long connections, in a pool with moves
+	Awaited map[core.NodeID]int // groups that left a node in a failure or drain, and will return to it
+	Stopped bool                // an operator has stopped rebalances
+	Foreign bool                // only other balancers serve the pool
 	// Remembered, if not nil, returns the node that the pool remembers for a key, or "".
-	Remembered func(roost.KeyHash) roost.NodeID
+	Remembered func(core.KeyHash) core.NodeID
 	Differs    bool // the leader's table differs from the one this balancer would build
 }
 
@@ -36,22 +36,22 @@ type tally struct {
 	others     float64 // moved, although the change is not about them or their node
 	stranded   float64 // moved, but left without a healthy node
 	later      float64 // still on the draining node, to move later
-	to         map[roost.NodeRef]float64
+	to         map[core.NodeRef]float64
 }
 
 type comparison struct {
 	*Trial
-	roost.Preview
-	node roost.NodeRef // the subject of the change, or NoNode
-	key  string        // the subject of the change, or ""
+	core.Preview
+	node core.NodeRef // the subject of the change, or NoNode
+	key  string       // the subject of the change, or ""
 
 	keys, slots, exceptions tally
-	before, after           []roost.NodeRef // homes computed by the last call of homesDiffer
+	before, after           []core.NodeRef // homes computed by the last call of homesDiffer
 }
 
 // Compare returns a preview of the change's effects. inUse yields a sample of the keys in use, each
 // with the number of keys that it represents.
-func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview {
+func (t *Trial) Compare(inUse iter.Seq2[core.KeyHash, float64]) *core.Preview {
 	c := comparison{Trial: t}
 	c.findSubject()
 	c.compareSlots()
@@ -67,9 +67,9 @@ func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview 
 	n := c.counted()
 	c.InUse, c.Moved, c.Others, c.Later = c.round(c.keys.all), c.part(n.moved), c.part(n.others), c.part(n.later)
 	for ref, keys := range n.to {
-		c.To = append(c.To, roost.NodeKeys{Node: c.name(ref), KeyCount: c.part(keys)})
+		c.To = append(c.To, core.NodeKeys{Node: c.name(ref), KeyCount: c.part(keys)})
 	}
-	slices.SortFunc(c.To, func(a, b roost.NodeKeys) int {
+	slices.SortFunc(c.To, func(a, b core.NodeKeys) int {
 		return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Node, b.Node))
 	})
 	c.InSteps = c.drainsInSteps() || c.startsRebalance() && !c.Stopped || c.returning() > 0
@@ -78,26 +78,26 @@ func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview 
 }
 
 func (c *comparison) findSubject() {
-	var id roost.NodeID
+	var id core.NodeID
 	switch change := c.Change.(type) {
-	case roost.AddNode:
+	case core.AddNode:
 		id = change.Node.ID
-	case roost.RemoveNode:
+	case core.RemoveNode:
 		id = change.Node
-	case roost.SetWeight:
+	case core.SetWeight:
 		id = change.Node
-	case roost.SetHold:
+	case core.SetHold:
 		id = change.Node
-	case roost.LiftHold:
+	case core.LiftHold:
 		id = change.Node
-	case roost.SetPin:
+	case core.SetPin:
 		c.key = change.Pin.Key
-	case roost.RemovePin:
+	case core.RemovePin:
 		c.key = change.Key
 	}
-	c.node = roost.NoNode
-	if i := slices.IndexFunc(c.After.Table.Roster, func(n roost.RosterNode) bool { return n.ID == id }); i >= 0 {
-		c.node = roost.NodeRef(i)
+	c.node = core.NoNode
+	if i := slices.IndexFunc(c.After.Table.Roster, func(n core.RosterNode) bool { return n.ID == id }); i >= 0 {
+		c.node = core.NodeRef(i)
 	}
 }
 
@@ -112,10 +112,10 @@ func (c *comparison) compareSlots() {
 }
 
 func (c *comparison) compareExceptions() {
-	pins := map[roost.KeyHash]string{} // empty for exceptions that are not pins
+	pins := map[core.KeyHash]string{} // empty for exceptions that are not pins
 	for _, page := range slices.Concat(c.Before.Table.Pages, c.After.Table.Pages) {
 		for _, ex := range page.Exceptions {
-			if ex.Cause != roost.Pin {
+			if ex.Cause != core.Pin {
 				ex.Name = pins[ex.Key]
 			}
 			pins[ex.Key] = ex.Name
@@ -123,39 +123,39 @@ func (c *comparison) compareExceptions() {
 	}
 	for k, name := range pins {
 		if name != "" && c.homesDiffer(k) {
-			c.Pins = append(c.Pins, roost.PinMoved{Key: name, Before: c.names(c.before), After: c.names(c.after)})
+			c.Pins = append(c.Pins, core.PinMoved{Key: name, Before: c.names(c.before), After: c.names(c.after)})
 		}
 		c.count(&c.exceptions, k, 1)
 	}
-	slices.SortFunc(c.Pins, func(a, b roost.PinMoved) int { return cmp.Compare(a.Key, b.Key) })
+	slices.SortFunc(c.Pins, func(a, b core.PinMoved) int { return cmp.Compare(a.Key, b.Key) })
 }
 
 // plainKey returns a key without an exception in a slot of the new table. Slots are only ever
 // split, so it represents all such keys of that slot in both tables.
-func (c *comparison) plainKey(slot uint32) roost.KeyHash {
-	k := roost.KeyHash(slot) << (64 - c.After.Table.SlotBits)
+func (c *comparison) plainKey(slot uint32) core.KeyHash {
+	k := core.KeyHash(slot) << (64 - c.After.Table.SlotBits)
 	for c.isException(k) {
 		k++
 	}
 	return k
 }
 
-func (c *comparison) isException(k roost.KeyHash) bool {
+func (c *comparison) isException(k core.KeyHash) bool {
 	return c.Before.Table.Exception(k) != nil || c.After.Table.Exception(k) != nil
 }
 
-func (c *comparison) homesDiffer(k roost.KeyHash) bool {
+func (c *comparison) homesDiffer(k core.KeyHash) bool {
 	c.before = c.Before.Table.Homes(c.Before.Liveness, k, c.before[:0])
 	c.after = c.After.Table.Homes(c.After.Liveness, k, c.after[:0])
 	return !slices.Equal(c.before, c.after)
 }
 
 // count adds n keys to t that go by the table, and behave like k.
-func (c *comparison) count(t *tally, k roost.KeyHash, n float64) {
+func (c *comparison) count(t *tally, k core.KeyHash, n float64) {
 	c.countMove(t, k, firstHome(&c.Before, k), firstHome(&c.After, k), n)
 }
 
-func (c *comparison) countMove(t *tally, k roost.KeyHash, from, to roost.NodeRef, n float64) {
+func (c *comparison) countMove(t *tally, k core.KeyHash, from, to core.NodeRef, n float64) {
 	t.all += n
 	if to == c.node && c.drainsInSteps() {
 		t.later += n
@@ -164,27 +164,27 @@ func (c *comparison) countMove(t *tally, k roost.KeyHash, from, to roost.NodeRef
 		return
 	}
 	t.moved += n
-	ofNode := c.node != roost.NoNode && (from == c.node || to == c.node)
+	ofNode := c.node != core.NoNode && (from == c.node || to == c.node)
 	if !ofNode && (c.key == "" || k != c.keyHash()) {
 		t.others += n
 	}
-	if to == roost.NoNode || unhealthy(&c.After, to) {
+	if to == core.NoNode || unhealthy(&c.After, to) {
 		t.stranded += n
 		return
 	}
 	if t.to == nil {
-		t.to = map[roost.NodeRef]float64{}
+		t.to = map[core.NodeRef]float64{}
 	}
 	t.to[to] += n
 }
 
 // nodeOf is like firstHome, but prefers the node that the pool remembers.
-func (c *comparison) nodeOf(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
+func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	if c.Remembered != nil && p.Table.Exception(k) == nil {
 		id := c.Remembered(k)
-		i := slices.IndexFunc(p.Nodes, func(n roost.NodeView) bool { return n.ID == id })
-		if i >= 0 && p.Nodes[i].Weight > 0 && !p.Liveness.IsDead(roost.NodeRef(i)) {
-			return roost.NodeRef(i)
+		i := slices.IndexFunc(p.Nodes, func(n core.NodeView) bool { return n.ID == id })
+		if i >= 0 && p.Nodes[i].Weight > 0 && !p.Liveness.IsDead(core.NodeRef(i)) {
+			return core.NodeRef(i)
 		}
 	}
 	return firstHome(p, k)
@@ -192,16 +192,16 @@ func (c *comparison) nodeOf(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
 
 // firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In an
 // exclusive pool, an owner keeps its keys until all balancers agree that it is dead.
-func firstHome(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
-	if p.Table.Policy.Owner != roost.Shared {
+func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
+	if p.Table.Policy.Owner != core.Shared {
 		return p.Table.Owner(p.Liveness, k)
 	}
 	if p.Takers == 0 {
-		return roost.NoNode
+		return core.NoNode
 	}
 	w := p.Table.Walk(k)
 	for {
-		if ref, _ := w.Next(); ref == roost.NoNode || p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
+		if ref, _ := w.Next(); ref == core.NoNode || p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
 			return ref
 		}
 	}
@@ -209,40 +209,40 @@ func firstHome(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
 
 // unhealthy reports whether a node is unhealthy. A node that is relayed through a peer counts as
 // healthy.
-func unhealthy(p *roost.PoolView, ref roost.NodeRef) bool {
+func unhealthy(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
-	relayed := n.Via != nil && (n.Weight > 0 || p.Table.Policy.Owner != roost.Shared)
-	return p.Liveness.IsDead(ref) || n.Verdict == roost.Dead && !relayed
+	relayed := n.Via != nil && (n.Weight > 0 || p.Table.Policy.Owner != core.Shared)
+	return p.Liveness.IsDead(ref) || n.Verdict == core.Dead && !relayed
 }
 
 // drainsInSteps reports whether the change drains a node that stays open in the table for its
 // groups.
 func (c *comparison) drainsInSteps() bool {
-	_, hold := c.Change.(roost.SetHold)
-	return hold && len(c.Loads) > 0 && c.node != roost.NoNode && !c.After.Table.Roster[c.node].Closed
+	_, hold := c.Change.(core.SetHold)
+	return hold && len(c.Loads) > 0 && c.node != core.NoNode && !c.After.Table.Roster[c.node].Closed
 }
 
 // startsRebalance reports whether a node joins, returns or changes its weight in a pool that has
 // groups.
 func (c *comparison) startsRebalance() bool {
-	if c.node == roost.NoNode || c.After.Nodes[c.node].Duty != roost.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() || c.After.Settings.Moves.WhenIdle {
+	if c.node == core.NoNode || c.After.Nodes[c.node].Duty != core.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() || c.After.Settings.Moves.WhenIdle {
 		return false
 	}
-	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty != roost.Up ||
+	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty != core.Up ||
 		c.Before.Table.Roster[c.node].Share != c.After.Table.Roster[c.node].Share
 }
 
 // returning returns the number of groups that return to a node that the change puts back into
 // service.
 func (c *comparison) returning() int {
-	if !c.startsRebalance() || int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty == roost.Up {
+	if !c.startsRebalance() || int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty == core.Up {
 		return 0
 	}
 	return c.Awaited[c.name(c.node)]
 }
 
 func (c *comparison) hasGroups() bool {
-	return slices.ContainsFunc(c.Loads, func(n roost.NodeLoad) bool { return n.Connections > 0 })
+	return slices.ContainsFunc(c.Loads, func(n core.NodeLoad) bool { return n.Connections > 0 })
 }
 
 // counted returns the tally to report: keys if any are in use, otherwise slots.
@@ -253,11 +253,11 @@ func (c *comparison) counted() *tally {
 	return &c.keys
 }
 
-func (c *comparison) part(n float64) roost.KeyCount {
+func (c *comparison) part(n float64) core.KeyCount {
 	if c.keys.all == 0 {
-		return roost.KeyCount{Share: n / c.slots.all}
+		return core.KeyCount{Share: n / c.slots.all}
 	}
-	return roost.KeyCount{Keys: c.round(n), Share: n / c.keys.all}
+	return core.KeyCount{Keys: c.round(n), Share: n / c.keys.all}
 }
 
 // round rounds n to an integer, and to two significant digits if it is estimated from a sample.
@@ -269,11 +269,11 @@ func (c *comparison) round(n float64) int {
 	return int(math.Round(n/unit) * unit)
 }
 
-func (c *comparison) keyHash() roost.KeyHash { return c.After.Table.Hash.Sum([]byte(c.key)) }
+func (c *comparison) keyHash() core.KeyHash { return c.After.Table.Hash.Sum([]byte(c.key)) }
 
-func (c *comparison) name(ref roost.NodeRef) roost.NodeID { return c.After.Table.Roster[ref].ID }
+func (c *comparison) name(ref core.NodeRef) core.NodeID { return c.After.Table.Roster[ref].ID }
 
-func (c *comparison) names(refs []roost.NodeRef) (ids []roost.NodeID) {
+func (c *comparison) names(refs []core.NodeRef) (ids []core.NodeID) {
 	for _, ref := range refs {
 		ids = append(ids, c.name(ref))
 	}

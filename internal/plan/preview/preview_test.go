@@ -8,22 +8,22 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
 var update = flag.Bool("update", false, "rewrite the sentences in testdata")
 
 // pool has a node for each letter: h is healthy, u unhealthy as seen from here, d draining, and W has twice the weight.
-func pool(t *testing.T, prev *roost.Table, owner roost.Ownership, nodes string, pins []roost.PinIntent) (p roost.PoolView) {
-	in := place.Input{Pool: "fn", Hash: place.HashFor(""), Policy: roost.Policy{Homes: 2, Owner: owner}, Pins: pins}
+func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pins []core.PinIntent) (p core.PoolView) {
+	in := place.Input{Pool: "fn", Hash: place.HashFor(""), Policy: core.Policy{Homes: 2, Owner: owner}, Pins: pins}
 	for i, kind := range nodes {
-		n, v := roost.Node{ID: roost.NodeID(rune('a' + i)), Weight: roost.WeightOne}, roost.NodeView{}
+		n, v := core.Node{ID: core.NodeID(rune('a' + i)), Weight: core.WeightOne}, core.NodeView{}
 		switch kind {
 		case 'u':
-			v.Verdict = roost.Dead
+			v.Verdict = core.Dead
 		case 'd':
-			n.Holds = []roost.Hold{{Kind: roost.Draining}}
+			n.Holds = []core.Hold{{Kind: core.Draining}}
 		case 'W':
 			n.Weight *= 2
 			fallthrough
@@ -31,7 +31,7 @@ func pool(t *testing.T, prev *roost.Table, owner roost.Ownership, nodes string, 
 			v.Weight = n.Weight
 			p.Takers++
 		}
-		v.Duty = roost.DutyOf(n.Holds)
+		v.Duty = core.DutyOf(n.Holds)
 		in.Nodes, p.Nodes = append(in.Nodes, n), append(p.Nodes, v)
 	}
 	var err error
@@ -43,12 +43,12 @@ func pool(t *testing.T, prev *roost.Table, owner roost.Ownership, nodes string, 
 }
 
 func TestSentences(t *testing.T) {
-	drain, undrain := roost.SetHold{Node: "a", Hold: roost.Hold{Kind: roost.Draining}}, roost.LiftHold{Node: "a"}
-	pin := roost.SetPin{Pin: roost.PinIntent{Key: "key0", Nodes: []roost.NodeID{"a"}}}
+	drain, undrain := core.SetHold{Node: "a", Hold: core.Hold{Kind: core.Draining}}, core.LiftHold{Node: "a"}
+	pin := core.SetPin{Pin: core.PinIntent{Key: "key0", Nodes: []core.NodeID{"a"}}}
 	var got strings.Builder
 	for _, c := range []struct {
 		name, before, after string
-		change              roost.Change
+		change              core.Change
 		keys, each          int
 	}{
 		{"drain", "hhhhhh", "dhhhhh", drain, 1000, 1},
@@ -60,36 +60,36 @@ func TestSentences(t *testing.T) {
 		{"drain beside an unhealthy owner", "huh", "duh", drain, 100, 1},
 		{"drain of the last healthy node", "hu", "du", drain, 100, 1},
 		{"drain in steps", "hhh", "hhh", drain, 100, 1},
-		{"deadline", "hh", "dh", roost.SetHold{Node: "a", Hold: roost.Hold{Kind: roost.Draining, Deadline: time.Second}}, 100, 1},
-		{"down", "hh", "dh", roost.SetHold{Node: "a", Hold: roost.Hold{Kind: roost.Down}}, 100, 1},
+		{"deadline", "hh", "dh", core.SetHold{Node: "a", Hold: core.Hold{Kind: core.Draining, Deadline: time.Second}}, 100, 1},
+		{"down", "hh", "dh", core.SetHold{Node: "a", Hold: core.Hold{Kind: core.Down}}, 100, 1},
 		{"undrain", "dhh", "hhh", undrain, 100, 1},
 		{"undrain of an unhealthy node", "dhh", "uhh", undrain, 100, 1},
-		{"weight", "hhh", "Whh", roost.SetWeight{Node: "a"}, 100, 1},
+		{"weight", "hhh", "Whh", core.SetWeight{Node: "a"}, 100, 1},
 		{"others move too", "hhh", "dWh", drain, 100, 1},
 		{"pin, sampled", "hhhhhh", "hhhhhh", pin, 100, 1024},
 		{"pin to an unhealthy node", "uhh", "uhh", pin, 100, 1},
 		{"pin to a draining node", "dhh", "dhh", pin, 100, 1},
-		{"unpin what is pinned", "hhhhhh", "hhhhhh", roost.RemovePin{Key: "key0"}, 100, 1},
+		{"unpin what is pinned", "hhhhhh", "hhhhhh", core.RemovePin{Key: "key0"}, 100, 1},
 	} {
-		trial, owner := Trial{Change: c.change, Edits: &roost.Edits{}}, roost.Shared
-		var pins []roost.PinIntent
+		trial, owner := Trial{Change: c.change, Edits: &core.Edits{}}, core.Shared
+		var pins []core.PinIntent
 		if strings.HasSuffix(c.name, "pinned") {
 			pins = append(pins, pin.Pin)
 		} else if strings.HasSuffix(c.name, "owner") {
-			owner = roost.Available
+			owner = core.Available
 		}
 		trial.Before = pool(t, nil, owner, c.before, pins)
 		switch c.change.(type) {
-		case roost.SetPin:
+		case core.SetPin:
 			pins = append(pins, pin.Pin)
-		case roost.RemovePin:
+		case core.RemovePin:
 			pins = nil
 		}
 		trial.After = pool(t, trial.Before.Table, owner, c.after, pins)
 		if strings.HasSuffix(c.name, "steps") {
-			trial.Loads, trial.After.Settings.Moves.Rate = []roost.NodeLoad{{ID: "a", Connections: 12000}}, 500
+			trial.Loads, trial.After.Settings.Moves.Rate = []core.NodeLoad{{ID: "a", Connections: 12000}}, 500
 		}
-		p := trial.Compare(func(yield func(roost.KeyHash, float64) bool) {
+		p := trial.Compare(func(yield func(core.KeyHash, float64) bool) {
 			for i := range c.keys {
 				yield(trial.After.Table.Hash.Sum(fmt.Append(nil, "key", i)), float64(c.each))
 			}
@@ -107,8 +107,8 @@ func TestSentences(t *testing.T) {
 
 func TestTheETagChangesWhenANodeFails(t *testing.T) {
 	etag := func(other string) string {
-		before := pool(t, nil, roost.Shared, "hh"+other, nil)
-		return (&Trial{Edits: &roost.Edits{Rev: 42}, Before: before, After: pool(t, before.Table, roost.Shared, "dh"+other, nil)}).ETag()
+		before := pool(t, nil, core.Shared, "hh"+other, nil)
+		return (&Trial{Edits: &core.Edits{Rev: 42}, Before: before, After: pool(t, before.Table, core.Shared, "dh"+other, nil)}).ETag()
 	}
 	if first := etag("h"); !strings.HasPrefix(first, `"42-`) || first != etag("h") || first == etag("u") {
 		t.Errorf("%s, then %s", first, etag("u"))

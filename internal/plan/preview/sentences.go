@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -31,9 +31,9 @@ func (c *comparison) sentences() []string {
 func (c *comparison) describeKey() string {
 	k := c.keyHash()
 	switch from, to := c.nodeOf(&c.Before, k), c.nodeOf(&c.After, k); {
-	case to == roost.NoNode || unhealthy(&c.After, to):
+	case to == core.NoNode || unhealthy(&c.After, to):
 		return fmt.Sprintf("%q is left without a healthy home.", c.key)
-	case from == roost.NoNode:
+	case from == core.NoNode:
 		return fmt.Sprintf("%q goes to %s.", c.key, c.name(to))
 	case from != to:
 		return fmt.Sprintf("%q moves from %s to %s. Its next request may be cold.", c.key, c.name(from), c.name(to))
@@ -73,7 +73,7 @@ func (c *comparison) describeMoved() string {
 		if c.round(keys) == 1 {
 			whose = "Its"
 		}
-		if _, hold := c.Change.(roost.SetHold); hold {
+		if _, hold := c.Change.(core.SetHold); hold {
 			cold = "is"
 		}
 		return fmt.Sprintf("%s %s next request %s cold.", moved, whose, cold)
@@ -146,10 +146,10 @@ func (c *comparison) describeUnhealthy() string {
 	if ex := c.After.Table.Exception(c.keyHash()); c.key != "" && ex != nil && len(ex.Homes) > 0 {
 		ref = ex.Homes[0]
 	}
-	if ref == roost.NoNode || c.After.Table.Roster[ref].Share == 0 {
+	if ref == core.NoNode || c.After.Table.Roster[ref].Share == 0 {
 		return ""
 	}
-	if _, hold := c.Change.(roost.SetHold); !hold && c.After.Table.Roster[ref].Closed {
+	if _, hold := c.Change.(core.SetHold); !hold && c.After.Table.Roster[ref].Closed {
 		return fmt.Sprintf("%s is %s, and takes no keys for now.", c.name(ref), c.After.Nodes[ref].Duty)
 	}
 	if unhealthy(&c.After, ref) {
@@ -174,9 +174,9 @@ func (c *comparison) describeOthers() string {
 
 // describeOpen describes the effect on open requests and connections.
 func (c *comparison) describeOpen() string {
-	hold, held := c.Change.(roost.SetHold)
+	hold, held := c.Change.(core.SetHold)
 	switch {
-	case held && hold.Hold.Kind == roost.Down:
+	case held && hold.Hold.Kind == core.Down:
 		return "Open requests finish where they are; long connections there are closed."
 	case held && hold.Hold.Deadline > 0:
 		return fmt.Sprintf("Long connections that are still there after %v are closed.", hold.Hold.Deadline)

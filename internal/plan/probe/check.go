@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"unicode"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/format/proxyproto"
 )
@@ -32,12 +32,12 @@ const (
 const tlsHandshake = "TLS handshake"
 
 // check probes t once. The error explains a failure to operators. For memory, see
-// roost.ProbeResult.
+// core.ProbeResult.
 //
 // Each probe opens a new connection, to test whether the node still accepts connections as a new
 // request would need. With a persistent connection, a node that can no longer accept would look
 // healthy, and one that closes idle connections would look unhealthy.
-func (p *Prober) check(ctx context.Context, t *roost.Target) (memory float64, err error) {
+func (p *Prober) check(ctx context.Context, t *core.Target) (memory float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Settings.Timeout)
 	defer cancel()
 	c, err := p.dial(ctx, t)
@@ -59,10 +59,10 @@ func (p *Prober) check(ctx context.Context, t *roost.Target) (memory float64, er
 		}
 		c = secure
 	}
-	if t.Settings.Kind == roost.HealthTCP {
+	if t.Settings.Kind == core.HealthTCP {
 		return 0, nil
 	}
-	if t.Settings.Kind == roost.HealthMQTT {
+	if t.Settings.Kind == core.HealthMQTT {
 		if err := checkMQTT(c); err != nil {
 			return 0, explain(ctx, t, "MQTT CONNECT", err)
 		}
@@ -75,7 +75,7 @@ func (p *Prober) check(ctx context.Context, t *roost.Target) (memory float64, er
 // never resumes a session, so that an expired certificate is detected. In TLS 1.3, a node's
 // rejection of our client certificate arrives after the handshake, so only probes that send a
 // request detect it.
-func (p *Prober) startTLS(ctx context.Context, c net.Conn, t *roost.Target) (net.Conn, error) {
+func (p *Prober) startTLS(ctx context.Context, c net.Conn, t *core.Target) (net.Conn, error) {
 	conf, err := p.tlsConfig(t.Settings.TLS)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (p *Prober) startTLS(ctx context.Context, c net.Conn, t *roost.Target) (net
 }
 
 // tlsConfig returns the cached TLS configuration that the targets of one pool share.
-func (p *Prober) tlsConfig(t *roost.NodeTLS) (*tls.Config, error) {
+func (p *Prober) tlsConfig(t *core.NodeTLS) (*tls.Config, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if conf := p.tlsConfigs[t.ID]; conf != nil {
@@ -108,7 +108,7 @@ func (p *Prober) tlsConfig(t *roost.NodeTLS) (*tls.Config, error) {
 
 // get requests the health check path and validates the response. It does not follow redirects,
 // because their target's health is not the node's.
-func (p *Prober) get(ctx context.Context, c net.Conn, t *roost.Target) (memory float64, err error) {
+func (p *Prober) get(ctx context.Context, c net.Conn, t *core.Target) (memory float64, err error) {
 	u, err := url.ParseRequestURI(t.Settings.Path)
 	if err != nil {
 		return 0, fmt.Errorf("GET %s: not a path", t.Settings.Path)
@@ -196,14 +196,14 @@ func checkVersion(body []byte, minVersion string) error {
 // expectedStatuses returns the status ranges that count as healthy, or nil if any status does. A
 // version check accepts any status by default, because fnlb ignores the status and fn servers were
 // deployed that way.
-func expectedStatuses(s *roost.HealthSettings) [][2]int {
+func expectedStatuses(s *core.HealthSettings) [][2]int {
 	if len(s.Expect) == 0 && s.MinVersion == "" {
 		return [][2]int{{200, 299}}
 	}
 	return s.Expect
 }
 
-func isExpected(s *roost.HealthSettings, status int) bool {
+func isExpected(s *core.HealthSettings, status int) bool {
 	in := expectedStatuses(s)
 	for _, r := range in {
 		if r[0] <= status && status <= r[1] {
@@ -227,7 +227,7 @@ func formatRanges(rs [][2]int) string {
 	return b.String()
 }
 
-func host(t *roost.Target) string {
+func host(t *core.Target) string {
 	if t.Settings.Host != "" {
 		return t.Settings.Host
 	}
@@ -239,7 +239,7 @@ func host(t *roost.Target) string {
 
 // dial connects to t's host:port or unix:/path and sends a PROXY header if configured. Host names
 // are resolved on every call, because the node's address may change.
-func dial(ctx context.Context, t *roost.Target) (net.Conn, error) {
+func dial(ctx context.Context, t *core.Target) (net.Conn, error) {
 	network, addr := "tcp", t.Addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, addr = "unix", path
@@ -276,7 +276,7 @@ func refuseForbidden(network, addr string, _ syscall.RawConn) error {
 	if err != nil {
 		return fmt.Errorf("read address to dial: %w", err)
 	}
-	if roost.Forbidden(a.Addr()) {
+	if core.Forbidden(a.Addr()) {
 		return forbiddenError{a.Addr()}
 	}
 	return nil
@@ -290,7 +290,7 @@ func (e forbiddenError) Error() string {
 
 // explain returns a readable error that names the failed step and its cause. It omits addresses,
 // because the node's status shows them next to the reason.
-func explain(ctx context.Context, t *roost.Target, what string, err error) error {
+func explain(ctx context.Context, t *core.Target, what string, err error) error {
 	var (
 		forbidden forbiddenError
 		name      *net.DNSError

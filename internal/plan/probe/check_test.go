@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -26,12 +26,12 @@ const (
 	hopeless = 50 * time.Millisecond
 )
 
-func httpTarget(addr string) roost.Target {
-	return roost.Target{Pool: "p", Node: "n", Addr: addr,
-		Settings: roost.HealthSettings{Kind: roost.HealthHTTP, Path: "/version", Timeout: patience}}
+func httpTarget(addr string) core.Target {
+	return core.Target{Pool: "p", Node: "n", Addr: addr,
+		Settings: core.HealthSettings{Kind: core.HealthHTTP, Path: "/version", Timeout: patience}}
 }
 
-func reason(t *testing.T, tg roost.Target) string {
+func reason(t *testing.T, tg core.Target) string {
 	t.Helper()
 	if _, err := New(Options{Version: "1.2.3"}).check(context.Background(), &tg); err != nil {
 		return err.Error()
@@ -197,7 +197,7 @@ func TestMisbehavingNodesGetDistinctReasons(t *testing.T) {
 
 func TestConnectProbe(t *testing.T) {
 	gone := porttest.Free(t)
-	tcp := roost.Target{Settings: roost.HealthSettings{Kind: roost.HealthTCP, Timeout: patience}}
+	tcp := core.Target{Settings: core.HealthSettings{Kind: core.HealthTCP, Timeout: patience}}
 
 	tcp.Addr = node(t, hangs)
 	want(t, reason(t, tcp), "well")
@@ -256,7 +256,7 @@ func TestNetworkErrorsAreReadable(t *testing.T) {
 }
 
 func TestLocalResourceErrorsAreNotNodeFailures(t *testing.T) {
-	if err := explain(context.Background(), &roost.Target{}, "connect", &net.OpError{Err: syscall.EMFILE}); !isLocal(err) {
+	if err := explain(context.Background(), &core.Target{}, "connect", &net.OpError{Err: syscall.EMFILE}); !isLocal(err) {
 		t.Errorf("%v is taken for the node's fault", err)
 	}
 	if isLocal(fmt.Errorf("connect: %w", syscall.ECONNREFUSED)) || isLocal(nil) {

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // healthPath is the method of the gRPC health checking protocol. A query such as ?service=shop.Cart
@@ -18,9 +18,9 @@ import (
 const healthPath = "/grpc.health.v1.Health/Check"
 
 // usesGRPC reports whether a target is probed with gRPC, which always uses HTTP/2.
-func usesGRPC(t *roost.Target) bool {
+func usesGRPC(t *core.Target) bool {
 	path, _, _ := strings.Cut(t.Settings.Path, "?")
-	return t.Settings.Kind == roost.HealthHTTP && path == healthPath
+	return t.Settings.Kind == core.HealthHTTP && path == healthPath
 }
 
 // makeHealthCall turns a request into a call of healthPath. Its message, a HealthCheckRequest, has

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // grpcServer answers as gRPC's server for Go does (v1.85.0), with its health service: one service is sick.
@@ -48,11 +48,11 @@ func TestGRPCProbeUsesHealthService(t *testing.T) {
 		{older, "/healthz", "GET /healthz: grpc-status 12; check a gRPC server with " + path},
 		{web, path, "POST " + path + ": not a gRPC response"},
 	} {
-		for _, protocol := range []roost.NodeProtocol{roost.ProtocolAuto, roost.ProtocolH2C} {
+		for _, protocol := range []core.NodeProtocol{core.ProtocolAuto, core.ProtocolH2C} {
 			tg := httpTarget(c.addr)
 			tg.Settings.Path, tg.Settings.Protocol = c.path, protocol
 			if c.path == "/healthz" {
-				tg.Settings.Protocol = roost.ProtocolH2C
+				tg.Settings.Protocol = core.ProtocolH2C
 			}
 			want(t, reason(t, tg), c.want)
 		}

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // h2 is the ALPN identifier of HTTP/2 (RFC 9113, 3.2).
@@ -23,13 +23,13 @@ var (
 // alpnProtocols returns the protocols that a probe offers over TLS (ALPN, RFC 7301). A pool with an
 // automatic protocol sends gRPC over HTTP/2 and everything else over HTTP/1.1, so its nodes may
 // support either, and the probe offers both.
-func alpnProtocols(t *roost.Target) []string {
+func alpnProtocols(t *core.Target) []string {
 	switch {
-	case t.Settings.Kind != roost.HealthHTTP:
+	case t.Settings.Kind != core.HealthHTTP:
 		return nil
-	case t.Settings.Protocol == roost.ProtocolH2C || usesGRPC(t):
+	case t.Settings.Protocol == core.ProtocolH2C || usesGRPC(t):
 		return []string{h2}
-	case t.Settings.Protocol == roost.ProtocolAuto:
+	case t.Settings.Protocol == core.ProtocolAuto:
 		return []string{h2, "http/1.1"}
 	}
 	return []string{"http/1.1"}
@@ -37,11 +37,11 @@ func alpnProtocols(t *roost.Target) []string {
 
 // usesHTTP2 reports whether a probe uses HTTP/2 on c. That depends on the pool's settings for
 // cleartext, and on ALPN for TLS.
-func usesHTTP2(c net.Conn, t *roost.Target) bool {
+func usesHTTP2(c net.Conn, t *core.Target) bool {
 	if secure, ok := c.(*tls.Conn); ok {
 		return secure.ConnectionState().NegotiatedProtocol == h2
 	}
-	return t.Settings.Protocol == roost.ProtocolH2C || usesGRPC(t)
+	return t.Settings.Protocol == core.ProtocolH2C || usesGRPC(t)
 }
 
 // sendHTTP2 sends an HTTP/2 request on a new connection, starting with the preface (RFC 9113, 3.3).

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 )
 
@@ -58,25 +58,25 @@ func TestNodesAreProbedInTheProtocolOfTheirPool(t *testing.T) {
 	})
 	for _, c := range []struct {
 		name, addr string
-		protocol   roost.NodeProtocol
+		protocol   core.NodeProtocol
 		want       string
 	}{
-		{"HTTP/1.1, auto", clear1, roost.ProtocolAuto, "well"},
-		{"HTTP/1.1, http1", clear1, roost.ProtocolHTTP1, "well"},
-		{"HTTP/1.1, h2c", clear1, roost.ProtocolH2C, "GET /version: the node does not support HTTP/2, which the pool's protocol requires"},
-		{"HTTP/2, auto", greets, roost.ProtocolAuto, "GET /version: the node supports only HTTP/2; the pool needs protocol: h2c"},
-		{"HTTP/2, h2c", clear2, roost.ProtocolH2C, "well"},
-		{"TLS, HTTP/1.1, auto", secure1, roost.ProtocolAuto, "well"},
-		{"TLS, HTTP/1.1, http1", secure1, roost.ProtocolHTTP1, "well"},
-		{"TLS, HTTP/1.1, h2c", secure1, roost.ProtocolH2C, "node rejected the TLS handshake: no application protocol"},
-		{"TLS, HTTP/2, auto", secure2, roost.ProtocolAuto, "well"},
-		{"TLS, HTTP/2, h2c", secure2, roost.ProtocolH2C, "well"},
+		{"HTTP/1.1, auto", clear1, core.ProtocolAuto, "well"},
+		{"HTTP/1.1, http1", clear1, core.ProtocolHTTP1, "well"},
+		{"HTTP/1.1, h2c", clear1, core.ProtocolH2C, "GET /version: the node does not support HTTP/2, which the pool's protocol requires"},
+		{"HTTP/2, auto", greets, core.ProtocolAuto, "GET /version: the node supports only HTTP/2; the pool needs protocol: h2c"},
+		{"HTTP/2, h2c", clear2, core.ProtocolH2C, "well"},
+		{"TLS, HTTP/1.1, auto", secure1, core.ProtocolAuto, "well"},
+		{"TLS, HTTP/1.1, http1", secure1, core.ProtocolHTTP1, "well"},
+		{"TLS, HTTP/1.1, h2c", secure1, core.ProtocolH2C, "node rejected the TLS handshake: no application protocol"},
+		{"TLS, HTTP/2, auto", secure2, core.ProtocolAuto, "well"},
+		{"TLS, HTTP/2, h2c", secure2, core.ProtocolH2C, "well"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tg := httpTarget(c.addr)
 			tg.Settings.Host, tg.Settings.Protocol, tg.Settings.MinVersion = "app.example", c.protocol, "2.0.0"
 			if strings.HasPrefix(c.name, "TLS") {
-				tg.Settings.TLS = &roost.NodeTLS{CA: ca.PEM, ID: roost.Digest{1}}
+				tg.Settings.TLS = &core.NodeTLS{CA: ca.PEM, ID: core.Digest{1}}
 			}
 			want(t, reason(t, tg), c.want)
 		})
@@ -100,22 +100,22 @@ func TestPROXYHeaderPrecedesHTTP2(t *testing.T) {
 		t.Fatal(err)
 	}
 	tg := httpTarget(serveHTTP(t, proxied{ln}, nil, func(http.ResponseWriter, *http.Request) {}, onlyHTTP2))
-	tg.Settings.Protocol, tg.Settings.SendProxy = roost.ProtocolH2C, 1
+	tg.Settings.Protocol, tg.Settings.SendProxy = core.ProtocolH2C, 1
 	want(t, reason(t, tg), "well")
 }
 
 func TestMisbehavingHTTP2NodesFailTheProbe(t *testing.T) {
 	tg := httpTarget(node(t, hangs))
-	tg.Settings.Protocol, tg.Settings.Timeout = roost.ProtocolH2C, hopeless
+	tg.Settings.Protocol, tg.Settings.Timeout = core.ProtocolH2C, hopeless
 	want(t, reason(t, tg), "GET /version: no answer within 50ms")
 	tg = httpTarget(node(t, func(c net.Conn) { io.ReadFull(c, make([]byte, 24)); c.(*net.TCPConn).SetLinger(0); c.Close() }))
-	tg.Settings.Protocol = roost.ProtocolH2C
+	tg.Settings.Protocol = core.ProtocolH2C
 	if got := reason(t, tg); !strings.HasPrefix(got, "GET /version: ") {
 		t.Errorf("a reset: %s", got)
 	}
 	large := func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", strings.Repeat("x", 2*maxHead)) }
 	tg = httpTarget(serveHTTP(t, nil, nil, large, onlyHTTP2))
-	tg.Settings.Protocol = roost.ProtocolH2C
+	tg.Settings.Protocol = core.ProtocolH2C
 	if got := reason(t, tg); !strings.HasPrefix(got, "GET /version: ") {
 		t.Errorf("a response head without end: %s", got)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestMemoryValueMustBeAFraction(t *testing.T) {
@@ -22,14 +22,14 @@ func TestMemoryValueMustBeAFraction(t *testing.T) {
 }
 
 func TestResultCarriesReportedMemory(t *testing.T) {
-	for protocol, only := range map[roost.NodeProtocol]func(*http.Protocols){roost.ProtocolAuto: onlyHTTP1, roost.ProtocolH2C: onlyHTTP2} {
+	for protocol, only := range map[core.NodeProtocol]func(*http.Protocols){core.ProtocolAuto: onlyHTTP1, core.ProtocolH2C: onlyHTTP2} {
 		var asked atomic.Int32
 		tg := httpTarget(serveHTTP(t, nil, nil, func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, `{"version":"1.0.0","memory":0.%d}`, asked.Add(1))
 		}, only))
 		tg.Settings.Protocol = protocol
 		var got []float64
-		p := New(Options{Report: func(r roost.ProbeResult) { got = append(got, r.Memory) }})
+		p := New(Options{Report: func(r core.ProbeResult) { got = append(got, r.Memory) }})
 		p.probe(t.Context(), &tg)
 		tg.Settings.MinVersion = "1.0.0"
 		p.probe(t.Context(), &tg)

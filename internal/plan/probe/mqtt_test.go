@@ -9,12 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 )
 
-func mqttTarget(addr string) roost.Target {
-	return roost.Target{Addr: addr, Settings: roost.HealthSettings{Kind: roost.HealthMQTT, Timeout: patience}}
+func mqttTarget(addr string) core.Target {
+	return core.Target{Addr: addr, Settings: core.HealthSettings{Kind: core.HealthMQTT, Timeout: patience}}
 }
 
 // answerConnect reads one short packet, and answers it.
@@ -63,7 +63,7 @@ func TestMQTTProbesUseUniqueClientIDsWithPROXYAndTLS(t *testing.T) {
 		rest, _ := io.ReadAll(secure)
 		heard <- connect + string(rest)
 	}))
-	tg.Settings.SendProxy, tg.Settings.TLS = 1, &roost.NodeTLS{CA: ca.PEM}
+	tg.Settings.SendProxy, tg.Settings.TLS = 1, &core.NodeTLS{CA: ca.PEM}
 	want(t, reason(t, tg), "well")
 	want(t, reason(t, tg), "well")
 	first, second := <-heard, <-heard

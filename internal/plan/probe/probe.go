@@ -19,7 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -50,36 +50,36 @@ const (
 
 // Options configures a Prober.
 type Options struct {
-	Report  func(roost.ProbeResult) // receives every result; called concurrently and must not block for long
-	Log     *slog.Logger            // nil discards the log
-	Version string                  // Roost's version, for the User-Agent
+	Report  func(core.ProbeResult) // receives every result; called concurrently and must not block for long
+	Log     *slog.Logger           // nil discards the log
+	Version string                 // Roost's version, for the User-Agent
 }
 
 // Prober probes a set of targets, each on its own schedule. Create it with New, set the targets
 // with Set, and call Run once.
 type Prober struct {
-	report      func(roost.ProbeResult)
+	report      func(core.ProbeResult)
 	log         *slog.Logger
 	userAgent   string
-	dial        func(context.Context, *roost.Target) (net.Conn, error)
+	dial        func(context.Context, *core.Target) (net.Conn, error)
 	running     chan struct{} // semaphore for running probes
 	cannotProbe atomic.Bool   // a local resource shortage has been logged
 	changed     chan struct{} // signals that targets has changed
 
 	mu         sync.Mutex // guards the fields below
-	targets    []roost.Target
+	targets    []core.Target
 	schedules  map[nodeKey]*schedule
-	tlsConfigs map[roost.Digest]*tls.Config // cache by NodeTLS.ID, cleared after each Set
+	tlsConfigs map[core.Digest]*tls.Config // cache by NodeTLS.ID, cleared after each Set
 }
 
 type nodeKey struct {
-	pool roost.PoolID
-	node roost.NodeID
+	pool core.PoolID
+	node core.NodeID
 }
 
 // schedule is the probe schedule of one target. Each runs on its own goroutine.
 type schedule struct {
-	target roost.Target
+	target core.Target
 	cancel context.CancelFunc
 	urge   chan struct{}   // capacity 1, so repeated calls of Urge coalesce
 	after  <-chan struct{} // closed when the schedule that this one replaces has ended
@@ -89,7 +89,7 @@ type schedule struct {
 // New returns a Prober without targets.
 func New(o Options) *Prober {
 	p := &Prober{report: o.Report, log: o.Log, userAgent: "roost-probe/" + o.Version, dial: dial,
-		running: make(chan struct{}, maxProbes), changed: make(chan struct{}, 1), schedules: map[nodeKey]*schedule{}, tlsConfigs: map[roost.Digest]*tls.Config{}}
+		running: make(chan struct{}, maxProbes), changed: make(chan struct{}, 1), schedules: map[nodeKey]*schedule{}, tlsConfigs: map[core.Digest]*tls.Config{}}
 	if p.log == nil {
 		p.log = slog.New(slog.DiscardHandler)
 	}
@@ -114,7 +114,7 @@ func (p *Prober) Run(ctx context.Context) error {
 // Set replaces the targets. An unchanged target keeps its schedule. The schedule of a target that
 // was removed, or whose address or settings changed, is canceled immediately. Targets of kind
 // HealthNone are not probed. Set never blocks and may be called before Run.
-func (p *Prober) Set(targets []roost.Target) {
+func (p *Prober) Set(targets []core.Target) {
 	p.mu.Lock()
 	p.targets = slices.Clone(targets)
 	p.mu.Unlock()
@@ -126,7 +126,7 @@ func (p *Prober) Set(targets []roost.Target) {
 
 // Urge requests an immediate probe of a node that appears to be failing. It never blocks, and
 // ignores unknown nodes.
-func (p *Prober) Urge(pool roost.PoolID, node roost.NodeID) {
+func (p *Prober) Urge(pool core.PoolID, node core.NodeID) {
 	p.mu.Lock()
 	s := p.schedules[nodeKey{pool, node}]
 	p.mu.Unlock()
@@ -148,7 +148,7 @@ func (p *Prober) apply(ctx context.Context, watches *sync.WaitGroup) {
 	clear(p.tlsConfigs)
 	for _, t := range p.targets {
 		key := nodeKey{t.Pool, t.Node}
-		if t.Settings.Kind == roost.HealthNone || p.schedules[key] != nil {
+		if t.Settings.Kind == core.HealthNone || p.schedules[key] != nil {
 			continue
 		}
 		if s := old[key]; s != nil && reflect.DeepEqual(s.target, t) {
@@ -209,7 +209,7 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 // Check probes t once, for callers that have their own schedule, and returns the reason for a
 // failure or "". It does not require Run. ok is false if the probe was canceled or failed for a
 // local reason, and so is no evidence about the node.
-func (p *Prober) Check(ctx context.Context, t *roost.Target) (reason string, ok bool) {
+func (p *Prober) Check(ctx context.Context, t *core.Target) (reason string, ok bool) {
 	_, err := p.check(ctx, t)
 	if err == nil {
 		return "", true
@@ -219,7 +219,7 @@ func (p *Prober) Check(ctx context.Context, t *roost.Target) (reason string, ok 
 
 // probe probes t once and reports the result, unless ctx is done or the probe failed for a local
 // reason.
-func (p *Prober) probe(ctx context.Context, t *roost.Target) {
+func (p *Prober) probe(ctx context.Context, t *core.Target) {
 	select {
 	case p.running <- struct{}{}:
 	case <-ctx.Done():
@@ -239,7 +239,7 @@ func (p *Prober) probe(ctx context.Context, t *roost.Target) {
 	if p.cannotProbe.Swap(false) {
 		p.log.Info("health checks resumed")
 	}
-	r := roost.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: time.Now().UnixNano(), Memory: memory}
+	r := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: time.Now().UnixNano(), Memory: memory}
 	if err != nil {
 		r.Reason, r.Refused = sanitize(err.Error()), machineAnswered(err)
 	}

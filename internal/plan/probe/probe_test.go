@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -29,14 +29,14 @@ type world struct {
 	hang    map[string]bool
 	deaf    time.Duration // a connect takes as long, whether its context ends or not
 	fail    error         // of every connect
-	results []roost.ProbeResult
+	results []core.ProbeResult
 }
 
 func newWorld() *world {
 	return &world{started: map[string][]time.Time{}, open: map[string]int{}, hang: map[string]bool{}}
 }
 
-func (w *world) dial(_ context.Context, t *roost.Target) (net.Conn, error) {
+func (w *world) dial(_ context.Context, t *core.Target) (net.Conn, error) {
 	addr := t.Addr
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -84,7 +84,7 @@ func answer(c net.Conn, hang bool) {
 	io.Copy(io.Discard, c) // until the probe closes
 }
 
-func (w *world) report(r roost.ProbeResult) {
+func (w *world) report(r core.ProbeResult) {
 	w.mu.Lock()
 	w.results = append(w.results, r)
 	w.mu.Unlock()
@@ -127,16 +127,16 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-func target(n int, interval, timeout time.Duration) roost.Target {
+func target(n int, interval, timeout time.Duration) core.Target {
 	name := fmt.Sprintf("n%d", n)
-	return roost.Target{Pool: "p", Node: roost.NodeID(name), Addr: name + ":80",
-		Settings: roost.HealthSettings{Kind: roost.HealthHTTP, Path: "/", Interval: interval, Timeout: timeout}}
+	return core.Target{Pool: "p", Node: core.NodeID(name), Addr: name + ":80",
+		Settings: core.HealthSettings{Kind: core.HealthHTTP, Path: "/", Interval: interval, Timeout: timeout}}
 }
 
 func TestFirstProbesComeSoonAndLaterOnesAtTheIntervalWithJitter(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		start := time.Now()
-		var targets []roost.Target
+		var targets []core.Target
 		for i := range 100 {
 			targets = append(targets, target(i, 10*time.Second, time.Second))
 		}
@@ -170,7 +170,7 @@ func TestFirstProbesComeSoonAndLaterOnesAtTheIntervalWithJitter(t *testing.T) {
 func TestSlowProbesOfANodeNeverOverlap(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		w.hang["n0:80"] = true
-		p.Set([]roost.Target{target(0, time.Second, 3*time.Second)})
+		p.Set([]core.Target{target(0, time.Second, 3*time.Second)})
 		pass(time.Minute)
 		if n := len(w.results); n != 19 {
 			t.Errorf("%d results in a minute, want 19: one in 3 s", n)
@@ -181,7 +181,7 @@ func TestSlowProbesOfANodeNeverOverlap(t *testing.T) {
 
 func TestConcurrentProbesAreLimitedWithoutStarvation(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
-		var targets []roost.Target
+		var targets []core.Target
 		for i := range 3 * maxProbes {
 			targets = append(targets, target(i, time.Second, time.Second))
 			w.hang[targets[i].Addr] = true
@@ -201,7 +201,7 @@ func TestUnchangedTargetsKeepTheirSchedule(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		start := time.Now()
 		for i := range 100 { // targets come and change beside n0, faster than it is probed
-			p.Set([]roost.Target{target(0, 10*time.Second, time.Second), target(1, time.Duration(i+1)*time.Second, time.Second)})
+			p.Set([]core.Target{target(0, 10*time.Second, time.Second), target(1, time.Duration(i+1)*time.Second, time.Second)})
 			pass(time.Second)
 		}
 		at := w.probes("n0:80", start)
@@ -219,7 +219,7 @@ func TestUnchangedTargetsKeepTheirSchedule(t *testing.T) {
 func TestResultOfRemovedTargetIsDropped(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		w.hang["n0:80"] = true
-		p.Set([]roost.Target{target(0, time.Second, 10*time.Second)})
+		p.Set([]core.Target{target(0, time.Second, 10*time.Second)})
 		pass(time.Second) // the first probe hangs
 		p.Set(nil)
 		pass(time.Minute)
@@ -233,7 +233,7 @@ func TestAReplacedTargetWaitsForTheEndOfItsLastProbe(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		w.deaf = 2 * time.Second
 		for i := range 50 {
-			p.Set([]roost.Target{target(0, time.Duration(i+1)*time.Second, 10*time.Second)})
+			p.Set([]core.Target{target(0, time.Duration(i+1)*time.Second, 10*time.Second)})
 			pass(600 * time.Millisecond)
 		}
 		pass(10 * time.Second)
@@ -246,8 +246,8 @@ func TestAReplacedTargetWaitsForTheEndOfItsLastProbe(t *testing.T) {
 func TestTargetsWithoutProbesAreLeftAlone(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		passive := target(0, time.Second, time.Second)
-		passive.Settings.Kind = roost.HealthNone
-		p.Set([]roost.Target{passive})
+		passive.Settings.Kind = core.HealthNone
+		p.Set([]core.Target{passive})
 		pass(time.Minute)
 		if len(w.started) != 0 {
 			t.Errorf("probed: %v", w.started)
@@ -258,7 +258,7 @@ func TestTargetsWithoutProbesAreLeftAlone(t *testing.T) {
 func TestAnUrgedNodeIsProbedAtOnceAndInABurst(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		p.Urge("p", "n0") // unknown: nothing
-		p.Set([]roost.Target{target(0, 10*time.Second, time.Second), target(1, 10*time.Second, time.Second)})
+		p.Set([]core.Target{target(0, 10*time.Second, time.Second), target(1, 10*time.Second, time.Second)})
 		pass(5 * time.Second)
 		start := time.Now()
 		for range 30 { // urged on and on for three seconds, as by requests that fail
@@ -288,7 +288,7 @@ func TestAnUrgedNodeIsProbedAtOnceAndInABurst(t *testing.T) {
 func TestLocalResourceShortageProducesNoResult(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		w.fail = &net.OpError{Op: "dial", Err: syscall.EMFILE}
-		p.Set([]roost.Target{target(0, time.Second, time.Second)})
+		p.Set([]core.Target{target(0, time.Second, time.Second)})
 		pass(time.Minute)
 		if len(w.results) != 0 || len(w.started["n0:80"]) < 50 {
 			t.Errorf("%d probes, results %+v", len(w.started["n0:80"]), w.results)
@@ -303,7 +303,7 @@ func TestLocalResourceShortageProducesNoResult(t *testing.T) {
 
 func TestATargetWithoutAnIntervalIsNotProbedInALoop(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
-		p.Set([]roost.Target{target(0, 0, time.Second)})
+		p.Set([]core.Target{target(0, 0, time.Second)})
 		pass(time.Second)
 		if n := len(w.started["n0:80"]); n < 80 || n > 120 {
 			t.Errorf("%d probes in a second, want about 100", n)
@@ -316,7 +316,7 @@ func TestTargetsMayBeSetBeforeRun(t *testing.T) {
 		w := newWorld()
 		p := New(Options{Report: w.report})
 		p.dial = w.dial
-		p.Set([]roost.Target{target(0, time.Second, time.Second)})
+		p.Set([]core.Target{target(0, time.Second, time.Second)})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := p.Run(ctx); err != nil || len(w.started["n0:80"]) < 50 {

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // readOwnHeader reads a PROXY header of version 1, and reports whether it names the addresses of the connection.
@@ -34,7 +34,7 @@ func TestProbeSendsItsOwnPROXYHeader(t *testing.T) {
 				io.WriteString(c, "HTTP/1.1 204 No Content\r\n\r\n")
 			}
 		})
-		for _, kind := range []roost.HealthKind{roost.HealthHTTP, roost.HealthTCP} {
+		for _, kind := range []core.HealthKind{core.HealthHTTP, core.HealthTCP} {
 			tg := httpTarget(addr)
 			tg.Settings.Kind, tg.Settings.SendProxy = kind, version
 			want(t, reason(t, tg), "well")

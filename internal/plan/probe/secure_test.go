@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 )
 
@@ -39,13 +39,13 @@ func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 	mutual.ClientAuth, mutual.ClientCAs = tls.RequireAndVerifyClientCert, ca.Pool()
 	clear := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(clear.Close)
-	trusts := roost.NodeTLS{CA: ca.PEM, ID: roost.Digest{1}}
-	named := roost.NodeTLS{CA: ca.PEM, ServerName: "app.internal", ID: roost.Digest{2}}
-	shows := roost.NodeTLS{CA: ca.PEM, Cert: good.PEM, Key: roost.Secret(good.KeyPEM), ID: roost.Digest{3}}
-	broken := roost.NodeTLS{CA: []byte("x"), ID: roost.Digest{4}}
+	trusts := core.NodeTLS{CA: ca.PEM, ID: core.Digest{1}}
+	named := core.NodeTLS{CA: ca.PEM, ServerName: "app.internal", ID: core.Digest{2}}
+	shows := core.NodeTLS{CA: ca.PEM, Cert: good.PEM, Key: core.Secret(good.KeyPEM), ID: core.Digest{3}}
+	broken := core.NodeTLS{CA: []byte("x"), ID: core.Digest{4}}
 	for _, c := range []struct {
 		name, addr string
-		tls        *roost.NodeTLS
+		tls        *core.NodeTLS
 		tcp, http  string // what the two kinds of probe find; "": well
 	}{
 		{"good", secureNode(t, show(good)), &trusts, "", ""},
@@ -59,7 +59,7 @@ func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 		{"gets one", secureNode(t, mutual), &shows, "", ""},
 		{"cannot be trusted", secureNode(t, show(good)), &broken, "read CA certificates", "read CA certificates"},
 	} {
-		for kind, want := range map[roost.HealthKind]string{roost.HealthTCP: c.tcp, roost.HealthHTTP: c.http} {
+		for kind, want := range map[core.HealthKind]string{core.HealthTCP: c.tcp, core.HealthHTTP: c.http} {
 			tg := httpTarget(c.addr)
 			tg.Settings.Kind, tg.Settings.TLS = kind, c.tls
 			if c.name == "says nothing" {

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestNetworkTimeoutCountsAsNoAnswer(t *testing.T) {
-	target := &roost.Target{Settings: roost.HealthSettings{Timeout: time.Second}}
+	target := &core.Target{Settings: core.HealthSettings{Timeout: time.Second}}
 	for _, c := range []struct {
 		err  error
 		want bool

@@ -1,7 +1,7 @@
 // Package replica replicates operator edits among balancers that share no store. Each balancer
 // holds all edits, accepts changes, and merges its edits with those of any peer that it can reach.
 //
-// Of two changes to the same edit, the later one wins ([roost.Stamp]: wall clock, counter, member).
+// Of two changes to the same edit, the later one wins ([core.Stamp]: wall clock, counter, member).
 // Changes to different edits are all kept. The result is the same on every balancer, regardless of
 // the order and number of merges.
 //
@@ -19,7 +19,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -44,32 +44,32 @@ const (
 // Mark returns next, the result of one change to prev, with new marks on the edits that differ.
 // prev may be nil. The marks carry self and now (Unix nanoseconds), and are later than all marks in
 // prev even if the clock was set back.
-func Mark(prev, next *roost.Edits, now int64, self roost.MemberID) (*roost.Edits, error) {
+func Mark(prev, next *core.Edits, now int64, self core.MemberID) (*core.Edits, error) {
 	if prev == nil {
-		prev = &roost.Edits{}
+		prev = &core.Edits{}
 	}
-	d, err := store.Diff(&roost.Edits{Pools: prev.Pools}, &roost.Edits{Rev: 1, Pools: next.Pools})
+	d, err := store.Diff(&core.Edits{Pools: prev.Pools}, &core.Edits{Rev: 1, Pools: next.Pools})
 	if err != nil {
 		return nil, fmt.Errorf("timestamp edits: %w", err)
 	}
 	s := nextStamp(prev, now, self)
 	marked := *next
 	marked.Met = prev.Met
-	marked.Marks = make(map[roost.EditKey]roost.Stamp, len(prev.Marks)+1)
+	marked.Marks = make(map[core.EditKey]core.Stamp, len(prev.Marks)+1)
 	maps.Copy(marked.Marks, prev.Marks)
 	for _, k := range d.Gone {
-		marked.Marks[roost.EditKey(k)] = s
+		marked.Marks[core.EditKey(k)] = s
 	}
 	for _, r := range d.New {
-		marked.Marks[roost.EditKey(r.Key)] = s
+		marked.Marks[core.EditKey(r.Key)] = s
 	}
 	return &marked, nil
 }
 
 // nextStamp returns a stamp later than all marks in e, using a hybrid logical clock (Kulkarni et
 // al., 2014).
-func nextStamp(e *roost.Edits, now int64, self roost.MemberID) roost.Stamp {
-	s := roost.Stamp{Wall: uint64(max(now, 0)), By: self}
+func nextStamp(e *core.Edits, now int64, self core.MemberID) core.Stamp {
+	s := core.Stamp{Wall: uint64(max(now, 0)), By: self}
 	for _, seen := range e.Marks {
 		if seen.Wall > s.Wall || seen.Wall == s.Wall && seen.Count >= s.Count {
 			s.Wall, s.Count = seen.Wall, seen.Count+1
@@ -81,10 +81,10 @@ func nextStamp(e *roost.Edits, now int64, self roost.MemberID) roost.Stamp {
 // Mend returns e with new marks in place of those that are more than [MaxAhead] ahead of the clock,
 // because peers would reject e until that time. Operators run it after correcting a clock. If it
 // runs on a machine whose clock is behind, the affected changes would lose conflicts.
-func Mend(e *roost.Edits, now int64, self roost.MemberID) *roost.Edits {
+func Mend(e *core.Edits, now int64, self core.MemberID) *core.Edits {
 	right := *e
 	right.Marks = maps.Clone(e.Marks)
-	maps.DeleteFunc(right.Marks, func(_ roost.EditKey, s roost.Stamp) bool { return tooFarAhead(s.Wall, now) })
+	maps.DeleteFunc(right.Marks, func(_ core.EditKey, s core.Stamp) bool { return tooFarAhead(s.Wall, now) })
 	if len(right.Marks) == len(e.Marks) && !tooFarAhead(e.Met, now) {
 		return e
 	}
@@ -106,7 +106,7 @@ func startOfDay(now int64) uint64 { return uint64(max(now, 0)) / uint64(day) * u
 // stampedEdit is one edit with the stamp of its last change. Unmarked edits, made before the
 // balancer had peers, have the zero stamp and lose to any change.
 type stampedEdit struct {
-	stamp roost.Stamp
+	stamp core.Stamp
 	value string // the record's value; empty for a tombstone
 }
 
@@ -117,19 +117,19 @@ func compare(a, b stampedEdit) int {
 }
 
 // byKey splits e into single edits, tombstones included.
-func byKey(e *roost.Edits) (map[roost.EditKey]stampedEdit, error) {
-	records, err := store.Encode(&roost.Edits{Pools: e.Pools})
+func byKey(e *core.Edits) (map[core.EditKey]stampedEdit, error) {
+	records, err := store.Encode(&core.Edits{Pools: e.Pools})
 	if err != nil {
 		return nil, err
 	}
-	all := make(map[roost.EditKey]stampedEdit, max(len(records), len(e.Marks)))
+	all := make(map[core.EditKey]stampedEdit, max(len(records), len(e.Marks)))
 	for k, s := range e.Marks {
-		if s != (roost.Stamp{}) {
+		if s != (core.Stamp{}) {
 			all[k] = stampedEdit{stamp: s}
 		}
 	}
 	for _, r := range records {
-		k := roost.EditKey(r.Key)
+		k := core.EditKey(r.Key)
 		all[k] = stampedEdit{all[k].stamp, r.Value}
 	}
 	return all, nil
@@ -139,7 +139,7 @@ func byKey(e *roost.Edits) (map[roost.EditKey]stampedEdit, error) {
 // result, including the revision. It returns mine itself if theirs adds nothing, except on the
 // first merge of a day, when Met advances. If anything changed, the result has a higher revision
 // than mine. theirs is rejected as a whole if any mark is too far ahead.
-func Merge(mine, theirs *roost.Edits, now int64) (*roost.Edits, error) {
+func Merge(mine, theirs *core.Edits, now int64) (*core.Edits, error) {
 	if err := checkClock(theirs, now); err != nil {
 		return nil, err
 	}
@@ -151,8 +151,8 @@ func Merge(mine, theirs *roost.Edits, now int64) (*roost.Edits, error) {
 	if err != nil {
 		return nil, fmt.Errorf("merge edits of another balancer: %w", err)
 	}
-	merged := map[roost.EditKey]stampedEdit{}
-	for _, side := range []map[roost.EditKey]stampedEdit{dropStale(a, mine.Met, theirs.Met), dropStale(b, theirs.Met, mine.Met)} {
+	merged := map[core.EditKey]stampedEdit{}
+	for _, side := range []map[core.EditKey]stampedEdit{dropStale(a, mine.Met, theirs.Met), dropStale(b, theirs.Met, mine.Met)} {
 		for k, e := range side {
 			if was, ok := merged[k]; !ok || compare(e, was) > 0 {
 				merged[k] = e
@@ -173,12 +173,12 @@ func Merge(mine, theirs *roost.Edits, now int64) (*roost.Edits, error) {
 // side may have expired their tombstones. The limit is a day less than TombstoneTTL, because clocks
 // differ. Edits changed after the side's last merge are kept, because the other side cannot have
 // seen them. A side that has never merged has only its own edits, and keeps them all.
-func dropStale(edits map[roost.EditKey]stampedEdit, met, othersMet uint64) map[roost.EditKey]stampedEdit {
+func dropStale(edits map[core.EditKey]stampedEdit, met, othersMet uint64) map[core.EditKey]stampedEdit {
 	if met == 0 || othersMet < met+uint64(TombstoneTTL-day) {
 		return edits
 	}
 	edits = maps.Clone(edits)
-	maps.DeleteFunc(edits, func(_ roost.EditKey, e stampedEdit) bool { return e.stamp.Wall < met+uint64(day) })
+	maps.DeleteFunc(edits, func(_ core.EditKey, e stampedEdit) bool { return e.stamp.Wall < met+uint64(day) })
 	return edits
 }
 
@@ -186,8 +186,8 @@ func dropStale(edits map[roost.EditKey]stampedEdit, met, othersMet uint64) map[r
 // measured against met, which is part of the edits and so equal on both balancers. With local
 // clocks, one balancer would drop a tombstone and get it back in every merge for as long as the
 // clocks differ.
-func dropTombstones(edits map[roost.EditKey]stampedEdit, met uint64) {
-	var gone []roost.EditKey
+func dropTombstones(edits map[core.EditKey]stampedEdit, met uint64) {
+	var gone []core.EditKey
 	for k, e := range edits {
 		switch {
 		case e.value != "":
@@ -200,7 +200,7 @@ func dropTombstones(edits map[roost.EditKey]stampedEdit, met uint64) {
 	if len(gone) <= MaxTombstones {
 		return
 	}
-	slices.SortFunc(gone, func(a, b roost.EditKey) int {
+	slices.SortFunc(gone, func(a, b core.EditKey) int {
 		return cmp.Or(edits[b].stamp.Compare(edits[a].stamp), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
 	})
 	for _, k := range gone[MaxTombstones:] {
@@ -220,13 +220,13 @@ func revision(mine, theirs uint64, asMine, asTheirs bool) uint64 {
 	return max(mine, theirs) + 1
 }
 
-func toEdits(edits map[roost.EditKey]stampedEdit, rev, met uint64) (*roost.Edits, error) {
-	records, marks := make([]store.Record, 0, len(edits)), make(map[roost.EditKey]roost.Stamp, len(edits))
+func toEdits(edits map[core.EditKey]stampedEdit, rev, met uint64) (*core.Edits, error) {
+	records, marks := make([]store.Record, 0, len(edits)), make(map[core.EditKey]core.Stamp, len(edits))
 	for k, e := range edits {
 		if e.value != "" {
 			records = append(records, store.Record{Key: store.Key(k), Value: e.value})
 		}
-		if e.stamp != (roost.Stamp{}) {
+		if e.stamp != (core.Stamp{}) {
 			marks[k] = e.stamp
 		}
 	}
@@ -241,8 +241,8 @@ func toEdits(edits map[roost.EditKey]stampedEdit, rev, met uint64) (*roost.Edits
 // checkClock returns an error if a change is marked too far in the future. The error names the
 // member that made the change.
 
-func checkClock(e *roost.Edits, now int64) error {
-	last := roost.Stamp{Wall: e.Met}
+func checkClock(e *core.Edits, now int64) error {
+	last := core.Stamp{Wall: e.Met}
 	for _, s := range e.Marks {
 		if s.Compare(last) > 0 {
 			last = s

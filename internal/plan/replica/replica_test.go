@@ -10,22 +10,22 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
 const noon = int64(20_000*day + 12*time.Hour)
 
 // changed is a random change of some edits, as intent.Apply makes them: one of a few, so that sides meet in them.
-func changed(rnd *rand.Rand, e *roost.Edits) *roost.Edits {
+func changed(rnd *rand.Rand, e *core.Edits) *core.Edits {
 	next := *e
 	next.Rev++
 	next.Pools = maps.Clone(e.Pools)
 	if next.Pools == nil {
-		next.Pools = map[roost.PoolID]roost.PoolEdits{}
+		next.Pools = map[core.PoolID]core.PoolEdits{}
 	}
-	pool := roost.PoolID([]string{"fn", "ws"}[rnd.IntN(2)])
-	p, id := next.Pools[pool], roost.NodeID(fmt.Sprint("n", rnd.IntN(3)))
+	pool := core.PoolID([]string{"fn", "ws"}[rnd.IntN(2)])
+	p, id := next.Pools[pool], core.NodeID(fmt.Sprint("n", rnd.IntN(3)))
 	switch rnd.IntN(6) {
 	case 0:
 		p.Homes = uint8(rnd.IntN(4))
@@ -33,7 +33,7 @@ func changed(rnd *rand.Rand, e *roost.Edits) *roost.Edits {
 		p.Weights = maps.Clone(p.Weights)
 		delete(p.Weights, id)
 	case 2:
-		weights := map[roost.NodeID]uint32{id: uint32(1 + rnd.IntN(9))}
+		weights := map[core.NodeID]uint32{id: uint32(1 + rnd.IntN(9))}
 		for id, w := range p.Weights {
 			if _, ok := weights[id]; !ok {
 				weights[id] = w
@@ -41,11 +41,11 @@ func changed(rnd *rand.Rand, e *roost.Edits) *roost.Edits {
 		}
 		p.Weights = weights
 	case 3:
-		p.Pins = []roost.PinIntent{{Key: string(id), Homes: uint8(1 + rnd.IntN(3))}}
+		p.Pins = []core.PinIntent{{Key: string(id), Homes: uint8(1 + rnd.IntN(3))}}
 	case 4:
 		p.Nodes = nil
 	case 5:
-		p.Nodes = []roost.Node{{ID: id, Addr: fmt.Sprint("n:", 1+rnd.IntN(3)), Weight: 1000}}
+		p.Nodes = []core.Node{{ID: id, Addr: fmt.Sprint("n:", 1+rnd.IntN(3)), Weight: 1000}}
 		if id != "n0" {
 			p.Nodes[0].Ports, p.Nodes[0].Public = map[string]uint16{"mqtt": uint16(next.Rev), "web": 80}, "n.example.com"
 		}
@@ -54,7 +54,7 @@ func changed(rnd *rand.Rand, e *roost.Edits) *roost.Edits {
 	return &next
 }
 
-func mark(t testing.TB, prev, next *roost.Edits, now int64, self roost.MemberID) *roost.Edits {
+func mark(t testing.TB, prev, next *core.Edits, now int64, self core.MemberID) *core.Edits {
 	t.Helper()
 	e, err := Mark(prev, next, now, self)
 	if err != nil {
@@ -63,7 +63,7 @@ func mark(t testing.TB, prev, next *roost.Edits, now int64, self roost.MemberID)
 	return e
 }
 
-func merge(t testing.TB, mine, theirs *roost.Edits, now int64) *roost.Edits {
+func merge(t testing.TB, mine, theirs *core.Edits, now int64) *core.Edits {
 	t.Helper()
 	e, err := Merge(mine, theirs, now)
 	if err != nil {
@@ -72,7 +72,7 @@ func merge(t testing.TB, mine, theirs *roost.Edits, now int64) *roost.Edits {
 	return e
 }
 
-func all(t testing.TB, e *roost.Edits) map[roost.EditKey]stampedEdit {
+func all(t testing.TB, e *core.Edits) map[core.EditKey]stampedEdit {
 	t.Helper()
 	m, err := byKey(e)
 	if err != nil {
@@ -86,11 +86,11 @@ func all(t testing.TB, e *roost.Edits) map[roost.EditKey]stampedEdit {
 func TestBalancersEndWithTheLastChangeToEachEdit(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		members, clocks := make([]*roost.Edits, 2+rnd.IntN(4)), make([]int64, 6)
+		members, clocks := make([]*core.Edits, 2+rnd.IntN(4)), make([]int64, 6)
 		for i := range members {
-			members[i] = &roost.Edits{}
+			members[i] = &core.Edits{}
 		}
-		last := map[roost.EditKey]stampedEdit{}
+		last := map[core.EditKey]stampedEdit{}
 		now := noon
 		for range 60 {
 			now += rnd.Int64N(int64(time.Minute))
@@ -99,7 +99,7 @@ func TestBalancersEndWithTheLastChangeToEachEdit(t *testing.T) {
 			case rnd.IntN(20) == 0:
 				clocks[i] = rnd.Int64N(int64(MaxAhead)) - int64(MaxAhead)/2
 			case rnd.IntN(2) == 0:
-				next := mark(t, mine, changed(rnd, mine), now+clocks[i], roost.MemberID(fmt.Sprint("lb", i)))
+				next := mark(t, mine, changed(rnd, mine), now+clocks[i], core.MemberID(fmt.Sprint("lb", i)))
 				was := all(t, mine)
 				for k, e := range all(t, next) {
 					if e == was[k] {
@@ -144,7 +144,7 @@ func TestBalancersEndWithTheLastChangeToEachEdit(t *testing.T) {
 	}
 }
 
-func digest(t testing.TB, e *roost.Edits) roost.Digest {
+func digest(t testing.TB, e *core.Edits) core.Digest {
 	t.Helper()
 	d, err := Digest(e)
 	if err != nil {
@@ -156,15 +156,15 @@ func digest(t testing.TB, e *roost.Edits) roost.Digest {
 func TestMergingIsCommutativeAssociativeAndIdempotent(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		var s [3]*roost.Edits
-		common := mark(t, nil, changed(rnd, &roost.Edits{}), noon, "lb")
+		var s [3]*core.Edits
+		common := mark(t, nil, changed(rnd, &core.Edits{}), noon, "lb")
 		for i := range s {
 			s[i] = common
 			for range rnd.IntN(8) {
-				s[i] = mark(t, s[i], changed(rnd, s[i]), noon+int64(rnd.IntN(5)), roost.MemberID(fmt.Sprint("lb", i)))
+				s[i] = mark(t, s[i], changed(rnd, s[i]), noon+int64(rnd.IntN(5)), core.MemberID(fmt.Sprint("lb", i)))
 			}
 			if rnd.IntN(4) == 0 { // from before there were others
-				s[i] = &roost.Edits{Rev: s[i].Rev, Pools: s[i].Pools}
+				s[i] = &core.Edits{Rev: s[i].Rev, Pools: s[i].Pools}
 			}
 		}
 		a, b, c := s[0], s[1], s[2]
@@ -175,7 +175,7 @@ func TestMergingIsCommutativeAssociativeAndIdempotent(t *testing.T) {
 		if x, y := all(t, merge(t, ab, c, noon)), all(t, merge(t, a, merge(t, b, c, noon), noon)); !maps.Equal(x, y) {
 			t.Fatalf("ab and c give\n%v, a and bc\n%v", x, y)
 		}
-		if merge(t, ab, ab, noon) != ab || merge(t, ab, &roost.Edits{}, noon) != ab {
+		if merge(t, ab, ab, noon) != ab || merge(t, ab, &core.Edits{}, noon) != ab {
 			t.Fatal("what adds nothing changes something")
 		}
 		if abb := merge(t, ab, b, noon); !maps.Equal(all(t, abb), all(t, ab)) {
@@ -184,36 +184,36 @@ func TestMergingIsCommutativeAssociativeAndIdempotent(t *testing.T) {
 	}
 }
 
-func weight(prev *roost.Edits, id roost.NodeID, w uint32) *roost.Edits {
-	p := roost.PoolEdits{Weights: maps.Clone(prev.Pools["fn"].Weights)}
+func weight(prev *core.Edits, id core.NodeID, w uint32) *core.Edits {
+	p := core.PoolEdits{Weights: maps.Clone(prev.Pools["fn"].Weights)}
 	if p.Weights == nil {
-		p.Weights = map[roost.NodeID]uint32{}
+		p.Weights = map[core.NodeID]uint32{}
 	}
 	p.Weights[id] = w
 	if w == 0 {
 		delete(p.Weights, id)
 	}
 	next := *prev
-	next.Rev, next.Pools = prev.Rev+1, map[roost.PoolID]roost.PoolEdits{"fn": p}
+	next.Rev, next.Pools = prev.Rev+1, map[core.PoolID]core.PoolEdits{"fn": p}
 	return &next
 }
 
-func weights(e *roost.Edits) map[roost.NodeID]uint32 { return e.Pools["fn"].Weights }
+func weights(e *core.Edits) map[core.NodeID]uint32 { return e.Pools["fn"].Weights }
 
 func TestLongAbsentBalancerDoesNotResurrectEdits(t *testing.T) {
 	for _, away := range []time.Duration{20 * day, 29 * day, 31 * day, 400 * day} {
-		first := mark(t, nil, weight(&roost.Edits{}, "old", 5), noon, "lb1")
-		lb1 := merge(t, first, &roost.Edits{}, noon)
+		first := mark(t, nil, weight(&core.Edits{}, "old", 5), noon, "lb1")
+		lb1 := merge(t, first, &core.Edits{}, noon)
 		lb2, lb3 := lb1, lb1
 		lb1 = mark(t, lb1, weight(lb1, "old", 0), noon+1e9, "lb1")
 		lb3 = mark(t, lb3, weight(lb3, "own", 7), noon+int64(day), "lb3") // nobody hears of it
 
 		now := noon + int64(away)
 		lb1 = merge(t, lb1, lb2, now)
-		if _, remembered := lb1.Marks[roost.EditKey{Kind: "weight", Pool: "fn", Name: "old"}]; remembered != (away <= TombstoneTTL) {
+		if _, remembered := lb1.Marks[core.EditKey{Kind: "weight", Pool: "fn", Name: "old"}]; remembered != (away <= TombstoneTTL) {
 			t.Errorf("after %v: remembered %v", away, remembered)
 		}
-		want := map[roost.NodeID]uint32{"own": 7}
+		want := map[core.NodeID]uint32{"own": 7}
 		if got := merge(t, lb3, lb1, now); !maps.Equal(weights(got), want) {
 			t.Errorf("after %v who was away has %v", away, weights(got))
 		}
@@ -225,14 +225,14 @@ func TestLongAbsentBalancerDoesNotResurrectEdits(t *testing.T) {
 
 // What was taken back is forgotten while the clocks of two balancers differ, and each goes on to take what the other has.
 func TestTombstonesExpireConsistentlyDespiteClockSkew(t *testing.T) {
-	first := mark(t, nil, weight(&roost.Edits{}, "old", 5), noon, "lb1")
+	first := mark(t, nil, weight(&core.Edits{}, "old", 5), noon, "lb1")
 	first = mark(t, first, weight(first, "old", 0), noon+1, "lb1")
 	for _, apart := range []time.Duration{time.Millisecond, 100 * time.Millisecond, MaxAhead} {
 		for _, end := range []int64{noon + int64(TombstoneTTL), int64(startOfDay(noon)) + int64(TombstoneTTL+day)} { // by the clock, and by the day
 			for _, mine := range []int64{0, int64(apart)} { // whose clock is ahead
 				theirs := int64(apart) - mine
 				at := end - int64(apart)/2 // for one it is past the end, for the other before it
-				a := merge(t, first, &roost.Edits{}, at+mine-int64(day))
+				a := merge(t, first, &core.Edits{}, at+mine-int64(day))
 				b := mark(t, a, weight(a, "new", 7), at+theirs, "lb2")
 				merges := 0
 				for digest(t, a) != digest(t, b) {
@@ -244,7 +244,7 @@ func TestTombstonesExpireConsistentlyDespiteClockSkew(t *testing.T) {
 				if merge(t, a, b, at+mine) != a || merge(t, b, a, at+theirs) != b {
 					t.Errorf("clocks %v apart: what is the same is merged again", apart)
 				}
-				if w := weights(a); !maps.Equal(w, map[roost.NodeID]uint32{"new": 7}) {
+				if w := weights(a); !maps.Equal(w, map[core.NodeID]uint32{"new": 7}) {
 					t.Errorf("clocks %v apart: they end with %v", apart, w)
 				}
 			}
@@ -254,29 +254,29 @@ func TestTombstonesExpireConsistentlyDespiteClockSkew(t *testing.T) {
 
 // One balancer has had edits for long when others merge it.
 func TestEditsFromBeforeClusteringReachPeers(t *testing.T) {
-	alone := &roost.Edits{Rev: 9, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{"a": 1, "b": 2}}}}
-	other := mark(t, nil, weight(&roost.Edits{}, "b", 3), noon, "lb2")
-	for _, got := range []*roost.Edits{merge(t, alone, other, noon), merge(t, other, alone, noon)} {
-		if want := map[roost.NodeID]uint32{"a": 1, "b": 3}; !maps.Equal(weights(got), want) || got.Rev != 10 {
+	alone := &core.Edits{Rev: 9, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{"a": 1, "b": 2}}}}
+	other := mark(t, nil, weight(&core.Edits{}, "b", 3), noon, "lb2")
+	for _, got := range []*core.Edits{merge(t, alone, other, noon), merge(t, other, alone, noon)} {
+		if want := map[core.NodeID]uint32{"a": 1, "b": 3}; !maps.Equal(weights(got), want) || got.Rev != 10 {
 			t.Errorf("%+v", got)
 		}
 	}
 }
 
 func TestExcessTombstonesAreDroppedOldestFirst(t *testing.T) {
-	e := &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: startOfDay(noon)}
-	key := func(i int) roost.EditKey { return roost.EditKey{Kind: "weight", Pool: "p", Name: fmt.Sprint(i)} }
+	e := &core.Edits{Marks: map[core.EditKey]core.Stamp{}, Met: startOfDay(noon)}
+	key := func(i int) core.EditKey { return core.EditKey{Kind: "weight", Pool: "p", Name: fmt.Sprint(i)} }
 	for i := range MaxTombstones + 2 {
-		e.Marks[key(i)] = roost.Stamp{Wall: uint64(noon) + uint64(i)}
+		e.Marks[key(i)] = core.Stamp{Wall: uint64(noon) + uint64(i)}
 	}
-	got := merge(t, &roost.Edits{}, e, noon)
+	got := merge(t, &core.Edits{}, e, noon)
 	if _, ok := got.Marks[key(1)]; ok || len(got.Marks) != MaxTombstones {
 		t.Errorf("%d are remembered, the second: %v", len(got.Marks), ok)
 	}
 }
 
 func TestAClockThatIsAheadIsNotFollowed(t *testing.T) {
-	mine := mark(t, nil, weight(&roost.Edits{}, "a", 1), noon, "lb1")
+	mine := mark(t, nil, weight(&core.Edits{}, "a", 1), noon, "lb1")
 	near := mark(t, mine, weight(mine, "a", 2), noon+int64(MaxAhead), "lb2")
 	if got := merge(t, mine, near, noon); weights(got)["a"] != 2 {
 		t.Errorf("%+v", got)
@@ -285,7 +285,7 @@ func TestAClockThatIsAheadIsNotFollowed(t *testing.T) {
 	if _, err := Merge(mine, far, noon); err == nil || !strings.Contains(err.Error(), `"lb2", which is more than 5m0s ahead`) {
 		t.Errorf("%v", err)
 	}
-	if _, err := Merge(mine, &roost.Edits{Met: uint64(noon) + uint64(day)}, noon); err == nil {
+	if _, err := Merge(mine, &core.Edits{Met: uint64(noon) + uint64(day)}, noon); err == nil {
 		t.Error("who says that it met others tomorrow is believed")
 	}
 	// Its clock is set right: its changes go on to be the latest, and reach others when it is asked to mend them.
@@ -302,9 +302,9 @@ func TestAClockThatIsAheadIsNotFollowed(t *testing.T) {
 func TestStoresKeepEditTimestamps(t *testing.T) {
 	s := store.NewMemory()
 	defer s.Close()
-	one := mark(t, nil, weight(&roost.Edits{}, "a", 1), noon, "lb1")
-	two := merge(t, mark(t, one, weight(one, "a", 0), noon, "lb1"), &roost.Edits{}, noon)
-	for _, step := range [][2]*roost.Edits{{nil, one}, {one, two}} {
+	one := mark(t, nil, weight(&core.Edits{}, "a", 1), noon, "lb1")
+	two := merge(t, mark(t, one, weight(one, "a", 0), noon, "lb1"), &core.Edits{}, noon)
+	for _, step := range [][2]*core.Edits{{nil, one}, {one, two}} {
 		if err := s.Save(t.Context(), step[0], step[1]); err != nil {
 			t.Fatal(err)
 		}
@@ -317,7 +317,7 @@ func TestStoresKeepEditTimestamps(t *testing.T) {
 
 func TestEditsEncodingRoundTrip(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 3))
-	e := &roost.Edits{}
+	e := &core.Edits{}
 	for i := range 100 {
 		e = mark(t, e, changed(rnd, e), noon+int64(i), "lb1")
 	}
@@ -370,7 +370,7 @@ func TestInvalidEditsAreRejectedAsAWhole(t *testing.T) {
 // Whatever is taken can be merged, saved and sent on.
 func FuzzRead(f *testing.F) {
 	rnd := rand.New(rand.NewPCG(1, 4))
-	mine := &roost.Edits{}
+	mine := &core.Edits{}
 	for i := range 20 {
 		mine = mark(f, mine, changed(rnd, mine), noon+int64(i), "lb1")
 	}
@@ -410,9 +410,9 @@ func FuzzRead(f *testing.F) {
 }
 
 func BenchmarkEdits(b *testing.B) {
-	e := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{}}}}
+	e := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{}}}}
 	for i := range 1000 {
-		e.Pools["fn"].Weights[roost.NodeID(fmt.Sprintf("10.0.%d.%d:8080", i/256, i%256))] = 500
+		e.Pools["fn"].Weights[core.NodeID(fmt.Sprintf("10.0.%d.%d:8080", i/256, i%256))] = 500
 	}
 	e = mark(b, nil, e, noon, "lb1")
 	theirs := mark(b, e, weight(e, "more", 5), noon, "lb2")

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"io"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -31,14 +31,14 @@ const (
 // Digest returns a hash of the edits, marks and revision. Balancers with different digests exchange
 // their complete edits. It costs as much as Encode without compression, but edits are immutable, so
 // it is needed only once for each value.
-func Digest(e *roost.Edits) (roost.Digest, error) {
+func Digest(e *core.Edits) (core.Digest, error) {
 	b, err := encodePlain(e)
 	return sha256.Sum256(b), err
 }
 
 // Encode serializes edits for another balancer. It fails if they exceed the size that [Decode]
 // accepts.
-func Encode(e *roost.Edits) ([]byte, error) {
+func Encode(e *core.Edits) ([]byte, error) {
 	b, err := encodePlain(e)
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func Encode(e *roost.Edits) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-func encodePlain(e *roost.Edits) ([]byte, error) {
+func encodePlain(e *core.Edits) ([]byte, error) {
 	records, err := store.Encode(e)
 	if err != nil {
 		return nil, fmt.Errorf("encode edits: %w", err)
@@ -75,7 +75,7 @@ func encodePlain(e *roost.Edits) ([]byte, error) {
 // without that record would treat it as never having existed. Well-formed but unusable edits, such
 // as a node without an address, are kept, as on every other balancer; intent.Merge skips them with
 // a note.
-func Decode(b []byte) (*roost.Edits, error) {
+func Decode(b []byte) (*core.Edits, error) {
 	deflated, ok := bytes.CutPrefix(b, []byte(magic))
 	if !ok {
 		return nil, errors.New("decode edits: unknown format or newer version")
@@ -98,7 +98,7 @@ func Decode(b []byte) (*roost.Edits, error) {
 }
 
 // decodePlain reads what encodePlain wrote.
-func decodePlain(b []byte) (*roost.Edits, error) {
+func decodePlain(b []byte) (*core.Edits, error) {
 	rev, n := binary.Uvarint(b)
 	if n <= 0 || rev > maxRev {
 		return nil, errors.New("invalid version")
@@ -113,7 +113,7 @@ func decodePlain(b []byte) (*roost.Edits, error) {
 			}
 			texts[i], b = string(b[n:n+int(size)]), b[n+int(size):]
 		}
-		records = append(records, store.Record{Key: store.Key{Kind: texts[0], Pool: roost.PoolID(texts[1]), Name: texts[2]}, Value: texts[3]})
+		records = append(records, store.Record{Key: store.Key{Kind: texts[0], Pool: core.PoolID(texts[1]), Name: texts[2]}, Value: texts[3]})
 	}
 	e, err := store.Decode("peer's edits", rev, records)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"sync"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
@@ -22,22 +22,22 @@ const maxPrevious = 4
 // cache.
 type Cache struct {
 	mu       sync.Mutex // guards the fields below
-	inForce  *roost.Manifest
-	previous []*roost.Manifest // oldest first
-	proposed *roost.Manifest   // the latest proposal; the previous one may still be Put
-	tables   map[roost.Digest]*Table
+	inForce  *core.Manifest
+	previous []*core.Manifest // oldest first
+	proposed *core.Manifest   // the latest proposal; the previous one may still be Put
+	tables   map[core.Digest]*Table
 	changed  chan struct{} // closed by the next Put; nil if there are no waiters
 }
 
 // Table is a table with a lazily computed, cached encoding. Encoding a table takes longer than
 // sending it.
 type Table struct {
-	*roost.Table
+	*core.Table
 	Encode func() []byte
 }
 
 // Propose adds a manifest and tables that may take effect soon.
-func (c *Cache) Propose(m *roost.Manifest, tables []*roost.Table) {
+func (c *Cache) Propose(m *core.Manifest, tables []*core.Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.proposed = m
@@ -45,9 +45,9 @@ func (c *Cache) Propose(m *roost.Manifest, tables []*roost.Table) {
 }
 
 // add caches the tables that are not cached yet. Called with mu held.
-func (c *Cache) add(tables []*roost.Table) {
+func (c *Cache) add(tables []*core.Table) {
 	if c.tables == nil {
-		c.tables = map[roost.Digest]*Table{}
+		c.tables = map[core.Digest]*Table{}
 	}
 	for _, t := range tables {
 		if c.tables[t.Digest] == nil {
@@ -59,14 +59,14 @@ func (c *Cache) add(tables []*roost.Table) {
 // workspaces holds idle buffers for encoding, each of about 1 MB.
 var workspaces = sync.Pool{New: func() any { return new(place.Workspace) }}
 
-func encode(t *roost.Table) []byte {
+func encode(t *core.Table) []byte {
 	ws := workspaces.Get().(*place.Workspace)
 	defer workspaces.Put(ws)
 	return ws.Encode(t)
 }
 
 // Put sets the manifest in effect. tables holds the tables that were not in the previous manifest.
-func (c *Cache) Put(m *roost.Manifest, tables []*roost.Table) {
+func (c *Cache) Put(m *core.Manifest, tables []*core.Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.add(tables)
@@ -83,17 +83,17 @@ func (c *Cache) Put(m *roost.Manifest, tables []*roost.Table) {
 	if c.proposed != nil {
 		needed = append(needed, c.proposed)
 	}
-	used := map[roost.Digest]bool{}
+	used := map[core.Digest]bool{}
 	for _, m := range needed {
 		for _, d := range m.Tables {
 			used[d] = true
 		}
 	}
-	maps.DeleteFunc(c.tables, func(d roost.Digest, _ *Table) bool { return !used[d] })
+	maps.DeleteFunc(c.tables, func(d core.Digest, _ *Table) bool { return !used[d] })
 }
 
 // InForce returns the manifest in effect, or nil before the first Put.
-func (c *Cache) InForce() *roost.Manifest {
+func (c *Cache) InForce() *core.Manifest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.inForce
@@ -109,18 +109,18 @@ func (c *Cache) Changed() <-chan struct{} {
 	return c.changed
 }
 
-func (c *Cache) Has(d roost.Digest) bool { return c.Get(d) != nil }
+func (c *Cache) Has(d core.Digest) bool { return c.Get(d) != nil }
 
 // Get returns the table with digest d, or nil if it is not cached.
-func (c *Cache) Get(d roost.Digest) *Table {
+func (c *Cache) Get(d core.Digest) *Table {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.tables[d]
 }
 
 // Missing returns the encodings of those tables of m for which has returns false.
-func (c *Cache) Missing(m *roost.Manifest, has func(roost.Digest) bool) map[roost.Digest][]byte {
-	missing := map[roost.Digest][]byte{}
+func (c *Cache) Missing(m *core.Manifest, has func(core.Digest) bool) map[core.Digest][]byte {
+	missing := map[core.Digest][]byte{}
 	for _, d := range m.Tables {
 		if t := c.Get(d); t != nil && !has(d) {
 			missing[d] = t.Encode()

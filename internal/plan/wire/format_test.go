@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 )
 
@@ -31,7 +31,7 @@ func TestMessageFormatMatchesReleasedVersion(t *testing.T) {
 		{"sights", &[]control.NodeReport{}},
 		{"services", &control.Announcements{}}, // the first release ignores this one, and the next two
 		{"groups", &control.Groups{}},
-		{"memory", &[]roost.MemoryReport{}},
+		{"memory", &[]core.MemoryReport{}},
 		{"history", &control.Histories{}}, // its Pools are also the file groups in the state directory
 		{"question", &Question{}},
 		{"listings", &[]control.SavedPeer{}}, // a file of that name in the state directory
@@ -95,8 +95,8 @@ func fill(t *testing.T, v reflect.Value, name string) {
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case reflect.Struct:
-		if v.Type() == reflect.TypeFor[roost.Stamp]() {
-			v.Set(reflect.ValueOf(roost.Stamp{Wall: uint64(n), Count: 1, By: "lb"}))
+		if v.Type() == reflect.TypeFor[core.Stamp]() {
+			v.Set(reflect.ValueOf(core.Stamp{Wall: uint64(n), Count: 1, By: "lb"}))
 			return
 		}
 		for i := range v.NumField() {

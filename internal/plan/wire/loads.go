@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"math"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/loads"
 )
 
@@ -23,7 +23,7 @@ var errShortLoads = errors.New("decode load report: truncated")
 // partHeader begins each part. The loads follow, one byte each, and then the tags, four bytes each.
 type partHeader struct {
 	Roster  uint64
-	First   roost.NodeRef
+	First   core.NodeRef
 	Nodes   uint16
 	Tags    uint8
 	Largest float32 // a byte b encodes Largest * (b/255)², for finer resolution at small loads

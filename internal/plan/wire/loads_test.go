@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"roost/internal/format/keyload"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/loads"
 )
 

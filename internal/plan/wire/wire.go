@@ -15,8 +15,8 @@ import (
 	"errors"
 	"fmt"
 
-	"roost"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -42,7 +42,7 @@ func Encode(message any) (topic string, body []byte) {
 		topic = listsTopic
 	case control.Announcements:
 		topic = servicesTopic
-	case []roost.MemoryReport:
+	case []core.MemoryReport:
 		topic = memoryTopic
 	case control.Groups:
 		topic = groupsTopic
@@ -71,7 +71,7 @@ func Decode(topic string, body []byte) (message any, err error) {
 	case servicesTopic:
 		message, err = unmarshal[control.Announcements](body)
 	case memoryTopic:
-		message, err = unmarshal[[]roost.MemoryReport](body)
+		message, err = unmarshal[[]core.MemoryReport](body)
 	case groupsTopic:
 		message, err = unmarshal[control.Groups](body)
 	case historyTopic:
@@ -95,13 +95,13 @@ func unmarshal[T any](body []byte) (T, error) {
 
 // Question is a request to one balancer. Exactly one field should be set.
 type Question struct {
-	Tables *Tables        `json:"Tables,omitempty"` // get its current manifest and tables, as an Answer
-	Edits  bool           `json:"Edits,omitempty"`  // get its edits, encoded by package replica
-	Keys   bool           `json:"Keys,omitempty"`   // get its gossip key fingerprints as JSON, encryption key first
-	Forget roost.MemberID `json:"Forget,omitempty"` // remove a voter permanently; the response is empty
+	Tables *Tables       `json:"Tables,omitempty"` // get its current manifest and tables, as an Answer
+	Edits  bool          `json:"Edits,omitempty"`  // get its edits, encoded by package replica
+	Keys   bool          `json:"Keys,omitempty"`   // get its gossip key fingerprints as JSON, encryption key first
+	Forget core.MemberID `json:"Forget,omitempty"` // remove a voter permanently; the response is empty
 
 	// Announced gets the status of the requesting agent's services, as a JSON array of
-	// roost.AnnouncedStatus.
+	// core.AnnouncedStatus.
 	Announced bool `json:"Announced,omitempty"`
 	// Certificates is a sealed message of package renewal. So is the response.
 	Certificates []byte `json:"Certificates,omitempty"`
@@ -111,7 +111,7 @@ type Question struct {
 
 // Tables lists the tables that the requester already has.
 type Tables struct {
-	Have map[roost.PoolID]roost.Digest `json:"Have"`
+	Have map[core.PoolID]core.Digest `json:"Have"`
 }
 
 // Encode returns the question as bytes.
@@ -128,7 +128,7 @@ func DecodeQuestion(b []byte) (Question, error) { return unmarshal[Question](b) 
 
 // Answer is the response to a request for tables. It holds the manifest in effect on the responder.
 type Answer struct {
-	Manifest *roost.Manifest
+	Manifest *core.Manifest
 	Tables   []EncodedTable // the tables that the requester lacks, sorted by pool
 }
 

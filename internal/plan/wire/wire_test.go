@@ -4,18 +4,18 @@ import (
 	"reflect"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 )
 
 func TestMessageRoundTrip(t *testing.T) {
-	node := roost.Node{ID: "n", Addr: "10.0.0.1:80", Zone: "z", Weight: 500, Host: "lb", Sleeps: true, Sources: []roost.Source{{Kind: "file", From: "lb1", Rev: 3}},
-		Holds: []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: 1 << 63, Count: 2, By: "lb"}, Deadline: 5}}}
+	node := core.Node{ID: "n", Addr: "10.0.0.1:80", Zone: "z", Weight: 500, Host: "lb", Sleeps: true, Sources: []core.Source{{Kind: "file", From: "lb1", Rev: 3}},
+		Holds: []core.Hold{{Kind: core.Draining, Cause: "agent", Since: core.Stamp{Wall: 1 << 63, Count: 2, By: "lb"}, Deadline: 5}}}
 	for _, message := range []any{
-		control.State{Epoch: roost.Epoch{Era: 1, Term: 1 << 63, Seq: 3, Leader: roost.Incarnation{4}}, Store: roost.StoreID{5}, Edits: roost.Digest{6}, Config: "c"},
-		control.Lists{Pools: []control.PoolList{{ID: "fn", Intent: roost.Intent{Nodes: []roost.Node{node}, Pins: []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"n"}, Homes: 2}},
-			Policy: roost.Policy{Homes: 3, Owner: roost.Available, HoldFor: 7, WalkFloor: 4}}}},
-			Listings: []roost.Listing{{Source: roost.Source{Kind: "lb_nodes", From: "lb1"}, Pool: "fn", Nodes: []roost.Node{node}}}},
+		control.State{Epoch: core.Epoch{Era: 1, Term: 1 << 63, Seq: 3, Leader: core.Incarnation{4}}, Store: core.StoreID{5}, Edits: core.Digest{6}, Config: "c"},
+		control.Lists{Pools: []control.PoolList{{ID: "fn", Intent: core.Intent{Nodes: []core.Node{node}, Pins: []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"n"}, Homes: 2}},
+			Policy: core.Policy{Homes: 3, Owner: core.Available, HoldFor: 7, WalkFloor: 4}}}},
+			Listings: []core.Listing{{Source: core.Source{Kind: "lb_nodes", From: "lb1"}, Pool: "fn", Nodes: []core.Node{node}}}},
 		[]control.NodeReport{{Pool: "fn", Node: "n", Reach: control.Refused}},
 	} {
 		topic, body := Encode(message)
@@ -33,8 +33,8 @@ func TestMessageRoundTrip(t *testing.T) {
 }
 
 func TestAnswerRoundTrip(t *testing.T) {
-	a := Answer{Manifest: &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{4}}, Voters: []roost.MemberID{"a", "b"},
-		Silent: []roost.MemberID{"b"}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}, "ws": {2}}},
+	a := Answer{Manifest: &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3, Leader: core.Incarnation{4}}, Voters: []core.MemberID{"a", "b"},
+		Silent: []core.MemberID{"b"}, Tables: map[core.PoolID]core.Digest{"fn": {1}, "ws": {2}}},
 		Tables: []EncodedTable{{false, []byte("whole")}, {true, []byte("delta")}, {true, []byte{}}}}
 	b, err := a.Encode()
 	if err != nil {
@@ -49,14 +49,14 @@ func TestAnswerRoundTrip(t *testing.T) {
 			t.Errorf("%d of %d bytes are a whole answer", n, len(b))
 		}
 	}
-	q := Question{Tables: &Tables{Have: map[roost.PoolID]roost.Digest{"fn": {7}}}, Edits: true, Keys: true, Forget: "lb"}
+	q := Question{Tables: &Tables{Have: map[core.PoolID]core.Digest{"fn": {7}}}, Edits: true, Keys: true, Forget: "lb"}
 	if back, err := DecodeQuestion(q.Encode()); err != nil || !reflect.DeepEqual(back, q) {
 		t.Errorf("%+v came back as %+v, %v", q, back, err)
 	}
 }
 
 func FuzzAnswer(f *testing.F) {
-	a := Answer{Manifest: &roost.Manifest{Epoch: roost.Epoch{Term: 1}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}}}, Tables: []EncodedTable{{true, []byte("x")}}}
+	a := Answer{Manifest: &core.Manifest{Epoch: core.Epoch{Term: 1}, Tables: map[core.PoolID]core.Digest{"fn": {1}}}, Tables: []EncodedTable{{true, []byte("x")}}}
 	b, err := a.Encode()
 	if err != nil {
 		f.Fatal(err)

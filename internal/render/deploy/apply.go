@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // apply puts the wanted configuration into effect. On failure, the program keeps the previous one.
@@ -74,7 +74,7 @@ func (t *target) reload(ctx context.Context, p *program) bool {
 	t.applied = nil
 	if err := p.run(ctx, p.Reload); err != nil {
 		if errors.Is(err, errPermission) || p.isDown(ctx, t.wanted, before) {
-			t.fail(roost.RenderWaiting, errors.Join(fmt.Errorf("the tested file waits until %s is reloaded or started: %w", t.name, err), t.file.endTrial()))
+			t.fail(core.RenderWaiting, errors.Join(fmt.Errorf("the tested file waits until %s is reloaded or started: %w", t.name, err), t.file.endTrial()))
 		} else {
 			t.rollBack(err)
 		}
@@ -91,12 +91,12 @@ func (t *target) reload(ctx context.Context, p *program) bool {
 		t.status.Reloads++
 		undone = p.run(ctx, p.Reload)
 	}
-	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("the new file was rolled back after the reload: %w", err), undone))
+	t.fail(core.RenderFailed, errors.Join(fmt.Errorf("the new file was rolled back after the reload: %w", err), undone))
 	return false
 }
 
 func (t *target) rollBack(why error) {
-	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("keeping the previous file: %w", why), t.file.restore()))
+	t.fail(core.RenderFailed, errors.Join(fmt.Errorf("keeping the previous file: %w", why), t.file.restore()))
 }
 
 // audit checks that the file and the running program still match the wanted configuration.
@@ -113,9 +113,9 @@ func (t *target) audit(ctx context.Context) {
 			if errors.Is(err, errOtherFile) {
 				t.applied = nil
 			}
-			t.show(roost.RenderSilent, err)
+			t.show(core.RenderSilent, err)
 			return
 		}
 	}
-	t.show(roost.RenderInForce, p.setServers(ctx, t.wanted))
+	t.show(core.RenderInForce, p.setServers(ctx, t.wanted))
 }

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/render"
 )
@@ -26,11 +26,11 @@ type Automatic interface {
 }
 
 // ownDir returns the directory of the files that a rendered file refers to.
-func ownDir(cfg *roost.Config) string { return filepath.Join(cfg.State, "render") }
+func ownDir(cfg *core.Config) string { return filepath.Join(cfg.State, "render") }
 
 // inspectCertificates returns a Machine with only the certificates of r's listeners. source may be
 // nil.
-func inspectCertificates(cfg *roost.Config, r *roost.Render, source Automatic) render.Machine {
+func inspectCertificates(cfg *core.Config, r *core.Render, source Automatic) render.Machine {
 	m := render.Machine{Certified: certificateNames(cfg)}
 	sum, found := sha256.New(), false
 	for i := range cfg.Listeners {
@@ -41,7 +41,7 @@ func inspectCertificates(cfg *roost.Config, r *roost.Render, source Automatic) r
 		found = true
 		for _, c := range l.TLS.Certificates {
 			writeVersions(sum, c.Cert, c.Key)
-			if r.Name == roost.HAProxy {
+			if r.Name == core.HAProxy {
 				writeVersions(sum, c.Cert+".key")
 			}
 		}
@@ -85,7 +85,7 @@ func writeVersions(w io.Writer, files ...string) {
 
 // uncoveredNames returns the names of a listener that none of its certificate files covers.
 // Configured names come first, so that an agent's name does not become the default.
-func uncoveredNames(cfg *roost.Config, l *roost.Listener, certified map[string][]string) []string {
+func uncoveredNames(cfg *core.Config, l *core.Listener, certified map[string][]string) []string {
 	const configured, announced = 0, 1
 	rank := map[string]int{}
 	for _, name := range l.TLS.ACME.Names {
@@ -111,7 +111,7 @@ func uncoveredNames(cfg *roost.Config, l *roost.Listener, certified map[string][
 
 // certificateNames returns the DNS names of all certificates, keyed by file. Unreadable files are
 // skipped.
-func certificateNames(cfg *roost.Config) map[string][]string {
+func certificateNames(cfg *core.Config) map[string][]string {
 	names := map[string][]string{}
 	for i := range cfg.Listeners {
 		if cfg.Listeners[i].TLS == nil {
@@ -138,7 +138,7 @@ func (f *Files) CertificatesChanged() {
 
 // hasNewCertificates reports whether the certificates or the account differ from those that were
 // last rendered. It reads the files only after CertificatesChanged, or once in auditEvery.
-func (t *target) hasNewCertificates(cfg *roost.Config) bool {
+func (t *target) hasNewCertificates(cfg *core.Config) bool {
 	if !t.certificatesChanged.Swap(false) && time.Since(t.inspectedAt) < auditEvery {
 		return false
 	}

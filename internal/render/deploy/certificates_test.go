@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // fakeAutomatic has certificates in dir for all names, once obtained is set.
@@ -26,9 +26,9 @@ func (a *fakeAutomatic) File(name string) (string, time.Time) {
 	return filepath.Join(a.dir, name), a.obtained
 }
 
-func (f *fixture) listen(tls *roost.TLS) {
+func (f *fixture) listen(tls *core.TLS) {
 	f.config.State = f.setting.Dir
-	f.config.Listeners = []roost.Listener{{Name: "plain", Address: ":80"}, {Name: "web", Address: ":443", TLS: tls}}
+	f.config.Listeners = []core.Listener{{Name: "plain", Address: ":80"}, {Name: "web", Address: ":443", TLS: tls}}
 	f.setting.Listeners = []string{"plain", "web"}
 }
 
@@ -36,14 +36,14 @@ func (f *fixture) listen(tls *roost.TLS) {
 func (f *fixture) expectReloads(want uint64, when string) {
 	f.t.Helper()
 	f.certificatesChanged.Store(true)
-	if f.expect("a", roost.RenderInForce, "a", "a"); f.status.Reloads != want {
+	if f.expect("a", core.RenderInForce, "a", "a"); f.status.Reloads != want {
 		f.t.Errorf("%s: %d reloads, want %d", when, f.status.Reloads, want)
 	}
 }
 
 func TestChangedCertificateFileCausesOneReload(t *testing.T) {
 	f := newFixture(t)
-	f.listen(&roost.TLS{Certificates: []roost.CertFile{{Cert: f.write("cert", "1"), Key: f.write("key", "1")}}})
+	f.listen(&core.TLS{Certificates: []core.CertFile{{Cert: f.write("cert", "1"), Key: f.write("key", "1")}}})
 	f.expectReloads(1, "at first")
 	f.write("cert", "1")
 	f.expectReloads(1, "after the same contents were written")
@@ -60,7 +60,7 @@ func TestAutomaticCertificateCausesAReloadOnlyWhenItIsNew(t *testing.T) {
 	f := newFixture(t)
 	source := &fakeAutomatic{dir: f.setting.Dir}
 	f.o.Automatic = source
-	f.listen(&roost.TLS{ACME: &roost.ACME{Names: []string{"a.test"}}})
+	f.listen(&core.TLS{ACME: &core.ACME{Names: []string{"a.test"}}})
 	f.expectReloads(1, "at first")
 	if info, err := os.Stat(f.machine.Automatic.Placeholder); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the placeholder: %v, %v", info, err)
@@ -86,14 +86,14 @@ func TestAwaitChallengeRuleWaitsForTheAccountsFile(t *testing.T) {
 	if err := files.AwaitChallengeRule(ended, "new"); err != nil {
 		t.Errorf("without a rendered listener: %v", err)
 	}
-	f.listen(&roost.TLS{ACME: &roost.ACME{}})
+	f.listen(&core.TLS{ACME: &core.ACME{}})
 	f.expectReloads(1, "at first")
 	if err := files.AwaitChallengeRule(ended, "new"); err == nil || !strings.Contains(err.Error(), "x has not loaded") {
 		t.Errorf("before the file is in force: %v", err)
 	}
 	source.thumbprint = "new"
 	files.CertificatesChanged()
-	f.expect("a", roost.RenderInForce, "a", "a")
+	f.expect("a", core.RenderInForce, "a", "a")
 	limited, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := files.AwaitChallengeRule(limited, "new"); err != nil {

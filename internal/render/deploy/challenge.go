@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
@@ -21,7 +21,7 @@ type challengeRule struct {
 }
 
 // answersChallenges reports whether the program r must answer HTTP-01 challenges.
-func answersChallenges(cfg *roost.Config, r *roost.Render) bool {
+func answersChallenges(cfg *core.Config, r *core.Render) bool {
 	var needed, reachable bool
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]

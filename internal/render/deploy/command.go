@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxOutput is the number of bytes kept from the end of a command's output. The end matters most,
@@ -28,9 +28,9 @@ var permissionDenied = regexp.MustCompile(`(?i)(password|terminal|authentication
 	`no new privileges|afraid I can't do that|reload.*access denied|kill.*operation not permitted`)
 
 // program is the external program, such as nginx, with its default commands filled in.
-type program struct{ roost.Render }
+type program struct{ core.Render }
 
-func newProgram(r roost.Render, root bool) *program {
+func newProgram(r core.Render, root bool) *program {
 	fill := func(command *[]string, name string, args ...string) {
 		if *command != nil {
 			return
@@ -41,10 +41,10 @@ func newProgram(r roost.Render, root bool) *program {
 		}
 	}
 	switch r.Name {
-	case roost.Nginx:
+	case core.Nginx:
 		fill(&r.Test, "nginx", "-t")
 		fill(&r.Reload, "nginx", "-s", "reload")
-	case roost.HAProxy:
+	case core.HAProxy:
 		args := []string{"-c"}
 		if main := filepath.Join(filepath.Dir(r.File), "haproxy.cfg"); main != r.File && exists(main) {
 			args = append(args, "-f", main)
@@ -82,7 +82,7 @@ func (p *program) test(ctx context.Context) error {
 		}
 		err = errors.Join(again, err)
 	}
-	if err != nil && p.Name == roost.Nginx && strings.Contains(err.Error(), "syntax is ok") && strings.Contains(err.Error(), "(13: ") {
+	if err != nil && p.Name == core.Nginx && strings.Contains(err.Error(), "syntax is ok") && strings.Contains(err.Error(), "(13: ") {
 		// nginx parsed all its files, and only lacks permission (EACCES) for its PID file, logs or
 		// ports.
 		return nil

@@ -16,15 +16,15 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Options configures Files. The callbacks are called from multiple goroutines.
 type Options struct {
 	State  string // Roost's state directory; "" if there is none
 	Log    *slog.Logger
-	Config func() *roost.Config // returns the current configuration
-	Status func() roost.Status  // provides nodes, node sources and cluster members
+	Config func() *core.Config // returns the current configuration
+	Status func() core.Status  // provides nodes, node sources and cluster members
 
 	Automatic Automatic // may be nil
 
@@ -69,7 +69,7 @@ func (f *Files) Run(ctx context.Context) {
 }
 
 // follow starts and stops targets, so that there is one for each entry in wanted.
-func (f *Files) follow(ctx context.Context, running *sync.WaitGroup, wanted []roost.Render) {
+func (f *Files) follow(ctx context.Context, running *sync.WaitGroup, wanted []core.Render) {
 	before := *f.targets.Load()
 	var now []*target
 	for _, r := range wanted {
@@ -102,7 +102,7 @@ func (f *Files) Configure() {
 func (f *Files) Stop() { f.stopOnce.Do(func() { close(f.stop) }) }
 
 // Status returns the status of each file, in configuration order.
-func (f *Files) Status() (all []roost.RenderStatus) {
+func (f *Files) Status() (all []core.RenderStatus) {
 	for _, t := range *f.targets.Load() {
 		all = append(all, *t.shown.Load())
 	}

@@ -10,20 +10,20 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
 // Inspect gathers the facts about this machine that are needed to render the file r. automatic
 // may be nil if no listener has automatic certificates.
-func Inspect(cfg *roost.Config, r *roost.Render, automatic Automatic) render.Machine {
+func Inspect(cfg *core.Config, r *core.Render, automatic Automatic) render.Machine {
 	m := inspectCertificates(cfg, r, automatic)
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
 	m.NoIPv6 = errors.Is(err, syscall.EAFNOSUPPORT)
 	if err == nil {
 		syscall.Close(fd)
 	}
-	if r.Name == roost.Nginx {
+	if r.Name == core.Nginx {
 		m.Nginx = nginxVersion(r)
 	}
 	return m
@@ -31,7 +31,7 @@ func Inspect(cfg *roost.Config, r *roost.Render, automatic Automatic) render.Mac
 
 // nginxVersion returns the version of the nginx that tests the file, or 0 if the test does not run
 // a local nginx.
-func nginxVersion(r *roost.Render) int {
+func nginxVersion(r *core.Render) int {
 	program := "nginx"
 	if test := withoutSudo(r.Test); len(test) > 0 {
 		if program = test[0]; filepath.Base(program) != "nginx" {

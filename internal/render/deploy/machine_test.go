@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 )
 
@@ -22,7 +22,7 @@ func TestCertificateNamesAreThoseOfTheLeafInAnyFileLayout(t *testing.T) {
 		if err := os.WriteFile(file, slices.Concat(parts...), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cfg := &roost.Config{Listeners: []roost.Listener{{TLS: &roost.TLS{Certificates: []roost.CertFile{{Cert: file}}}}}}
+		cfg := &core.Config{Listeners: []core.Listener{{TLS: &core.TLS{Certificates: []core.CertFile{{Cert: file}}}}}}
 		if got := certificateNames(cfg)[file]; !slices.Equal(got, []string{"shop.example.com"}) {
 			t.Errorf("%s: names %q", layout, got)
 		}

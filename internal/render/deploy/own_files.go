@@ -15,7 +15,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/render"
 )
@@ -44,7 +44,7 @@ func (t *target) writeOwnFiles() error {
 
 // removeOldLists removes the lists of earlier files, once the wanted one is the last good file.
 func (t *target) removeOldLists() {
-	if t.name != roost.HAProxy || t.cfg.State == "" {
+	if t.name != core.HAProxy || t.cfg.State == "" {
 		return
 	}
 	dir := ownDir(t.cfg)

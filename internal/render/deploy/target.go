@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/render"
 )
 
@@ -31,13 +31,13 @@ type target struct {
 	log        *slog.Logger
 	name, path string
 	stop       chan struct{}
-	shown      atomic.Pointer[roost.RenderStatus]
-	status     roost.RenderStatus
+	shown      atomic.Pointer[core.RenderStatus]
+	status     core.RenderStatus
 	file       *file // nil until the file is locked
 
-	cfg     *roost.Config
-	conf    roost.Render
-	pools   []roost.Pool   // pools of cfg, with their current nodes
+	cfg     *core.Config
+	conf    core.Render
+	pools   []core.Pool    // pools of cfg, with their current nodes
 	wanted  *render.Output // rendered from the above; nil if the template fails
 	applied *render.Output // configuration that the program is serving; nil if unknown
 
@@ -53,14 +53,14 @@ type target struct {
 	retryPause time.Duration
 }
 
-func newTarget(o *Options, r roost.Render) *target {
+func newTarget(o *Options, r core.Render) *target {
 	t := &target{o: o, log: o.Log.With("program", r.Name, "file", r.File), name: r.Name, path: r.File, conf: r, stop: make(chan struct{}),
-		status: roost.RenderStatus{Name: r.Name, File: r.File}}
-	t.show(roost.RenderPending, nil)
+		status: core.RenderStatus{Name: r.Name, File: r.File}}
+	t.show(core.RenderPending, nil)
 	return t
 }
 
-func (t *target) isFor(r roost.Render) bool { return r.Name == t.name && r.File == t.path }
+func (t *target) isFor(r core.Render) bool { return r.Name == t.name && r.File == t.path }
 
 func (t *target) run(ctx context.Context) {
 	for began := time.Now(); !t.lock(began); {
@@ -98,7 +98,7 @@ func (t *target) lock(began time.Time) bool {
 		return false // during an upgrade, the old process is finishing its change
 	}
 	if err != nil {
-		t.show(roost.RenderFailed, err)
+		t.show(core.RenderFailed, err)
 		return false
 	}
 	t.file = f
@@ -113,7 +113,7 @@ func (t *target) lock(began time.Time) bool {
 func (t *target) rerender() bool {
 	cfg, status := t.o.Config(), t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
-	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a roost.Pool, b roost.PoolStatus) bool { return a.ID == b.ID }) {
+	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a core.Pool, b core.PoolStatus) bool { return a.ID == b.ID }) {
 		return false // a configuration reload is in progress
 	}
 	t.conf = cfg.Render[i]
@@ -129,7 +129,7 @@ func (t *target) rerender() bool {
 	out, err := render.File(&t.conf, inForce, t.machine)
 	if err != nil {
 		t.wanted = nil
-		t.fail(roost.RenderFailed, fmt.Errorf("cannot render, so the file is unchanged: %w", err))
+		t.fail(core.RenderFailed, fmt.Errorf("cannot render, so the file is unchanged: %w", err))
 		return false
 	}
 	if t.wanted != nil && bytes.Equal(out.Text, t.wanted.Text) && slices.Equal(out.Notes, t.wanted.Notes) &&
@@ -138,7 +138,7 @@ func (t *target) rerender() bool {
 	}
 	t.wanted, t.status.Notes = out, out.Notes[:min(len(out.Notes), maxNotes)]
 	if t.status.Problem == "" {
-		t.show(roost.RenderPending, nil)
+		t.show(core.RenderPending, nil)
 	}
 	if t.o.Rendered != nil {
 		t.o.Rendered(t.name, out.Text)
@@ -146,17 +146,17 @@ func (t *target) rerender() bool {
 	return true
 }
 
-func sameNodes(a, b roost.Pool) bool {
-	return slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, func(a, b roost.Node) bool {
+func sameNodes(a, b core.Pool) bool {
+	return slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, func(a, b core.Node) bool {
 		return a.ID == b.ID && a.Addr == b.Addr && a.Weight == b.Weight && slices.Equal(a.Holds, b.Holds) && maps.Equal(a.Ports, b.Ports)
 	})
 }
 
 // setEmptyDeadline sets mayEmptyAt, the time from which an empty node list may be written, once the
 // node sources and a peer have responded.
-func (t *target) setEmptyDeadline(cfg *roost.Config, s *roost.Status) {
-	isOther := func(m roost.MemberStatus) bool { return m.Heard && m.ID != s.Members.Self }
-	var sources []roost.SourceStatus
+func (t *target) setEmptyDeadline(cfg *core.Config, s *core.Status) {
+	isOther := func(m core.MemberStatus) bool { return m.Heard && m.ID != s.Members.Self }
+	var sources []core.SourceStatus
 	for i := range s.Pools {
 		sources = append(sources, s.Pools[i].Sources...)
 	}
@@ -167,7 +167,7 @@ func (t *target) setEmptyDeadline(cfg *roost.Config, s *roost.Status) {
 		if t.o.Heard() {
 			t.mayEmptyAt = time.Now().Add(announceDelay)
 		}
-	case slices.ContainsFunc(sources, func(s roost.SourceStatus) bool { return s.Answered == nil }):
+	case slices.ContainsFunc(sources, func(s core.SourceStatus) bool { return s.Answered == nil }):
 	case alone && len(sources) == 0:
 		t.mayEmptyAt = time.Now()
 	case alone || slices.ContainsFunc(s.Members.Members, isOther):
@@ -184,7 +184,7 @@ func (t *target) step(ctx context.Context) {
 			t.audit(ctx)
 		}
 	case t.mustHold():
-		t.show(roost.RenderHeld, errors.New("the file keeps its servers: Roost has no nodes yet, and is waiting for cluster members or discovery sources"))
+		t.show(core.RenderHeld, errors.New("the file keeps its servers: Roost has no nodes yet, and is waiting for cluster members or discovery sources"))
 	default:
 		t.apply(ctx)
 	}
@@ -192,7 +192,7 @@ func (t *target) step(ctx context.Context) {
 
 func (t *target) mustHold() bool {
 	heard := !t.mayEmptyAt.IsZero() && !time.Now().Before(t.mayEmptyAt)
-	if heard || slices.ContainsFunc(t.pools, func(p roost.Pool) bool { return len(p.Intent.Nodes) > 0 }) {
+	if heard || slices.ContainsFunc(t.pools, func(p core.Pool) bool { return len(p.Intent.Nodes) > 0 }) {
 		return false
 	}
 	text, err := t.file.read()
@@ -203,7 +203,7 @@ func (t *target) mustHold() bool {
 func (t *target) succeed(problem error) {
 	t.applied, t.retryPause, t.auditedAt = t.wanted, 0, time.Now()
 	t.publishRule()
-	t.show(roost.RenderInForce, problem)
+	t.show(core.RenderInForce, problem)
 }
 
 func (t *target) fail(state string, err error) {

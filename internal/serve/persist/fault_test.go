@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/store"
 )
@@ -19,7 +19,7 @@ const replyDelay = 100 * time.Millisecond
 // lateReplies is a store that executes Publish and Peek at once, but returns their results late.
 type lateReplies struct{ *faulty }
 
-func (s lateReplies) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (s lateReplies) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	err := s.faulty.Publish(ctx, l, m, tables)
 	<-time.After(replyDelay)
 	return err
@@ -49,7 +49,7 @@ func TestLateSuccessDoesNotClearANewerFault(t *testing.T) {
 
 				<-time.After(replyDelay / 2) // the first call has succeeded, and its reply is on the way
 				db.fail(errors.New("connection refused"))
-				if err := s.Save(&roost.Edits{}, &roost.Edits{Rev: 1}); err == nil {
+				if err := s.Save(&core.Edits{}, &core.Edits{Rev: 1}); err == nil {
 					t.Fatal("Save succeeded on a failing store")
 				}
 				<-time.After(replyDelay)

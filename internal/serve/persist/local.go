@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/sqlstore"
 )
@@ -20,13 +20,13 @@ type Local struct {
 	CheckEvery time.Duration // must not be changed after Run starts
 }
 
-func (l *Local) Keep(m *roost.Manifest, tables []*roost.Table) {
+func (l *Local) Keep(m *core.Manifest, tables []*core.Table) {
 	l.o.Tables.Put(m, tables)
 	l.enqueue(m)
 }
 
 // Propose is never called, because tables take effect without waiting for a local store.
-func (l *Local) Propose(*roost.Manifest, []*roost.Table) {}
+func (l *Local) Propose(*core.Manifest, []*core.Table) {}
 
 func (l *Local) Run(ctx context.Context) error {
 	tick := l.o.Activity.NewTimer(l.CheckEvery)
@@ -48,7 +48,7 @@ func (l *Local) Run(ctx context.Context) error {
 }
 
 func (l *Local) write() {
-	_, _, err := l.publish(func(*roost.Manifest) store.Lease { return store.Lease{} }, func(err error) bool { return !declined(err) })
+	_, _, err := l.publish(func(*core.Manifest) store.Lease { return store.Lease{} }, func(err error) bool { return !declined(err) })
 	if declined(err) {
 		l.o.Log.Error("the store has newer tables than those in effect: another process is writing to it, or a backup was restored", "error", err)
 	}
@@ -67,7 +67,7 @@ func (l *Local) check() {
 	err := l.call(func(ctx context.Context) (err error) {
 		now, err = l.store.Peek(ctx)
 		if err == nil && failing && !waits {
-			_, err = l.store.Greet(ctx, roost.Member{ID: "self"}) // the smallest possible write
+			_, err = l.store.Greet(ctx, core.Member{ID: "self"}) // the smallest possible write
 		}
 		return err
 	})
@@ -86,8 +86,8 @@ func (l *Local) check() {
 
 // Published returns the stored manifest and tables. It omits unreadable tables: keys of their pools
 // may move, but serving traffic matters more.
-func (l *Local) Published() (*roost.Manifest, []*roost.Table, error) {
-	return l.published(func(pool roost.PoolID, err error) error {
+func (l *Local) Published() (*core.Manifest, []*core.Table, error) {
+	return l.published(func(pool core.PoolID, err error) error {
 		l.o.Log.Warn("a stored table cannot be used; keys of its pool may move", "pool", string(pool), "error", err)
 		return nil
 	})

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/config"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
@@ -38,10 +38,10 @@ const SecondBalancer = "a second balancer on this machine needs a directory and 
 const copyName = "store.copy"
 
 // isShared reports whether cfg names a database server rather than a file or the memory store.
-func isShared(cfg *roost.Config) bool { return strings.Contains(cfg.Store, "://") }
+func isShared(cfg *core.Config) bool { return strings.Contains(cfg.Store, "://") }
 
 // Open opens the store that cfg names. Pass the results to New.
-func Open(cfg *roost.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, error) {
+func Open(cfg *core.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, error) {
 	path, claim, err := claimFile(cfg, log)
 	if err != nil {
 		return nil, nil, err
@@ -67,7 +67,7 @@ func Open(cfg *roost.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, er
 // If a balancer with different listeners holds the default database in the state directory, this
 // balancer uses a second file there, named after its first listener. It keeps using that file after
 // a restart, regardless of which balancer starts first.
-func claimFile(cfg *roost.Config, log *slog.Logger) (path string, c *sqlstore.Claim, err error) {
+func claimFile(cfg *core.Config, log *slog.Logger) (path string, c *sqlstore.Claim, err error) {
 	path = cfg.Store
 	if path == "memory" || isShared(cfg) {
 		return path, nil, nil
@@ -98,7 +98,7 @@ const listensOn = " that listens on "
 
 // describe returns the description of this balancer that other balancers see when they try to claim
 // its database.
-func describe(cfg *roost.Config) string {
+func describe(cfg *core.Config) string {
 	machine, err := os.Hostname() // several machines may share the disk
 	if err != nil {
 		machine = "an unnamed machine"
@@ -112,15 +112,15 @@ func describe(cfg *roost.Config) string {
 
 // sharesListener reports whether the owner's description includes one of our listen addresses. That
 // is possible if the owner runs in another container.
-func sharesListener(cfg *roost.Config, owner string) bool {
+func sharesListener(cfg *core.Config, owner string) bool {
 	_, addresses, _ := strings.Cut(owner, listensOn)
 	theirs := strings.Split(addresses, ", ")
-	return slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool { return slices.Contains(theirs, l.Address) })
+	return slices.ContainsFunc(cfg.Listeners, func(l core.Listener) bool { return slices.Contains(theirs, l.Address) })
 }
 
 // ownDatabase returns the database path for a balancer that shares its state directory with
 // another.
-func ownDatabase(cfg *roost.Config) string {
+func ownDatabase(cfg *core.Config) string {
 	name := strings.Map(func(r rune) rune {
 		if strings.ContainsRune(":/[]", r) {
 			return '-'
@@ -133,7 +133,7 @@ func ownDatabase(cfg *roost.Config) string {
 // Await waits until the shared database is reachable, unless there is a local copy to start from.
 // It calls waiting once a second until then, and returns false if ctx is done first. Other problems
 // with the database are left for Open to report.
-func Await(ctx context.Context, cfg *roost.Config, log *slog.Logger, waiting func()) bool {
+func Await(ctx context.Context, cfg *core.Config, log *slog.Logger, waiting func()) bool {
 	if !isShared(cfg) || cfg.State != "" && mirror.HasCopy(filepath.Join(cfg.State, copyName)) {
 		return true
 	}

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
 // listeningOn is the configuration of a balancer whose state is in dir.
-func listeningOn(address, dir string) *roost.Config {
-	return &roost.Config{State: dir, Store: filepath.Join(dir, "roost.db"), Listeners: []roost.Listener{{Name: "web", Address: address}}}
+func listeningOn(address, dir string) *core.Config {
+	return &core.Config{State: dir, Store: filepath.Join(dir, "roost.db"), Listeners: []core.Listener{{Name: "web", Address: address}}}
 }
 
 func TestTwoBalancersWithOneStateDirectoryHaveDatabasesOfTheirOwn(t *testing.T) {
@@ -48,7 +48,7 @@ func TestTwoBalancersWithOneStateDirectoryHaveDatabasesOfTheirOwn(t *testing.T) 
 	if !strings.Contains(log.String(), "give this balancer its own directory with --state") {
 		t.Errorf("the log: %s", &log)
 	}
-	if err := first.Save(&roost.Edits{}, &roost.Edits{Rev: 7}); err != nil {
+	if err := first.Save(&core.Edits{}, &core.Edits{Rev: 7}); err != nil {
 		t.Fatal(err)
 	}
 	has(second, 0)
@@ -64,7 +64,7 @@ func TestTwoBalancersWithOneStateDirectoryHaveDatabasesOfTheirOwn(t *testing.T) 
 
 func TestExplicitlyConfiguredDatabaseIsNotShared(t *testing.T) {
 	t.Parallel() // it waits for a lock
-	named := func(address string) *roost.Config {
+	named := func(address string) *core.Config {
 		cfg := listeningOn(address, t.TempDir())
 		cfg.Store = filepath.Join(filepath.Dir(cfg.State), "x.db")
 		return cfg

@@ -24,7 +24,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/idle"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
@@ -40,13 +40,13 @@ const callLimit = 5 * time.Second
 // Storage is the balancer's interface to either kind of store.
 type Storage interface {
 	// Keep records tables that are now in effect. It does not block.
-	Keep(*roost.Manifest, []*roost.Table)
+	Keep(*core.Manifest, []*core.Table)
 	// Propose submits tables that take effect once they are stored. It does not block.
-	Propose(*roost.Manifest, []*roost.Table)
+	Propose(*core.Manifest, []*core.Table)
 	// Published returns the tables that any process stored last, or nil if there are none yet.
-	Published() (*roost.Manifest, []*roost.Table, error)
-	Load() (*roost.Edits, error)
-	Save(before, after *roost.Edits) error
+	Published() (*core.Manifest, []*core.Table, error)
+	Load() (*core.Edits, error)
+	Save(before, after *core.Edits) error
 	// Settle waits until all pending tables are stored or the store fails. The balancer continues
 	// in either case.
 	Settle(context.Context)
@@ -64,7 +64,7 @@ type Storage interface {
 	Resume()
 	// Release lets another balancer claim the store's file while this one is still shutting down.
 	Release()
-	Status() roost.StoreStatus
+	Status() core.StoreStatus
 	Close() error
 }
 
@@ -77,7 +77,7 @@ type Options struct {
 	Activity *idle.Activity
 
 	// Only a shared store uses these.
-	Self    roost.Incarnation
+	Self    core.Incarnation
 	MayLead func() bool
 	Handle  func(control.Event) // receives ManifestReceived, ProposalFailed and LeaseChanged
 }
@@ -97,17 +97,17 @@ type writer struct {
 	store store.Store
 	wake  chan struct{} // signals that there is work for Run
 
-	mu      sync.Mutex            // guards the fields below
-	waiting *roost.Manifest       // latest manifest not yet stored; earlier ones are dropped
-	stored  map[roost.Digest]bool // tables that are in the store
-	paused  bool                  // another process has taken over writing
-	fault   string                // why the store is unusable; empty if it works
-	faultAt time.Time             // when a call last failed
-	tried   chan struct{}         // closed and replaced when waiting is attempted or dropped
+	mu      sync.Mutex           // guards the fields below
+	waiting *core.Manifest       // latest manifest not yet stored; earlier ones are dropped
+	stored  map[core.Digest]bool // tables that are in the store
+	paused  bool                 // another process has taken over writing
+	fault   string               // why the store is unusable; empty if it works
+	faultAt time.Time            // when a call last failed
+	tried   chan struct{}        // closed and replaced when waiting is attempted or dropped
 }
 
 func newWriter(s store.Store, o Options) writer {
-	return writer{o: o, store: s, wake: make(chan struct{}, 1), stored: map[roost.Digest]bool{}, tried: make(chan struct{})}
+	return writer{o: o, store: s, wake: make(chan struct{}, 1), stored: map[core.Digest]bool{}, tried: make(chan struct{})}
 }
 
 func (w *writer) wakeRun() {
@@ -117,7 +117,7 @@ func (w *writer) wakeRun() {
 	}
 }
 
-func (w *writer) enqueue(m *roost.Manifest) {
+func (w *writer) enqueue(m *core.Manifest) {
 	w.mu.Lock()
 	w.waiting = m
 	w.mu.Unlock()
@@ -127,7 +127,7 @@ func (w *writer) enqueue(m *roost.Manifest) {
 // publish stores the pending manifest. lease returns the lease to write it under, and keep reports
 // whether the manifest stays pending after an error. publish returns the manifest and tables that
 // it sent, or nil if it sent nothing or has scheduled an immediate retry.
-func (w *writer) publish(lease func(*roost.Manifest) store.Lease, keep func(error) bool) (m *roost.Manifest, sent map[roost.Digest][]byte, err error) {
+func (w *writer) publish(lease func(*core.Manifest) store.Lease, keep func(error) bool) (m *core.Manifest, sent map[core.Digest][]byte, err error) {
 	w.mu.Lock()
 	m, stored := w.waiting, w.stored
 	if w.paused {
@@ -138,7 +138,7 @@ func (w *writer) publish(lease func(*roost.Manifest) store.Lease, keep func(erro
 		return nil, nil, nil
 	}
 	by := lease(m)
-	sent = w.o.Tables.Missing(m, func(d roost.Digest) bool { return stored[d] })
+	sent = w.o.Tables.Missing(m, func(d core.Digest) bool { return stored[d] })
 	err = w.do(func(ctx context.Context) error { return w.store.Publish(ctx, by, m, sent) })
 	// After a conflict, w.stored may be wrong, so retry once with all tables.
 	again := store.KindOf(err) == store.Conflict && len(stored) > 0
@@ -147,7 +147,7 @@ func (w *writer) publish(lease func(*roost.Manifest) store.Lease, keep func(erro
 		w.waiting = nil
 	}
 	if err == nil || declined(err) {
-		w.stored = map[roost.Digest]bool{}
+		w.stored = map[core.Digest]bool{}
 	}
 	if err == nil {
 		for _, d := range m.Tables {
@@ -187,26 +187,26 @@ func (w *writer) Settle(ctx context.Context) {
 	}
 }
 
-func (w *writer) Save(before, after *roost.Edits) error {
+func (w *writer) Save(before, after *core.Edits) error {
 	return w.do(func(ctx context.Context) error { return w.store.Save(ctx, before, after) })
 }
 
-func (w *writer) Load() (e *roost.Edits, err error) {
+func (w *writer) Load() (e *core.Edits, err error) {
 	err = w.call(func(ctx context.Context) error { e, err = w.store.Load(ctx); return err })
 	return e, err
 }
 
 // published implements Published. It calls unreadable for each table that cannot be decoded, and
 // omits the table if unreadable returns nil.
-func (w *writer) published(unreadable func(roost.PoolID, error) error) (m *roost.Manifest, tables []*roost.Table, err error) {
-	var encoded map[roost.Digest][]byte
+func (w *writer) published(unreadable func(core.PoolID, error) error) (m *core.Manifest, tables []*core.Table, err error) {
+	var encoded map[core.Digest][]byte
 	err = w.call(func(ctx context.Context) error { m, encoded, err = w.store.Published(ctx, w.o.Tables.Has); return err })
 	if err != nil {
 		return nil, nil, err
 	}
-	stored := map[roost.Digest]bool{}
+	stored := map[core.Digest]bool{}
 	if m != nil {
-		readable := &roost.Manifest{Epoch: m.Epoch, Voters: m.Voters, Silent: m.Silent, Tables: map[roost.PoolID]roost.Digest{}}
+		readable := &core.Manifest{Epoch: m.Epoch, Voters: m.Voters, Silent: m.Silent, Tables: map[core.PoolID]core.Digest{}}
 		for _, r := range w.readAll(m, encoded) {
 			if r.err != nil {
 				if err := unreadable(r.pool, r.err); err != nil {
@@ -226,8 +226,8 @@ func (w *writer) published(unreadable func(roost.PoolID, error) error) (m *roost
 
 // tableResult is the result of reading the table of a pool.
 type tableResult struct {
-	pool  roost.PoolID
-	table *roost.Table
+	pool  core.PoolID
+	table *core.Table
 	err   error
 }
 
@@ -236,7 +236,7 @@ type tableResult struct {
 const tablesPerCore = 100
 
 // readAll reads the tables of m, and returns the results sorted by pool.
-func (w *writer) readAll(m *roost.Manifest, encoded map[roost.Digest][]byte) []tableResult {
+func (w *writer) readAll(m *core.Manifest, encoded map[core.Digest][]byte) []tableResult {
 	results := make([]tableResult, len(m.Tables))
 	for i, id := range slices.Sorted(maps.Keys(m.Tables)) {
 		results[i].pool = id
@@ -256,7 +256,7 @@ func (w *writer) readAll(m *roost.Manifest, encoded map[roost.Digest][]byte) []t
 	return results
 }
 
-func (w *writer) read(ws *place.Workspace, pool roost.PoolID, d roost.Digest, encoded []byte) (*roost.Table, error) {
+func (w *writer) read(ws *place.Workspace, pool core.PoolID, d core.Digest, encoded []byte) (*core.Table, error) {
 	if t := w.o.Tables.Get(d); t != nil {
 		return t.Table, nil
 	}
@@ -333,10 +333,10 @@ func (w *writer) call(f func(context.Context) error) error {
 }
 
 // Status returns the store's status. Fault is set while changes cannot be stored.
-func (w *writer) Status() roost.StoreStatus {
+func (w *writer) Status() core.StoreStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return roost.StoreStatus{Kind: w.store.Kind(), Path: w.store.Path(), Fault: w.fault}
+	return core.StoreStatus{Kind: w.store.Kind(), Path: w.store.Path(), Fault: w.fault}
 }
 
 func (w *writer) Close() error { return w.store.Close() }

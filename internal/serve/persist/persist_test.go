@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
@@ -43,14 +43,14 @@ func (f *faulty) fault() error {
 	return f.err
 }
 
-func (f *faulty) Save(ctx context.Context, before, after *roost.Edits) error {
+func (f *faulty) Save(ctx context.Context, before, after *core.Edits) error {
 	if err := f.fault(); err != nil {
 		return err
 	}
 	return f.Store.Save(ctx, before, after)
 }
 
-func (f *faulty) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (f *faulty) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	if err := f.fault(); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (f *faulty) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, 
 }
 
 func options() Options {
-	return Options{Tables: &tablecache.Cache{}, Log: slog.New(slog.DiscardHandler), Found: func(uint64) {}, Self: roost.Incarnation{1},
+	return Options{Tables: &tablecache.Cache{}, Log: slog.New(slog.DiscardHandler), Found: func(uint64) {}, Self: core.Incarnation{1},
 		MayLead: func() bool { return true }, Handle: func(control.Event) {}}
 }
 
@@ -105,12 +105,12 @@ func run(t *testing.T, s Storage) (end func()) {
 }
 
 // inForce makes a manifest with a new table for each pool.
-func inForce(t *testing.T, seq uint64, pools ...roost.PoolID) (*roost.Manifest, []*roost.Table) {
+func inForce(t *testing.T, seq uint64, pools ...core.PoolID) (*core.Manifest, []*core.Table) {
 	t.Helper()
-	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: seq}, Tables: map[roost.PoolID]roost.Digest{}}
-	var tables []*roost.Table
+	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 1, Seq: seq}, Tables: map[core.PoolID]core.Digest{}}
+	var tables []*core.Table
 	for _, pool := range pools {
-		table, err := place.Build(nil, place.Input{Pool: pool, Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3}, Nodes: []roost.Node{{ID: "a", Addr: "127.0.0.1:1", Weight: roost.WeightOne}}})
+		table, err := place.Build(nil, place.Input{Pool: pool, Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3}, Nodes: []core.Node{{ID: "a", Addr: "127.0.0.1:1", Weight: core.WeightOne}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,9 +120,9 @@ func inForce(t *testing.T, seq uint64, pools ...roost.PoolID) (*roost.Manifest, 
 	return m, tables
 }
 
-func stored(t *testing.T, s store.Store) (e roost.Epoch, tables int) {
+func stored(t *testing.T, s store.Store) (e core.Epoch, tables int) {
 	t.Helper()
-	m, encoded, err := s.Published(t.Context(), func(roost.Digest) bool { return false })
+	m, encoded, err := s.Published(t.Context(), func(core.Digest) bool { return false })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ func newSlow() *slow {
 	return &slow{Store: store.NewMemory(), let: make(chan struct{}), began: make(chan struct{}, 1)}
 }
 
-func (s *slow) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (s *slow) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	s.saves.Add(1)
 	select {
 	case s.began <- struct{}{}:
@@ -225,7 +225,7 @@ func TestPendingTablesAreStoredOnceDiskHasSpace(t *testing.T) {
 		}
 		s.fail(nil)
 		began := time.Now()
-		if err := l.Save(&roost.Edits{}, &roost.Edits{Rev: 1}); err != nil { // a change, which no table waits for
+		if err := l.Save(&core.Edits{}, &core.Edits{Rev: 1}); err != nil { // a change, which no table waits for
 			t.Error(err)
 		}
 		l.Settle(t.Context())
@@ -254,7 +254,7 @@ func TestFileWithUnexpectedTablesGetsAllTables(t *testing.T) {
 
 func TestLeaderDetectsStoreRollback(t *testing.T) {
 	s, events := leader(t, &faulty{Store: store.NewMemory(), shared: true})
-	at := func(seq uint64) store.Peek { return store.Peek{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: seq}} }
+	at := func(seq uint64) store.Peek { return store.Peek{Epoch: core.Epoch{Era: 1, Term: 1, Seq: seq}} }
 	s.Keep(inForce(t, 5, "fn"))
 	s.handleCheck(at(5))
 	s.Keep(inForce(t, 6, "fn"))
@@ -280,7 +280,7 @@ func TestFailedProposalIsNotStoredLater(t *testing.T) {
 		if unwritten(*events) != 1 {
 			t.Fatalf("control was told %v", *events)
 		}
-		look := func() roost.Epoch {
+		look := func() core.Epoch {
 			s.note(time.Now(), nil)
 			s.handleCheck(store.Peek{})
 			synctest.Wait()
@@ -288,7 +288,7 @@ func TestFailedProposalIsNotStoredLater(t *testing.T) {
 			return e
 		}
 		f.fail(nil)
-		if e := look(); e != (roost.Epoch{}) { // by now something else may be wished
+		if e := look(); e != (core.Epoch{}) { // by now something else may be wished
 			t.Errorf("published: %v", e)
 		}
 		f.fail(errors.New("away"))
@@ -306,7 +306,7 @@ func TestFailedProposalIsNotStoredLater(t *testing.T) {
 // A leader that lost the lease may have decided before it knew. What it decided must not overwrite what the next leader did, nor what
 // it did itself when it led again.
 func TestProposalFromEarlierLeaseIsFenced(t *testing.T) {
-	for _, next := range []roost.Incarnation{{1}, {9}} {
+	for _, next := range []core.Incarnation{{1}, {9}} {
 		f := &faulty{Store: store.NewMemory(), shared: true}
 		s, events := leader(t, f)
 		if err := f.Resign(t.Context(), s.lease); err != nil {
@@ -321,7 +321,7 @@ func TestProposalFromEarlierLeaseIsFenced(t *testing.T) {
 		}
 		s.Propose(inForce(t, 1, "fn"))
 		s.write()
-		if e, _ := stored(t, f); e != (roost.Epoch{}) || unwritten(*events) != 1 || s.Status().Fault != "" {
+		if e, _ := stored(t, f); e != (core.Epoch{}) || unwritten(*events) != 1 || s.Status().Fault != "" {
 			t.Errorf("with the lease of %v: %v is stored, control was told %v, fault %q", next, e, *events, s.Status().Fault)
 		}
 	}
@@ -358,7 +358,7 @@ func TestProposalIsNotReplacedByOlderManifest(t *testing.T) {
 func TestProposalOfLostLeaseDoesNotBlock(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		s, _ := leader(t, &faulty{Store: store.NewMemory(), shared: true})
-		s.Propose(&roost.Manifest{}, nil)
+		s.Propose(&core.Manifest{}, nil)
 		settled := make(chan struct{})
 		go func() { defer close(settled); s.Settle(t.Context()) }()
 		synctest.Wait()
@@ -373,13 +373,13 @@ func TestProposalOfLostLeaseDoesNotBlock(t *testing.T) {
 // TestBalancerThatCannotReadTablesDoesNotLead has a later version write a table that this one cannot read.
 func TestBalancerThatCannotReadTablesDoesNotLead(t *testing.T) {
 	f := &faulty{Store: store.NewMemory(), shared: true}
-	l, err := f.Lead(t.Context(), store.Bid{By: roost.Incarnation{9}, For: 100 * time.Millisecond})
+	l, err := f.Lead(t.Context(), store.Bid{By: core.Incarnation{9}, For: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := roost.Digest{1}
-	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: 1, Leader: l.Holder}, Tables: map[roost.PoolID]roost.Digest{"fn": d}}
-	if err := f.Publish(t.Context(), l, m, map[roost.Digest][]byte{d: []byte("of a later version")}); err != nil {
+	d := core.Digest{1}
+	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 1, Seq: 1, Leader: l.Holder}, Tables: map[core.PoolID]core.Digest{"fn": d}}
+	if err := f.Publish(t.Context(), l, m, map[core.Digest][]byte{d: []byte("of a later version")}); err != nil {
 		t.Fatal(err)
 	}
 	o := options()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 	"roost/internal/store/lease"
@@ -18,10 +18,10 @@ type Shared struct {
 	watch *lease.Watch
 
 	// Guarded by mu.
-	toCopy     *roost.Manifest // not yet written to the local copy
-	lease      store.Lease     // zero unless this balancer is the leader
-	minEpoch   roost.Epoch     // minimum epoch of the store as of the last check
-	unreadable string          // why the store's current tables are unreadable; empty if readable
+	toCopy     *core.Manifest // not yet written to the local copy
+	lease      store.Lease    // zero unless this balancer is the leader
+	minEpoch   core.Epoch     // minimum epoch of the store as of the last check
+	unreadable string         // why the store's current tables are unreadable; empty if readable
 }
 
 func newShared(db store.Store, o Options) *Shared {
@@ -47,7 +47,7 @@ func (s *Shared) mayLead() (term uint64, ok bool) {
 
 // Keep only updates the local copy, which allows startup while the store is unreachable. The tables
 // came from the store, so they need not be written there.
-func (s *Shared) Keep(m *roost.Manifest, tables []*roost.Table) {
+func (s *Shared) Keep(m *core.Manifest, tables []*core.Table) {
 	s.o.Tables.Put(m, tables)
 	s.mu.Lock()
 	s.toCopy = m
@@ -55,7 +55,7 @@ func (s *Shared) Keep(m *roost.Manifest, tables []*roost.Table) {
 	s.wakeRun()
 }
 
-func (s *Shared) Propose(m *roost.Manifest, tables []*roost.Table) {
+func (s *Shared) Propose(m *core.Manifest, tables []*core.Table) {
 	s.o.Tables.Propose(m, tables)
 	s.enqueue(m)
 }
@@ -95,14 +95,14 @@ func (s *Shared) copy() {
 	}
 	s.mu.Unlock()
 	if c, ok := s.store.(*mirror.Mirror); ok && m != nil {
-		c.Remember(m, func(has func(roost.Digest) bool) map[roost.Digest][]byte { return s.o.Tables.Missing(m, has) })
+		c.Remember(m, func(has func(core.Digest) bool) map[core.Digest][]byte { return s.o.Tables.Missing(m, has) })
 	}
 }
 
 // write stores the pending proposal. If that fails, control proposes the tables again if it still
 // needs them.
 func (s *Shared) write() {
-	m, sent, err := s.publish(func(m *roost.Manifest) store.Lease {
+	m, sent, err := s.publish(func(m *core.Manifest) store.Lease {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		// Use the manifest's term rather than the current one, so that a stale proposal is fenced.
@@ -114,7 +114,7 @@ func (s *Shared) write() {
 		s.o.Log.Debug("failed to store the proposed tables; retrying", "error", err)
 		s.o.Handle(control.ProposalFailed{Epoch: m.Epoch})
 	default:
-		var tables []*roost.Table
+		var tables []*core.Table
 		for d := range sent {
 			if t := s.o.Tables.Get(d); t != nil {
 				tables = append(tables, t.Table)
@@ -139,9 +139,9 @@ func (s *Shared) handleCheck(now store.Peek) {
 	}
 	s.o.Found(now.Rev)
 	var err error
-	if inForce == nil && now.Epoch != (roost.Epoch{}) || inForce != nil && now.Epoch.Compare(inForce.Epoch) > 0 {
-		var m *roost.Manifest
-		var tables []*roost.Table
+	if inForce == nil && now.Epoch != (core.Epoch{}) || inForce != nil && now.Epoch.Compare(inForce.Epoch) > 0 {
+		var m *core.Manifest
+		var tables []*core.Table
 		if m, tables, err = s.Published(); err == nil && m != nil {
 			s.o.Handle(control.ManifestReceived{Manifest: m, Tables: tables})
 		}
@@ -182,8 +182,8 @@ func (s *Shared) setLease(l store.Lease, now store.Peek) {
 
 // Published returns the stored manifest and tables. It fails if a table is unreadable, which means
 // that a newer version wrote it.
-func (s *Shared) Published() (*roost.Manifest, []*roost.Table, error) {
-	return s.published(func(pool roost.PoolID, err error) error {
+func (s *Shared) Published() (*core.Manifest, []*core.Table, error) {
+	return s.published(func(pool core.PoolID, err error) error {
 		return &store.Error{Kind: store.Corrupt, Store: name(s.store), Err: fmt.Errorf("read the table of pool %q: %w", pool, err)}
 	})
 }

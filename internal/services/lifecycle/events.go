@@ -3,7 +3,7 @@ package lifecycle
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Event is an input to a [Machine].
@@ -11,7 +11,7 @@ type Event interface{ event() }
 
 type (
 	// Wanted carries the service's current configuration. It may be repeated without a change.
-	Wanted struct{ Service roost.Service }
+	Wanted struct{ Service core.Service }
 	// Unwanted reports that the service was removed from the configuration. Once State is Removed,
 	// the machine can be discarded.
 	Unwanted struct {

@@ -26,7 +26,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -90,7 +90,7 @@ func (s State) String() string {
 // entire state, so that it can be saved as JSON when the supervisor is replaced; callers must only
 // read them. All times are on the clock passed to Step. The zero value waits for a Wanted event.
 type Machine struct {
-	Service  roost.Service
+	Service  core.Service
 	State    State
 	Since    int64  // when State began
 	Instance int    // number of starts; events from earlier instances are ignored
@@ -184,7 +184,7 @@ func (m *Machine) past(at int64, d time.Duration) bool { return m.now-at >= int6
 func (m *Machine) alwaysRuns() bool { return m.Service.Min > 0 && !m.Held && !m.Gone }
 
 // wanted applies the service's current configuration.
-func (m *Machine) wanted(s roost.Service) {
+func (m *Machine) wanted(s core.Service) {
 	old := m.Service
 	m.Service = s
 	changed := !slices.Equal(old.Command, s.Command) || old.Dir != s.Dir || old.User != s.User || !slices.Equal(old.Environment, s.Environment) ||

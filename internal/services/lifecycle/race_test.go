@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // world is a host with clients, a program and who drives the machine. Anything may happen between two actions.
@@ -273,7 +273,7 @@ func TestNoRequestIsLostBetweenActions(t *testing.T) {
 	for seed := range uint64(700) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		pick := func(d ...time.Duration) time.Duration { return d[r.IntN(len(d))] }
-		s := roost.Service{ID: "shop", Port: 3000, Min: r.IntN(8) / 7, Freeze: pick(0, time.Second, 10*time.Second), Stop: pick(0, 2*time.Second, 30*time.Second)}
+		s := core.Service{ID: "shop", Port: 3000, Min: r.IntN(8) / 7, Freeze: pick(0, time.Second, 10*time.Second), Stop: pick(0, 2*time.Second, 30*time.Second)}
 		w := &world{r: r, m: &Machine{}, now: 1, clients: int64(5 * time.Minute), graceful: r.IntN(2) == 0, keepsAlive: int64(pick(0, 5*time.Second, time.Hour))}
 		w.step(Wanted{s})
 		w.run()

@@ -3,7 +3,7 @@ package lifecycle
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -68,7 +68,7 @@ type Load struct {
 // Step updates s.Want from the loads of all instances that take connections or soon will. It
 // returns the reason for scaling up or down, or "" if the count is unchanged or dictated by the
 // configuration. start is how long the program takes to start listening.
-func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Load) (why string) {
+func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load) (why string) {
 	n, ready, waiting := len(all), 0, 0
 	for _, l := range all {
 		if l.Ready {

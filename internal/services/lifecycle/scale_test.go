@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // farm is a service whose instances take one connection at a time, in time that a test lets pass. Clients connect again once they are
 // answered.
 type farm struct {
 	t       *testing.T
-	of      roost.Service
+	of      core.Service
 	scale   Scale
 	random  *rand.Rand
 	now     time.Duration
@@ -39,7 +39,7 @@ type instance struct {
 }
 
 func newFarm(t *testing.T, most int) *farm {
-	f := &farm{t: t, of: roost.Service{Max: most}, random: rand.New(rand.NewPCG(1, 2)), now: time.Hour, takes: 20 * time.Millisecond, starts: 60 * time.Millisecond}
+	f := &farm{t: t, of: core.Service{Max: most}, random: rand.New(rand.NewPCG(1, 2)), now: time.Hour, takes: 20 * time.Millisecond, starts: 60 * time.Millisecond}
 	f.all = []*instance{{gets: true}}
 	return f
 }

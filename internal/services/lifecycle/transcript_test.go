@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -113,7 +113,7 @@ func (s *stage) play(directives string) string {
 		of := num("of", s.m.Instance)
 		switch words[0] {
 		case "service":
-			svc := roost.Service{ID: "shop", Command: []string{"node", "server.js"}, Port: uint16(num("port", 3000)), Min: num("min", 0), Max: 1,
+			svc := core.Service{ID: "shop", Command: []string{"node", "server.js"}, Port: uint16(num("port", 3000)), Min: num("min", 0), Max: 1,
 				Freeze: dur(fields["freeze"]), Stop: dur(fields["stop"]), StopTimeout: dur(fields["stop-timeout"]), Listeners: strings.Fields(fields["listener"])}
 			if c := fields["command"]; c != "" {
 				svc.Command = []string{c}

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/launch"
 	"roost/internal/services/sockets"
 )
@@ -117,7 +117,7 @@ func TestASocketIsEmptiedOnce(t *testing.T) {
 
 func TestFallbackAddressOf(t *testing.T) {
 	t.Parallel()
-	ports := byPort(map[roost.ServiceID]string{"a": ":80", "b": "10.0.0.1:81", "c": "[::1]:82", "d": ownKey + "d 127.0.0.1:0", "e": ownKey + "e "})
+	ports := byPort(map[core.ServiceID]string{"a": ":80", "b": "10.0.0.1:81", "c": "[::1]:82", "d": ownKey + "d 127.0.0.1:0", "e": ownKey + "e "})
 	for key, want := range map[string]string{
 		":80":                    "",
 		"127.0.0.1:80":           "127.0.0.2:80",

@@ -10,11 +10,11 @@ import (
 	"net"
 	"net/http"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // checkServer runs the readiness checks that connect to the program.
-func checkServer(ctx context.Context, r roost.Readiness, port int) error {
+func checkServer(ctx context.Context, r core.Readiness, port int) error {
 	address := fmt.Sprint("127.0.0.1:", port)
 	if r.HTTP != "" {
 		if err := checkHTTP(ctx, address, r.HTTP); err != nil {

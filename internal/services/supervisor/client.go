@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Client is a client of a supervisor. It is safe for concurrent use. Each call uses its own
@@ -48,7 +48,7 @@ func Dial(path string) (*Client, error) {
 // given holds the engine's sockets whose addresses now belong to a service. released holds the
 // sockets whose addresses no longer belong to one. Connections stay queued on both, so none is lost
 // if the engine stops accepting from given before the call and accepts from released afterwards.
-func (c *Client) Apply(ctx context.Context, services []roost.Service, given []Listener) (released []Listener, err error) {
+func (c *Client) Apply(ctx context.Context, services []core.Service, given []Listener) (released []Listener, err error) {
 	var sockets []Listener
 	_, err = c.exchange(ctx, request{Call: "apply", Services: services, Addresses: addresses(given)}, given, &sockets)
 	return sockets, err
@@ -61,20 +61,20 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 }
 
 // Wake starts or thaws a service now.
-func (c *Client) Wake(ctx context.Context, id roost.ServiceID) error { return c.ask(ctx, "wake", id) }
+func (c *Client) Wake(ctx context.Context, id core.ServiceID) error { return c.ask(ctx, "wake", id) }
 
 // Sleep freezes an idle service. The next byte wakes it.
-func (c *Client) Sleep(ctx context.Context, id roost.ServiceID) error { return c.ask(ctx, "sleep", id) }
+func (c *Client) Sleep(ctx context.Context, id core.ServiceID) error { return c.ask(ctx, "sleep", id) }
 
 // Stop stops a service. The next connection starts it.
-func (c *Client) Stop(ctx context.Context, id roost.ServiceID) error { return c.ask(ctx, "stop", id) }
+func (c *Client) Stop(ctx context.Context, id core.ServiceID) error { return c.ask(ctx, "stop", id) }
 
 // Restart stops a service and starts it again.
-func (c *Client) Restart(ctx context.Context, id roost.ServiceID) error {
+func (c *Client) Restart(ctx context.Context, id core.ServiceID) error {
 	return c.ask(ctx, "restart", id)
 }
 
-func (c *Client) ask(ctx context.Context, what string, id roost.ServiceID) error {
+func (c *Client) ask(ctx context.Context, what string, id core.ServiceID) error {
 	_, err := c.call(ctx, request{Call: what, Service: id}, nil)
 	return err
 }
@@ -83,14 +83,14 @@ func (c *Client) ask(ctx context.Context, what string, id roost.ServiceID) error
 // Status.Refusing or Status.Relayed is set. The caller must close them when that ends.
 //
 // The program may get the same sockets and switch them to blocking mode, so poll before accepting.
-func (c *Client) Take(ctx context.Context, id roost.ServiceID) (listeners []Listener, err error) {
+func (c *Client) Take(ctx context.Context, id core.ServiceID) (listeners []Listener, err error) {
 	_, err = c.exchange(ctx, request{Call: "take", Service: id}, nil, &listeners)
 	return listeners, err
 }
 
 // Logs copies the last lines of a service's output. With follow, it keeps copying new output until
 // ctx is done.
-func (c *Client) Logs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
+func (c *Client) Logs(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error {
 	conn, answer, err := c.open(ctx, request{Call: "logs", Service: id, Lines: lines, Follow: follow}, nil)
 	if err != nil {
 		return err

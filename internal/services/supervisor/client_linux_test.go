@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -113,11 +113,11 @@ func testMoves(t *testing.T, instances int) {
 	}
 	h := newHost(t)
 	files, address := openShared(t, 2)
-	shop := roost.Service{ID: "shop", Command: goServer(), Port: 3000, Listeners: []string{address}, Min: instances - 1, Max: instances}
+	shop := core.Service{ID: "shop", Command: goServer(), Port: 3000, Listeners: []string{address}, Min: instances - 1, Max: instances}
 	e := newEngine(t, files)
 	stop := knock(t, 4, address)
 	for i := 0; i < moves && !t.Failed(); i++ {
-		if _, err := h.Apply(t.Context(), []roost.Service{shop}, e.files); err != nil {
+		if _, err := h.Apply(t.Context(), []core.Service{shop}, e.files); err != nil {
 			t.Fatal(err)
 		}
 		e.close()
@@ -137,7 +137,7 @@ func testMoves(t *testing.T, instances int) {
 func TestOutput(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: []string{"sh", "-c", "for i in 1 2 3; do echo line $i; done; echo error >&2; read x < /dev/null; exec sleep 1000"}})
+	h.apply(core.Service{Command: []string{"sh", "-c", "for i in 1 2 3; do echo line $i; done; echo error >&2; read x < /dev/null; exec sleep 1000"}})
 	h.Wake(t.Context(), "shop")
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -194,7 +194,7 @@ func TestNextSupervisorCleansUpAfterKilledOne(t *testing.T) {
 	h := newHost(t)
 	files, address := openShared(t, 1)
 	closeAll(files)
-	service := roost.Service{Command: goServer(), Listeners: []string{address}, Environment: h.marked("shop")}
+	service := core.Service{Command: goServer(), Listeners: []string{address}, Environment: h.marked("shop")}
 	h.apply(service)
 	askTogether(t, 4, address)
 	h.kill()
@@ -223,7 +223,7 @@ func TestOrphansWithoutTheirEnvironmentAreEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 		address := porttest.Free(t)
-		service := roost.Service{Command: append([]string{"env", "-u", "ROOST_GROUP", self}, goServer()[1:]...), Listeners: []string{address},
+		service := core.Service{Command: append([]string{"env", "-u", "ROOST_GROUP", self}, goServer()[1:]...), Listeners: []string{address},
 			Environment: h.marked("shop")}
 		if state == "frozen" {
 			service.Freeze = 100 * time.Millisecond
@@ -278,7 +278,7 @@ func (h *host) kill() {
 func TestApplyFromDisconnectedClientIsIgnored(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer()})
+	h.apply(core.Service{Command: goServer()})
 	pid := h.pid()
 	defer unix.Kill(pid, unix.SIGCONT)
 	if err := errors.Join(unix.Kill(pid, unix.SIGSTOP), unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WNOWAIT, nil)); err != nil {
@@ -303,7 +303,7 @@ func TestSupervisorExitsWithoutBalancer(t *testing.T) {
 	}
 	t.Setenv(aloneFor, "4s") // enough for a busy machine to begin to watch
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop")})
+	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop")})
 	askTogether(t, 1, h.address())
 	fd, err := unix.PidfdOpen(h.pid(), 0)
 	if err != nil {
@@ -341,7 +341,7 @@ func TestUsers(t *testing.T) {
 		t.Skip("only root can start programs of other users")
 	}
 	h := newHost(t)
-	h.apply(roost.Service{Command: []string{"sh", "-c", "id -u; id -g; echo $USER $HOME $SHOP > /dev/stdout; exec sleep 1000"}, User: "nobody:0", Environment: []string{"SHOP=1"}})
+	h.apply(core.Service{Command: []string{"sh", "-c", "id -u; id -g; echo $USER $HOME $SHOP > /dev/stdout; exec sleep 1000"}, User: "nobody:0", Environment: []string{"SHOP=1"}})
 	h.Wake(t.Context(), "shop")
 	r, w := io.Pipe()
 	go h.Logs(t.Context(), "shop", 10, true, w)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/launch"
 )
 
@@ -43,7 +43,7 @@ func TestTheFirstClientKeepsItsAddress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := newHost(t)
-			h.apply(roost.Service{Command: pythonServer(t, c.listeners), Listeners: []string{":0"}})
+			h.apply(core.Service{Command: pythonServer(t, c.listeners), Listeners: []string{":0"}})
 			address := "127.0.0.1" + h.address()
 			for range 3 {
 				if got, err := get("127.0.0.9", address, "/"); got != "127.0.0.9" {
@@ -103,7 +103,7 @@ func TestNodeClusterStartsBehindAScript(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "server.js"), `const cluster = require("cluster"); if (cluster.isPrimary) cluster.fork(); else { `+nodeScript+` }`)
 	h := newHost(t)
-	h.apply(roost.Service{Command: []string{"sh", "-c", "exec node server.js"}, Dir: dir})
+	h.apply(core.Service{Command: []string{"sh", "-c", "exec node server.js"}, Dir: dir})
 	for _, starts := range []int{2, 3} { // only the first start is repeated
 		askTogether(t, 3, h.address())
 		if err := h.Stop(t.Context(), "shop"); err != nil {
@@ -120,7 +120,7 @@ func TestAServerWithAWatchdogIsNotFrozen(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "shop.py"), "def app(_, start):\n    start('200 OK', [])\n    return []\n")
 	h := newHost(t)
-	h.apply(roost.Service{Command: command(t, "gunicorn", "-b", ":3000", "shop:app"), Dir: dir, Freeze: 100 * time.Millisecond})
+	h.apply(core.Service{Command: command(t, "gunicorn", "-b", ":3000", "shop:app"), Dir: dir, Freeze: 100 * time.Millisecond})
 	askTogether(t, 1, h.address())
 	h.untilLogged("shop: cannot be frozen: gunicorn kills workers")
 }
@@ -128,7 +128,7 @@ func TestAServerWithAWatchdogIsNotFrozen(t *testing.T) {
 func TestStatusNamesTheClientThatKeepsAServiceUp(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Stop: 200 * time.Millisecond})
+	h.apply(core.Service{Command: goServer(), Stop: 200 * time.Millisecond})
 	c, err := net.Dial("tcp", h.address())
 	if err != nil {
 		t.Fatal(err)

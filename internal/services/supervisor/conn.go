@@ -10,20 +10,20 @@ import (
 	"os"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The client and the supervisor may be different versions. Fields and calls may be added, but
 // existing ones must keep their meaning.
 type (
 	request struct {
-		Call      string          `json:"call"`
-		Service   roost.ServiceID `json:"service,omitempty"`
-		Services  []roost.Service `json:"services,omitempty"`
-		Addresses []string        `json:"addresses,omitempty"` // one per attached socket
-		Lines     int             `json:"lines,omitempty"`
-		Follow    bool            `json:"follow,omitempty"`
-		Path      string          `json:"path,omitempty"`
+		Call      string         `json:"call"`
+		Service   core.ServiceID `json:"service,omitempty"`
+		Services  []core.Service `json:"services,omitempty"`
+		Addresses []string       `json:"addresses,omitempty"` // one per attached socket
+		Lines     int            `json:"lines,omitempty"`
+		Follow    bool           `json:"follow,omitempty"`
+		Path      string         `json:"path,omitempty"`
 	}
 	reply struct {
 		Error     string   `json:"error,omitempty"`

@@ -23,7 +23,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/services/launch"
 )
@@ -212,7 +212,7 @@ func TestContainersServeQueuedConnections(t *testing.T) {
 			t.Parallel()
 			command := run(t)
 			h := newHost(t)
-			h.apply(roost.Service{Command: command})
+			h.apply(core.Service{Command: command})
 			address := h.address()
 			askTogether(t, 100, address)
 			if err := h.Stop(t.Context(), "shop"); err != nil {
@@ -237,7 +237,7 @@ func TestContainersFreezeAndWake(t *testing.T) {
 			t.Parallel()
 			command := run(t)
 			h := newHost(t)
-			h.apply(roost.Service{Command: command, Freeze: 100 * time.Millisecond})
+			h.apply(core.Service{Command: command, Freeze: 100 * time.Millisecond})
 			address := h.address()
 			c, err := net.Dial("tcp", address)
 			if err != nil {
@@ -276,7 +276,7 @@ func TestContainerStopsWhenItsCommandExits(t *testing.T) {
 	t.Parallel()
 	command := containers["docker"](t)
 	h := newHost(t)
-	h.apply(roost.Service{Command: command})
+	h.apply(core.Service{Command: command})
 	address := h.address()
 	askTogether(t, 10, address)
 	for i := range 3 {
@@ -316,7 +316,7 @@ func TestANewVersionTakesOverContainers(t *testing.T) {
 	}
 	command := containers["docker"](t)
 	h := newHost(t)
-	h.apply(roost.Service{Command: command}, roost.Service{ID: "frozen", Command: command, Freeze: 100 * time.Millisecond})
+	h.apply(core.Service{Command: command}, core.Service{ID: "frozen", Command: command, Freeze: 100 * time.Millisecond})
 	address := h.address()
 	frozen := h.untilOf("frozen", "there", func(s Status) bool { return s.Address != "" }).Address
 	askTogether(t, 4, frozen)
@@ -348,22 +348,22 @@ func TestContainersOfAKilledSupervisorEnd(t *testing.T) {
 	command := containers["docker"](t)
 	address := porttest.Free(t)
 	h := newHost(t)
-	h.apply(roost.Service{Command: command, Freeze: 100 * time.Millisecond, Listeners: []string{address}})
+	h.apply(core.Service{Command: command, Freeze: 100 * time.Millisecond, Listeners: []string{address}})
 	askTogether(t, 4, address)
 	h.untilState("frozen")
 	h.kill()
 	h.leave()
 	h.start()
-	h.apply(roost.Service{Command: command, Listeners: []string{address}})
+	h.apply(core.Service{Command: command, Listeners: []string{address}})
 	askTogether(t, 40, address) // none may come to the old one, which is frozen
 }
 
 // What Docker and Podman say themselves is found in their words.
 func TestContainersThatCannotStart(t *testing.T) {
 	t.Parallel()
-	services, words := []roost.Service{}, map[roost.ServiceID]string{}
-	add := func(id roost.ServiceID, want string, command ...string) {
-		services = append(services, roost.Service{ID: id, Command: command})
+	services, words := []core.Service{}, map[core.ServiceID]string{}
+	add := func(id core.ServiceID, want string, command ...string) {
+		services = append(services, core.Service{ID: id, Command: command})
 		words[id] = want
 	}
 	add("image", "exited with status 125 after TIME; last output: pull access denied for my/app, .*", append(docker(t), "my/app")...)
@@ -402,7 +402,7 @@ func TestContainerReportedAfterItsCommandExitsIsFound(t *testing.T) {
 	}
 	command := podman(t)
 	h := newHost(t)
-	h.apply(roost.Service{Command: append(slices.Insert(command, slices.Index(command, "run")+1, "--detach"), "/server", "serve", "4000")})
+	h.apply(core.Service{Command: append(slices.Insert(command, slices.Index(command, "run")+1, "--detach"), "/server", "serve", "4000")})
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
@@ -428,7 +428,7 @@ func TestCommandWithOwnSeccompProfile(t *testing.T) {
 	write(t, profile, `{"defaultAction": "SCMP_ACT_ALLOW"}`)
 	command := append(docker(t), "--security-opt", "seccomp="+profile, "shop", "serve", "3000")
 	h := newHost(t)
-	h.apply(roost.Service{Command: command})
+	h.apply(core.Service{Command: command})
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
@@ -487,7 +487,7 @@ func TestDockerCreateRequest(t *testing.T) {
 	go daemon.Serve(listener)
 	defer daemon.Close()
 
-	h.apply(roost.Service{Command: []string{path, "--host", "unix://" + socket, "run", "--name", "shop", "my/app"}})
+	h.apply(core.Service{Command: []string{path, "--host", "unix://" + socket, "run", "--name", "shop", "my/app"}})
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
@@ -542,7 +542,7 @@ func TestContainersStopWithoutSIGTERMHandler(t *testing.T) {
 			t.Parallel()
 			command := append(docker(t), words...)
 			h := newHost(t)
-			h.apply(roost.Service{Command: command})
+			h.apply(core.Service{Command: command})
 			askTogether(t, 4, h.address())
 			if err := h.Stop(t.Context(), "shop"); err != nil {
 				t.Fatal(err)
@@ -570,7 +570,7 @@ func TestContainersOfOtherUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := newHost(t)
-	h.apply(roost.Service{Command: words, User: "nobody"})
+	h.apply(core.Service{Command: words, User: "nobody"})
 	askTogether(t, 10, h.address())
 	if s := h.untilState("running"); s.Relayed != "" || s.Problem != "" {
 		t.Errorf("%+v", s)
@@ -589,7 +589,7 @@ func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
 	command := containers["podman"](t)
 	command = slices.Insert(command, slices.Index(command, "run")+1, "--name", "shop")
 	h := newHost(t)
-	h.apply(roost.Service{Command: command})
+	h.apply(core.Service{Command: command})
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}

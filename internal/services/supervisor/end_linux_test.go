@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -21,8 +21,8 @@ signal.signal(signal.SIGTERM, save)
 s = socket.create_server(("", 3000))
 time.sleep(1000)`, database)
 	h := newHost(t)
-	h.apply(roost.Service{Command: app, Dir: dir, Min: 1, DependsOn: []roost.ServiceID{"db"}, StopTimeout: 3 * time.Second},
-		roost.Service{ID: "db", Command: goServer(), Listeners: []string{database}})
+	h.apply(core.Service{Command: app, Dir: dir, Min: 1, DependsOn: []core.ServiceID{"db"}, StopTimeout: 3 * time.Second},
+		core.Service{ID: "db", Command: goServer(), Listeners: []string{database}})
 	h.untilState("running")
 	askTogether(t, 1, database)
 	if err := h.End(t.Context()); err != nil {
@@ -41,7 +41,7 @@ func TestOrphansOfAProgramAreReaped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.apply(roost.Service{Command: []string{"sh", "-c", `(sleep 0.1 & echo $! >orphan); exec "$0" serve 3000`, self}, Dir: dir, Min: 1})
+	h.apply(core.Service{Command: []string{"sh", "-c", `(sleep 0.1 & echo $! >orphan); exec "$0" serve 3000`, self}, Dir: dir, Min: 1})
 	h.untilState("running")
 	pid, err := os.ReadFile(filepath.Join(dir, "orphan"))
 	if err != nil {

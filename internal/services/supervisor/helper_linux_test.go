@@ -23,7 +23,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const patience = 30 * time.Second
@@ -149,7 +149,7 @@ type host struct {
 	o Options
 
 	mu     sync.Mutex
-	states map[roost.ServiceID]Status
+	states map[core.ServiceID]Status
 	logged []string
 	sizes  []int         // of "shop", in instances, as they changed
 	news   chan struct{} // closed by the next event
@@ -162,7 +162,7 @@ func newHost(t *testing.T) *host {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &host{t: t, o: Options{Socket: filepath.Join(dir, "s"), State: filepath.Join(dir, "state")}, states: map[roost.ServiceID]Status{}, news: make(chan struct{})}
+	h := &host{t: t, o: Options{Socket: filepath.Join(dir, "s"), State: filepath.Join(dir, "state")}, states: map[core.ServiceID]Status{}, news: make(chan struct{})}
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(h.o.State, "supervisor.err"))
 		if t.Failed() || strings.Contains(string(text), "DATA RACE") {
@@ -217,7 +217,7 @@ func (h *host) take(e Event) {
 	h.news = make(chan struct{})
 }
 
-func (h *host) apply(services ...roost.Service) {
+func (h *host) apply(services ...core.Service) {
 	h.t.Helper()
 	for i := range services {
 		if services[i].ID == "" {
@@ -241,7 +241,7 @@ func (h *host) until(what string, is func(Status) bool) Status {
 	return h.untilOf("shop", what, is)
 }
 
-func (h *host) untilOf(id roost.ServiceID, what string, is func(Status) bool) Status {
+func (h *host) untilOf(id core.ServiceID, what string, is func(Status) bool) Status {
 	h.t.Helper()
 	for end := time.After(patience); ; {
 		h.mu.Lock()

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/launch"
 )
 
@@ -17,7 +17,7 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 
 // identity returns the credential and environment for a service's program. The credential is nil if
 // the program runs as our own user.
-func identity(s roost.Service) (*syscall.Credential, []string, error) {
+func identity(s core.Service) (*syscall.Credential, []string, error) {
 	name, group, hasGroup := strings.Cut(s.User, ":")
 	who, err := lookUp(name)
 	if err != nil {
@@ -65,7 +65,7 @@ func identity(s roost.Service) (*syscall.Credential, []string, error) {
 }
 
 // Check returns an error if a service's program is known in advance to be unable to start.
-func Check(s roost.Service) error {
+func Check(s core.Service) error {
 	credential, environment, err := identity(s)
 	if err != nil {
 		return err

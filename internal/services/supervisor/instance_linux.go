@@ -7,14 +7,14 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
 )
 
 // instance carries out the decisions of a lifecycle.Machine. It runs one program at a time.
 type instance struct {
-	id      roost.ServiceID
+	id      core.ServiceID
 	service *service
 	queue   queue
 	machine lifecycle.Machine

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/sockets"
 )
 
@@ -52,7 +52,7 @@ func (h *host) untilAnswered(answered *atomic.Int64, n int64) {
 func TestInstancesFollowTheLoad(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: slowServer(), Max: 4})
+	h.apply(core.Service{Command: slowServer(), Max: 4})
 	address := h.address()
 	var steadyAnswers, loadAnswers atomic.Int64
 	steady := knockCounting(t, 1, address, &steadyAnswers)
@@ -91,7 +91,7 @@ func TestInstancesFollowTheLoad(t *testing.T) {
 func TestWaitingClientsAreSpreadOverNewInstances(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	service := roost.Service{Command: slowServer(), Environment: h.marked("shop"), Min: 1, Max: 2}
+	service := core.Service{Command: slowServer(), Environment: h.marked("shop"), Min: 1, Max: 2}
 	h.apply(service)
 	h.untilState("running")
 	first := h.processes("shop")[0]
@@ -135,7 +135,7 @@ func TestEveryClientIsServedWhileInstancesChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := newHost(t)
-	service := roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3}
+	service := core.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3}
 	h.apply(service)
 	stop := knock(t, 4, h.address())
 	pids := h.untilReplaced(3, nil)
@@ -183,8 +183,8 @@ func TestEveryClientIsServedWhileInstancesChange(t *testing.T) {
 func TestSurplusInstanceOnASharedQueueStopsUnderLoad(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	service := roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 2, Max: 2,
-		Ready: roost.Readiness{Delay: time.Millisecond}} // with a readiness check, instances always share the queue
+	service := core.Service{Command: goServer(), Environment: h.marked("shop"), Min: 2, Max: 2,
+		Ready: core.Readiness{Delay: time.Millisecond}} // with a readiness check, instances always share the queue
 	h.apply(service)
 	h.untilAllListen(2)
 	stop := knock(t, 4, h.address())
@@ -201,7 +201,7 @@ func TestSurplusInstanceOnASharedQueueStopsUnderLoad(t *testing.T) {
 func TestCrashedInstanceIsReplaced(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
+	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
 	pids := h.untilReplaced(3, nil)
 	for _, pid := range pids {
 		done := h.queue(30, pid)
@@ -218,7 +218,7 @@ func TestCrashedInstanceIsReplaced(t *testing.T) {
 func TestHungInstanceGetsNoNewClients(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
+	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
 	pids := h.untilReplaced(3, nil)
 	address := h.address()
 	h.untilAllListen(3)
@@ -251,7 +251,7 @@ func TestASecondInstanceCannotStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := newHost(t)
-	h.apply(roost.Service{Command: []string{"sh", "-c", "mkdir one && exec " + path + " serve 3000"}, Dir: t.TempDir(), Min: 2, Max: 2})
+	h.apply(core.Service{Command: []string{"sh", "-c", "mkdir one && exec " + path + " serve 3000"}, Dir: t.TempDir(), Min: 2, Max: 2})
 	address := h.address()
 	h.until("troubled", func(s Status) bool {
 		return strings.HasPrefix(s.Problem, "another instance: exited with status 1 after ") && strings.Contains(s.Problem, "; last output: mkdir: ")
@@ -266,7 +266,7 @@ func TestASecondInstanceCannotStart(t *testing.T) {
 func TestInstancesThatAreNotNeededKeepTheirConnections(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	service := roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3}
+	service := core.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3}
 	h.apply(service)
 	address := h.address()
 	h.untilReplaced(3, nil)
@@ -340,7 +340,7 @@ func TestSeveralContainers(t *testing.T) {
 			t.Parallel()
 			command := run(t)
 			h := newHost(t)
-			h.apply(roost.Service{Command: command, Min: 3, Max: 3})
+			h.apply(core.Service{Command: command, Min: 3, Max: 3})
 			h.untilAllListen(3)
 			path, err := os.Executable()
 			if err != nil {

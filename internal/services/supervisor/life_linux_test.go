@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // processes returns those of a service.
-func (h *host) processes(id roost.ServiceID) (pids []int) {
+func (h *host) processes(id core.ServiceID) (pids []int) {
 	h.t.Helper()
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, f := range files {
@@ -34,14 +34,14 @@ func (h *host) processes(id roost.ServiceID) (pids []int) {
 }
 
 // marked is an environment by which processes finds a program.
-func (h *host) marked(id roost.ServiceID) []string {
+func (h *host) marked(id core.ServiceID) []string {
 	return []string{"SERVICE_OF_TEST=" + h.o.State + string(id)}
 }
 
 func TestAFrozenProgramWakesForConnectionsAndBytes(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: node(t), Freeze: 200 * time.Millisecond})
+	h.apply(core.Service{Command: node(t), Freeze: 200 * time.Millisecond})
 	address := h.address()
 	c, err := net.Dial("tcp", address)
 	if err != nil {
@@ -81,7 +81,7 @@ func (h *host) cpu() time.Duration {
 
 func TestSleepingServiceUsesNoCPU(t *testing.T) {
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Freeze: 100 * time.Millisecond}, roost.Service{ID: "stopped", Command: goServer()})
+	h.apply(core.Service{Command: goServer(), Freeze: 100 * time.Millisecond}, core.Service{ID: "stopped", Command: goServer()})
 	askTogether(t, 1, h.address())
 	h.untilState("frozen")
 	program := h.cpu()
@@ -144,7 +144,7 @@ func TestStopAndStartUnderContinuousLoad(t *testing.T) {
 		stops = 20
 	}
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer()})
+	h.apply(core.Service{Command: goServer()})
 	stop := knock(t, 4, h.address())
 	for i := range stops {
 		s := h.until("running", func(s Status) bool { return s.State == "running" && s.Starts > i })
@@ -198,7 +198,7 @@ func (h *host) queue(clients, pid int) (done func()) {
 func TestKilledPrograms(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop")})
+	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop")})
 	address := h.address()
 	askTogether(t, 1, address)
 	for i, drains := range []bool{false, true, false, true} {
@@ -235,7 +235,7 @@ func TestQueuedClientsOfRemovedServiceAreNotLeftWaiting(t *testing.T) {
 	h := newHost(t)
 	files, address := openShared(t, 1)
 	closeAll(files)
-	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Listeners: []string{address}})
+	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop"), Listeners: []string{address}})
 	askTogether(t, 1, address)
 	pid := h.processes("shop")[0]
 	h.queue(0, pid)()
@@ -270,7 +270,7 @@ func TestTwoServices(t *testing.T) {
 		t.Skip("slow; run make long")
 	}
 	h := newHost(t)
-	h.apply(roost.Service{ID: "a", Command: goServer()}, roost.Service{ID: "b", Command: node(t)})
+	h.apply(core.Service{ID: "a", Command: goServer()}, core.Service{ID: "b", Command: node(t)})
 	a := h.untilOf("a", "there", func(s Status) bool { return true })
 	b := h.untilOf("b", "there", func(s Status) bool { return true })
 	askTogether(t, 10, a.Address)
@@ -286,14 +286,14 @@ func TestTwoServices(t *testing.T) {
 	files, second := openShared(t, 1)
 	closeAll(files)
 	for i, at := range [][]string{{first, second}, {second, first}, {first, second}} {
-		h.apply(roost.Service{ID: "a", Command: goServer(), Listeners: at[:1]}, roost.Service{ID: "b", Command: node(t), Listeners: at[1:]})
+		h.apply(core.Service{ID: "a", Command: goServer(), Listeners: at[:1]}, core.Service{ID: "b", Command: node(t), Listeners: at[1:]})
 		askTogether(t, 10, first)
 		askTogether(t, 10, second)
 		if s := h.untilOf("b", "running", func(s Status) bool { return s.State == "running" }); s.Starts != i+2 || s.Address != at[1] {
 			t.Error(s)
 		}
 	}
-	h.apply(roost.Service{ID: "a", Command: goServer()}, roost.Service{ID: "b", Command: node(t)})
+	h.apply(core.Service{ID: "a", Command: goServer()}, core.Service{ID: "b", Command: node(t)})
 	a = h.untilOf("a", "elsewhere", func(s Status) bool { return s.Address != first })
 	b = h.untilOf("b", "elsewhere", func(s Status) bool { return s.Address != second })
 	askTogether(t, 1, a.Address)
@@ -301,7 +301,7 @@ func TestTwoServices(t *testing.T) {
 	starts := h.untilOf("a", "running", func(s Status) bool { return s.State == "running" }).Starts
 
 	// One leaves, the other doesn't notice.
-	h.apply(roost.Service{ID: "a", Command: goServer(), Listeners: []string{"127.0.0.1:0"}})
+	h.apply(core.Service{ID: "a", Command: goServer(), Listeners: []string{"127.0.0.1:0"}})
 	h.untilOf("b", "removed", func(s Status) bool { return s.State == "removed" })
 	if err := ask(b.Address); err == nil {
 		t.Error("b still answers")

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"os"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var errLinux = errors.New("services need Linux")
@@ -16,7 +16,7 @@ var errLinux = errors.New("services need Linux")
 func Run(context.Context, Options) error { return errLinux }
 
 // Check returns nil on this platform, where Start always fails.
-func Check(roost.Service) error { return nil }
+func Check(core.Service) error { return nil }
 
 // Start always fails on this platform.
 func Start(context.Context, Options, ...string) (*Client, error) { return nil, errLinux }

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -37,7 +37,7 @@ type output struct {
 	readers map[chan []byte]struct{}
 }
 
-func newOutput(dir string, id roost.ServiceID) (*output, error) {
+func newOutput(dir string, id core.ServiceID) (*output, error) {
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func newOutput(dir string, id roost.ServiceID) (*output, error) {
 	return openOutput(dir, id, fds, readTail(logPath(dir, id)))
 }
 
-func logPath(dir string, id roost.ServiceID) string { return filepath.Join(dir, fileName(id)+".log") }
+func logPath(dir string, id core.ServiceID) string { return filepath.Join(dir, fileName(id)+".log") }
 
 // readTail returns the last complete lines of a log written by an earlier supervisor.
 func readTail(path string) []byte {
@@ -63,7 +63,7 @@ func readTail(path string) []byte {
 }
 
 // openOutput starts collecting output from an existing pipe.
-func openOutput(dir string, id roost.ServiceID, pipe [2]int, tail []byte) (*output, error) {
+func openOutput(dir string, id core.ServiceID, pipe [2]int, tail []byte) (*output, error) {
 	unix.CloseOnExec(pipe[0])
 	unix.CloseOnExec(pipe[1])
 	unix.SetNonblock(pipe[0], true)

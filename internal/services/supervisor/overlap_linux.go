@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // overlap reports whether two addresses, given as keys, can match the same connection, as ":80" and
@@ -22,7 +22,7 @@ func overlap(a, b string) bool {
 
 // byPort groups the addresses of services by port, since only addresses with the same port can
 // overlap.
-func byPort(keys map[roost.ServiceID]string) map[string][]string {
+func byPort(keys map[core.ServiceID]string) map[string][]string {
 	ports := map[string][]string{}
 	for _, key := range keys {
 		if _, port, err := net.SplitHostPort(key); err == nil && port != "0" {

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Root opened port 80 and gave it to a supervisor that could not open it, so there is no second socket for the time in which a program ends.
@@ -38,7 +38,7 @@ func TestAnAddressThatCannotBeOpenedTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 	share(0)
-	if _, err := h.Apply(t.Context(), []roost.Service{{ID: "shop", Command: goServer(), Port: 3000, Listeners: []string{address}}}, files); err != nil {
+	if _, err := h.Apply(t.Context(), []core.Service{{ID: "shop", Command: goServer(), Port: 3000, Listeners: []string{address}}}, files); err != nil {
 		t.Fatal(err)
 	}
 	closeAll(files)

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -27,20 +27,20 @@ func TestProgramsThatCannotStart(t *testing.T) {
 		user, userProblem = "nobodyy", `there is no user "nobodyy" on this host`
 	}
 	h, other := newHost(t), fmt.Sprint(porttest.FreePort(t))
-	var services []roost.Service
-	words := map[roost.ServiceID]string{}
-	for id, test := range map[roost.ServiceID]struct {
-		roost.Service
+	var services []core.Service
+	words := map[core.ServiceID]string{}
+	for id, test := range map[core.ServiceID]struct {
+		core.Service
 		want string
 	}{
-		"module":    {roost.Service{Command: command(t, "node", "-e", "require('express')")}, `exited with status 1 after TIME; last output: Cannot find module 'express'`},
-		"silent":    {roost.Service{Command: []string{"false"}}, `exited with status 1 after TIME, with no output`},
-		"killed":    {roost.Service{Command: []string{"sh", "-c", "kill -9 $$"}}, `was terminated by SIGKILL after TIME, with no output`},
-		"forks":     {roost.Service{Command: []string{"sh", "-c", "sleep 1000 & sleep 1000 &"}}, `exited with status 0 after TIME and left 2 processes running; make its command stay in the foreground`},
-		"missing":   {roost.Service{Command: []string{"/no/server"}}, `command not found: /no/server`},
-		"forbidden": {roost.Service{Command: []string{"./plain"}, Dir: dir}, `not allowed: user [a-z0-9]+ may not execute DIR/plain; allow it with chmod \+x`},
-		"user":      {roost.Service{Command: []string{"true"}, User: user}, userProblem},
-		"port":      {roost.Service{Command: []string{"/proc/self/exe", "serve", other}}, `listens on port ` + other + `, not 3000; set "port: ` + other + `"`},
+		"module":    {core.Service{Command: command(t, "node", "-e", "require('express')")}, `exited with status 1 after TIME; last output: Cannot find module 'express'`},
+		"silent":    {core.Service{Command: []string{"false"}}, `exited with status 1 after TIME, with no output`},
+		"killed":    {core.Service{Command: []string{"sh", "-c", "kill -9 $$"}}, `was terminated by SIGKILL after TIME, with no output`},
+		"forks":     {core.Service{Command: []string{"sh", "-c", "sleep 1000 & sleep 1000 &"}}, `exited with status 0 after TIME and left 2 processes running; make its command stay in the foreground`},
+		"missing":   {core.Service{Command: []string{"/no/server"}}, `command not found: /no/server`},
+		"forbidden": {core.Service{Command: []string{"./plain"}, Dir: dir}, `not allowed: user [a-z0-9]+ may not execute DIR/plain; allow it with chmod \+x`},
+		"user":      {core.Service{Command: []string{"true"}, User: user}, userProblem},
+		"port":      {core.Service{Command: []string{"/proc/self/exe", "serve", other}}, `listens on port ` + other + `, not 3000; set "port: ` + other + `"`},
 	} {
 		test.ID = id
 		services = append(services, test.Service)
@@ -64,7 +64,7 @@ func TestProgramsThatCannotStart(t *testing.T) {
 func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: []string{"false"}})
+	h.apply(core.Service{Command: []string{"false"}})
 	address := h.address()
 	waits, err := net.Dial("tcp", address)
 	if err != nil {
@@ -92,7 +92,7 @@ func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
 	closeAll(files)
 	engine.Close()
 
-	h.apply(roost.Service{Command: goServer()})
+	h.apply(core.Service{Command: goServer()})
 	askTogether(t, 10, address)
 	if s := h.untilState("running"); s.Refusing || s.Problem != "" {
 		t.Errorf("%+v", s)
@@ -103,7 +103,7 @@ func TestKernelWithoutSeccompNotifications(t *testing.T) {
 	t.Setenv(oldKernel, "yes")
 	h := newHost(t)
 	port := porttest.FreePort(t)
-	h.apply(roost.Service{Command: []string{"/proc/self/exe", "serve", fmt.Sprint(port)}, Port: uint16(port), Stop: time.Second})
+	h.apply(core.Service{Command: []string{"/proc/self/exe", "serve", fmt.Sprint(port)}, Port: uint16(port), Stop: time.Second})
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestApplyRejectsInvalidServices(t *testing.T) {
 	}
 	defer used.Close()
 	at := func(a ...string) []string { return a }
-	for want, services := range map[string][]roost.Service{
+	for want, services := range map[string][]core.Service{
 		": service has no name": {{Port: 1}},
 		`a: "port" is missing; set it to the port that the program binds`:            {{ID: "a"}},
 		"a: two services have this name":                                             {{ID: "a", Port: 1}, {ID: "a", Port: 1}},

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/group"
 	"roost/internal/services/launch"
 	"roost/internal/services/lifecycle"
@@ -23,7 +23,7 @@ type program struct {
 	address       *address
 	group         *processes
 	process       *launch.Process
-	ready         roost.Readiness           // as configured when the program started
+	ready         core.Readiness            // as configured when the program started
 	hidePort      bool                      // as in launch.Program
 	gate          *gate                     // nil if its accept calls are not intercepted
 	saved         launch.Saved              // set while the service is on hold

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Nothing runs, and clients come.
@@ -28,7 +28,7 @@ func TestWaitingConnectionsAreAnswered(t *testing.T) {
 			}
 			h := newHost(t)
 			dir := t.TempDir()
-			h.apply(roost.Service{Command: command(t, dir), Dir: dir, Environment: h.marked("shop")})
+			h.apply(core.Service{Command: command(t, dir), Dir: dir, Environment: h.marked("shop")})
 			address := h.address()
 			askTogether(t, 100, address)
 			if err := h.Stop(t.Context(), "shop"); err != nil {
@@ -86,7 +86,7 @@ func TestWildcardAddressServesIPv4AndIPv6(t *testing.T) {
 			t.Parallel()
 			h := newHost(t)
 			dir := t.TempDir()
-			h.apply(roost.Service{Command: command(t, dir), Dir: dir, Listeners: []string{":0"}})
+			h.apply(core.Service{Command: command(t, dir), Dir: dir, Listeners: []string{":0"}})
 			_, port, err := net.SplitHostPort(h.address())
 			if err != nil {
 				t.Fatal(err)

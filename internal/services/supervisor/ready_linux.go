@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/launch"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
@@ -66,7 +66,7 @@ const (
 	checkTime = 5 * time.Second       // timeout for one check
 )
 
-func hasChecks(r roost.Readiness) bool {
+func hasChecks(r core.Readiness) bool {
 	return r.Delay > 0 || r.HTTP != "" || r.Protocol != "" || len(r.Command) > 0
 }
 
@@ -153,7 +153,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // checkUntilReady repeats the checks with backoff until they pass. It returns false if ctx is done
 // first.
-func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Service, port int) bool {
+func (i *instance) checkUntilReady(ctx context.Context, p *program, of core.Service, port int) bool {
 	report := func(why string) {
 		i.service.do(func() { i.step(lifecycle.NotReady{Instance: p.number, Why: why}) })
 	}
@@ -180,7 +180,7 @@ func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Ser
 
 // checkCommand runs a readiness command as the service's user. ROOST_PORT holds the port on which
 // the command can reach the program.
-func (i *instance) checkCommand(ctx context.Context, of roost.Service, command []string, port int) error {
+func (i *instance) checkCommand(ctx context.Context, of core.Service, command []string, port int) error {
 	credential, environment, err := identity(of)
 	if err != nil {
 		return err

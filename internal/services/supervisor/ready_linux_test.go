@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // untilWritten waits until the programs of "shop" have written a text n times.
@@ -26,16 +26,16 @@ func TestClientsWaitUntilTheProgramIsReady(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	byHTTP := roost.Readiness{HTTP: "/ready"}
-	for name, service := range map[string]func(*testing.T) roost.Service{
-		"edge-triggered": func(*testing.T) roost.Service { return roost.Service{Command: goServer(), Ready: byHTTP} },
-		"level-triggered": func(t *testing.T) roost.Service {
-			return roost.Service{Ready: byHTTP, Command: command(t, "node", "-e", `require("http").createServer((q, a) => {
+	byHTTP := core.Readiness{HTTP: "/ready"}
+	for name, service := range map[string]func(*testing.T) core.Service{
+		"edge-triggered": func(*testing.T) core.Service { return core.Service{Command: goServer(), Ready: byHTTP} },
+		"level-triggered": func(t *testing.T) core.Service {
+			return core.Service{Ready: byHTTP, Command: command(t, "node", "-e", `require("http").createServer((q, a) => {
 				if (!require("fs").existsSync("ready")) { console.log("not ready"); a.statusCode = 503 }
 				a.end() }).listen(3000)`)}
 		},
-		"blocking": func(t *testing.T) roost.Service {
-			return roost.Service{Ready: byHTTP, Command: command(t, "python3", "-u", "-c", `import os, socket
+		"blocking": func(t *testing.T) core.Service {
+			return core.Service{Ready: byHTTP, Command: command(t, "python3", "-u", "-c", `import os, socket
 s = socket.create_server(("", 3000))
 while True:
     c = s.accept()[0]
@@ -45,9 +45,9 @@ while True:
         c.sendall(b"HTTP/1.0 %d \r\n\r\n" % (200 if ready else 503))
     c.close()`)}
 		},
-		"command": func(t *testing.T) roost.Service {
+		"command": func(t *testing.T) core.Service {
 			command(t, "curl")
-			return roost.Service{Command: goServer(), Ready: roost.Readiness{Command: []string{"sh", "-c", "curl -fs http://127.0.0.1:$ROOST_PORT/ready"}}}
+			return core.Service{Command: goServer(), Ready: core.Readiness{Command: []string{"sh", "-c", "curl -fs http://127.0.0.1:$ROOST_PORT/ready"}}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -77,7 +77,7 @@ while True:
 func TestFurtherInstancesBecomeReady(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Min: 3, Max: 3, Ready: roost.Readiness{Delay: time.Millisecond, HTTP: "/"}})
+	h.apply(core.Service{Command: goServer(), Min: 3, Max: 3, Ready: core.Readiness{Delay: time.Millisecond, HTTP: "/"}})
 	h.untilAllListen(3)
 	askTogether(t, 30, h.address())
 }

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
 )
@@ -37,15 +37,15 @@ type supervisor struct {
 	// calls is read-locked while serving a call, and write-locked to add or remove services or to
 	// upgrade the process.
 	calls     sync.RWMutex
-	services  map[roost.ServiceID]*service
+	services  map[core.ServiceID]*service
 	addresses map[string]*address // by keyOf; includes addresses held only by a stopping program
-	keys      map[roost.ServiceID]string
+	keys      map[core.ServiceID]string
 	ending    bool
 
 	mu       sync.Mutex // guards the fields below
 	alone    *time.Timer
 	watchers map[chan Event]struct{}
-	states   map[roost.ServiceID]Status
+	states   map[core.ServiceID]Status
 }
 
 // Run runs the supervisor until ctx is done or a client requests shutdown. It returns when all
@@ -56,8 +56,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	s := &supervisor{o: o, start: time.Now().Add(-time.Duration(now())), over: make(chan struct{}), services: map[roost.ServiceID]*service{},
-		addresses: map[string]*address{}, keys: map[roost.ServiceID]string{}, watchers: map[chan Event]struct{}{}, states: map[roost.ServiceID]Status{}}
+	s := &supervisor{o: o, start: time.Now().Add(-time.Duration(now())), over: make(chan struct{}), services: map[core.ServiceID]*service{},
+		addresses: map[string]*address{}, keys: map[core.ServiceID]string{}, watchers: map[chan Event]struct{}{}, states: map[core.ServiceID]Status{}}
 	if asked() {
 		return nil
 	}
@@ -143,10 +143,10 @@ func (s *supervisor) open() (err error) {
 
 // groupName returns the name of a service's group.Group. The name is the same for every
 // supervisor with this state directory, so that the next one can stop leftover processes.
-func (s *supervisor) groupName(id roost.ServiceID) string { return groupPrefix(s.o) + fileName(id) }
+func (s *supervisor) groupName(id core.ServiceID) string { return groupPrefix(s.o) + fileName(id) }
 
 // fileName returns a service's name with slashes replaced.
-func fileName(id roost.ServiceID) string { return strings.ReplaceAll(string(id), "/", "_") }
+func fileName(id core.ServiceID) string { return strings.ReplaceAll(string(id), "/", "_") }
 
 func groupPrefix(o Options) string {
 	path, _ := filepath.Abs(o.State)
@@ -263,7 +263,7 @@ func (s *supervisor) end() {
 // endNext stops the services that no remaining service depends on. The others keep their addresses
 // meanwhile. The caller holds s.calls.
 func (s *supervisor) endNext() {
-	needed := map[roost.ServiceID]bool{}
+	needed := map[core.ServiceID]bool{}
 	for _, v := range s.services {
 		v.do(func() {
 			for _, id := range v.first.machine.Service.DependsOn {
@@ -271,7 +271,7 @@ func (s *supervisor) endNext() {
 			}
 		})
 	}
-	next := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(id roost.ServiceID) bool { return needed[id] })
+	next := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(id core.ServiceID) bool { return needed[id] })
 	if len(next) == 0 && len(s.keys) == len(s.services) { // dependency cycle
 		next = slices.Collect(maps.Keys(s.keys))
 	}
@@ -295,7 +295,7 @@ func (s *supervisor) kill() {
 
 // apply sets the list of wanted services. It changes nothing if it fails, or if the client has
 // already disconnected, since a client that timed out assumes that nothing changed.
-func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (released []Listener, err error) {
+func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (released []Listener, err error) {
 	s.calls.Lock()
 	defer s.calls.Unlock()
 	if s.ending {
@@ -316,7 +316,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 		key, _ := keyOf(l.Address)
 		files[key] = append(files[key], l.File)
 	}
-	fresh, outputs := map[string]*address{}, map[roost.ServiceID]*output{}
+	fresh, outputs := map[string]*address{}, map[core.ServiceID]*output{}
 	defer func() {
 		for _, a := range fresh { // non-empty only on failure
 			closeAll(a.release())
@@ -352,7 +352,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 	for key, a := range s.addresses {
 		a.setFallback(fallbackAddressOf(key, ports))
 	}
-	var leaving []roost.ServiceID
+	var leaving []core.ServiceID
 	for id, key := range s.keys {
 		if keys[id] != key { // removed, or moved to another address
 			leaving = append(leaving, id)
@@ -389,7 +389,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 }
 
 // leave begins stopping the services in ids.
-func (s *supervisor) leave(ids []roost.ServiceID, last bool) {
+func (s *supervisor) leave(ids []core.ServiceID, last bool) {
 	for _, id := range ids {
 		delete(s.keys, id)
 		v := s.services[id]
@@ -398,7 +398,7 @@ func (s *supervisor) leave(ids []roost.ServiceID, last bool) {
 }
 
 // release gives up all addresses except those in kept.
-func (s *supervisor) release(kept map[roost.ServiceID]string) (released []Listener) {
+func (s *supervisor) release(kept map[core.ServiceID]string) (released []Listener) {
 	left := maps.Clone(s.addresses)
 	for _, key := range kept {
 		delete(left, key)
@@ -417,7 +417,7 @@ func (s *supervisor) release(kept map[roost.ServiceID]string) (released []Listen
 }
 
 // openAddress opens the address of a service, or adopts the engine's sockets for that address.
-func (s *supervisor) openAddress(key string, w roost.Service, given map[string][]*os.File) (a *address, err error) {
+func (s *supervisor) openAddress(key string, w core.Service, given map[string][]*os.File) (a *address, err error) {
 	if a = s.addresses[key]; a == nil {
 		text := "127.0.0.1:0"
 		if len(w.Listeners) > 0 {
@@ -454,8 +454,8 @@ func keyOf(text string) (string, error) {
 	return a.String(), nil
 }
 
-func keysOf(wanted []roost.Service) (map[roost.ServiceID]string, error) {
-	keys, owners := map[roost.ServiceID]string{}, map[string]roost.ServiceID{}
+func keysOf(wanted []core.Service) (map[core.ServiceID]string, error) {
+	keys, owners := map[core.ServiceID]string{}, map[string]core.ServiceID{}
 	for _, w := range wanted {
 		key, err := "", error(nil)
 		if len(w.Listeners) > 0 {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
 )
@@ -116,17 +116,17 @@ func (s *service) more(shares bool) {
 		i.queue = sharedQueue{}
 	}
 	for n := 2; i.id == "" || slices.ContainsFunc(s.others, func(other *instance) bool { return other.id == i.id }); n++ {
-		i.id = roost.ServiceID(fmt.Sprintf("%s#%d", s.id, n))
+		i.id = core.ServiceID(fmt.Sprintf("%s#%d", s.id, n))
 	}
 	s.others = append(s.others, i)
 	i.step(lifecycle.Wanted{Service: i.needed(of)})
 }
 
 // needed returns the configuration for an additional instance while the load requires it.
-func (i *instance) needed(of roost.Service) roost.Service {
+func (i *instance) needed(of core.Service) core.Service {
 	of.ID, of.Min, of.Max, of.Freeze, of.Stop = i.id, 1, 1, 0, 0
 	if !i.shares() { // resize decides when it gets clients, and probes could not reach it
-		of.Ready = roost.Readiness{}
+		of.Ready = core.Readiness{}
 	}
 	return of
 }

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/porttest"
 )
 
@@ -14,8 +14,8 @@ func TestProgramsWithOnePortEachReachThemselves(t *testing.T) {
 	port := porttest.FreePort(t)
 	command := []string{"/proc/self/exe", "serve", fmt.Sprint(port)}
 	h := newHost(t)
-	h.apply(roost.Service{ID: "a", Command: command, Port: uint16(port), Environment: []string{"NAME=a"}},
-		roost.Service{ID: "b", Command: command, Port: uint16(port), Environment: []string{"NAME=b"}})
+	h.apply(core.Service{ID: "a", Command: command, Port: uint16(port), Environment: []string{"NAME=a"}},
+		core.Service{ID: "b", Command: command, Port: uint16(port), Environment: []string{"NAME=b"}})
 	h.checkSelfCalls("a", "b")
 	if got, err := get("127.0.0.1", fmt.Sprint("127.0.0.1:", port), "/name"); err == nil {
 		t.Errorf("another process reached %s at its own port", got)
@@ -26,12 +26,12 @@ func TestAContainerReachesItself(t *testing.T) {
 	t.Parallel()
 	command := append(docker(t), "--env", "NAME=shop", "shop", "serve", "3000")
 	h := newHost(t)
-	h.apply(roost.Service{Command: command})
+	h.apply(core.Service{Command: command})
 	h.checkSelfCalls("shop")
 }
 
 // checkSelfCalls lets programs call themselves, before and after an upgrade.
-func (h *host) checkSelfCalls(ids ...roost.ServiceID) {
+func (h *host) checkSelfCalls(ids ...core.ServiceID) {
 	h.t.Helper()
 	path, err := os.Executable()
 	if err != nil {

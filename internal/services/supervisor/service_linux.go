@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
 )
@@ -15,7 +15,7 @@ import (
 // service is an address and the program instances that serve it. A single goroutine drives all
 // instances.
 type service struct {
-	id      roost.ServiceID
+	id      core.ServiceID
 	sup     *supervisor
 	output  *output
 	work    chan func()
@@ -33,7 +33,7 @@ type service struct {
 	changed bool   // an instance has changed since status was published
 }
 
-func newService(sup *supervisor, id roost.ServiceID, o *output) *service {
+func newService(sup *supervisor, id core.ServiceID, o *output) *service {
 	s := &service{id: id, sup: sup, output: o, work: make(chan func()), quit: make(chan struct{}), traits: loadTraits(sup.o.State, id)}
 	s.first = &instance{id: id, service: s, queue: frontQueue{}}
 	return s

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/launch"
 )
 
@@ -21,11 +21,11 @@ type traits struct {
 	NodeCluster bool            // it needs launch.Program.HidePort
 }
 
-func traitsPath(state string, id roost.ServiceID) string {
+func traitsPath(state string, id core.ServiceID) string {
 	return filepath.Join(state, fileName(id)+".traits")
 }
 
-func loadTraits(state string, id roost.ServiceID) (t traits) {
+func loadTraits(state string, id core.ServiceID) (t traits) {
 	if text, err := os.ReadFile(traitsPath(state, id)); err != nil || json.Unmarshal(text, &t) != nil {
 		return traits{}
 	}

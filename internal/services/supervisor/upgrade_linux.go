@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/services/group"
 	"roost/internal/services/launch"
 	"roost/internal/services/lifecycle"
@@ -63,7 +63,7 @@ type (
 		Takes           bool
 	}
 	savedService struct {
-		ID      roost.ServiceID
+		ID      core.ServiceID
 		Key     string // empty if the service is no longer wanted
 		Address int
 		Machine lifecycle.Machine
@@ -85,7 +85,7 @@ type (
 		Given, Listens, Told   bool
 		Problem                string
 		Used                   time.Duration
-		Ready                  roost.Readiness
+		Ready                  core.Readiness
 		HidePort               *bool // if nil, use the result of namesNode
 		Gated, GateOpen, Again bool
 		Notice                 string

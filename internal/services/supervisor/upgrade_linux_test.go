@@ -11,15 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The process is replaced while clients ask, with an open connection, and in each state. What a program binds afterwards is answered.
 func TestANewVersionTakesOver(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer()}, roost.Service{ID: "frozen", Command: node(t), Freeze: 100 * time.Millisecond, Listeners: []string{"[::1]:0"}},
-		roost.Service{ID: "stopped", Command: goServer()})
+	h.apply(core.Service{Command: goServer()}, core.Service{ID: "frozen", Command: node(t), Freeze: 100 * time.Millisecond, Listeners: []string{"[::1]:0"}},
+		core.Service{ID: "stopped", Command: goServer()})
 	address := h.address()
 	frozen := h.untilOf("frozen", "there", func(s Status) bool { return s.Address != "" }).Address
 	stopped := h.untilOf("stopped", "there", func(s Status) bool { return s.Address != "" }).Address
@@ -69,7 +69,7 @@ func TestANewVersionTakesOver(t *testing.T) {
 func TestUpgradeToInvalidBinaryKeepsSupervisor(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer()})
+	h.apply(core.Service{Command: goServer()})
 	text := filepath.Join(h.o.State, "text")
 	if err := os.WriteFile(text, []byte("hello"), 0o700); err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestUpgradeToInvalidBinaryKeepsSupervisor(t *testing.T) {
 func TestForwardedConnectionsSurviveUpgrade(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop")})
+	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop")})
 	askTogether(t, 1, h.address())
 	pid := h.processes("shop")[0]
 	wait := h.queue(1, pid)
@@ -142,7 +142,7 @@ signal.pause()`)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := newHost(t)
-			h.apply(roost.Service{Command: both, Listeners: []string{":0"}})
+			h.apply(core.Service{Command: both, Listeners: []string{":0"}})
 			_, port, err := net.SplitHostPort(h.address())
 			if err != nil {
 				t.Fatal(err)
@@ -151,7 +151,7 @@ signal.pause()`)
 				t.Fatal(err)
 			}
 			h.untilState("running")
-			h.apply(roost.Service{Command: python(t, "--bind", "0.0.0.0"), Listeners: []string{":0"}})
+			h.apply(core.Service{Command: python(t, "--bind", "0.0.0.0"), Listeners: []string{":0"}})
 			h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts == 2 })
 			if err := disturb(h); err != nil {
 				t.Fatal(err)
@@ -168,7 +168,7 @@ signal.pause()`)
 func TestServicesChangeDuringTakeoverCheck(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(roost.Service{Command: goServer()})
+	h.apply(core.Service{Command: goServer()})
 	c, err := net.Dial("tcp", h.address())
 	if err != nil {
 		t.Fatal(err)
@@ -201,7 +201,7 @@ func TestServicesChangeDuringTakeoverCheck(t *testing.T) {
 		}
 	}
 	awaitLine()
-	h.apply(roost.Service{ID: "more", Command: goServer(), Max: 2})
+	h.apply(core.Service{ID: "more", Command: goServer(), Max: 2})
 	fmt.Fprintln(answers)
 	awaitLine()
 	c.Close()

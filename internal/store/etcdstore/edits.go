@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -33,7 +33,7 @@ const (
 // record is a line of a page.
 type record struct {
 	Kind  string          `json:"kind"`
-	Pool  roost.PoolID    `json:"pool"`
+	Pool  core.PoolID     `json:"pool"`
 	Name  string          `json:"name,omitempty"`
 	Value json.RawMessage `json:"value"`
 }
@@ -64,7 +64,7 @@ func toPages(records []store.Record) (pages map[string]string, index string, err
 	return pages, strings.Join(names, "\n"), nil
 }
 
-func (d *database) Load(ctx context.Context) (e *roost.Edits, err error) {
+func (d *database) Load(ctx context.Context) (e *core.Edits, err error) {
 	err = d.track(ctx, func(ctx context.Context) error {
 		const doing = "load edits"
 		return d.readConsistent(ctx, doing, []string{keyRevision, keyIndex}, func(now *view) error {
@@ -124,7 +124,7 @@ func (d *database) revision(now *view) (uint64, error) {
 	return rev, nil
 }
 
-func (d *database) Save(ctx context.Context, prev, next *roost.Edits) error {
+func (d *database) Save(ctx context.Context, prev, next *core.Edits) error {
 	delta, err := store.Between(prev, next)
 	if err != nil {
 		return fmt.Errorf("%s: %w", d.name, err)

@@ -21,7 +21,7 @@ import (
 	"fmt"
 	"sync"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -56,7 +56,7 @@ type database struct {
 	client *client
 
 	identity string // stored form of the identity
-	id       roost.StoreID
+	id       core.StoreID
 	secret   [32]byte
 
 	mu     sync.Mutex // guards closed, and orders calls.Add before Close
@@ -139,11 +139,11 @@ func (d *database) corrupt(key string, err error) error {
 	return &store.Error{Kind: store.Corrupt, Store: d.name, Err: fmt.Errorf("read %s%s: %w", d.prefix, key, err)}
 }
 
-func (d *database) ID() roost.StoreID { return d.id }
-func (d *database) Secret() [32]byte  { return d.secret }
-func (d *database) Kind() string      { return "etcd" }
-func (d *database) Path() string      { return "" }
-func (d *database) Shared() bool      { return true }
+func (d *database) ID() core.StoreID { return d.id }
+func (d *database) Secret() [32]byte { return d.secret }
+func (d *database) Kind() string     { return "etcd" }
+func (d *database) Path() string     { return "" }
+func (d *database) Shared() bool     { return true }
 
 // track runs f, the body of a Store method, so that Close can wait for it.
 func (d *database) track(ctx context.Context, f func(context.Context) error) error {

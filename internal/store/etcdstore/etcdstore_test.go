@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 	"roost/internal/store/storetest"
@@ -48,16 +48,16 @@ func TestStore(t *testing.T) {
 }
 
 // pins are edits with n of them; those of a higher revision differ in one.
-func pins(rev uint64, n int) *roost.Edits {
-	list := make([]roost.PinIntent, n)
+func pins(rev uint64, n int) *core.Edits {
+	list := make([]core.PinIntent, n)
 	for i := range list {
-		list[i] = roost.PinIntent{Key: fmt.Sprintf("/r/app/%06d", i), Nodes: []roost.NodeID{"10.0.0.1:8080", "10.0.0.2:8080"}}
+		list[i] = core.PinIntent{Key: fmt.Sprintf("/r/app/%06d", i), Nodes: []core.NodeID{"10.0.0.1:8080", "10.0.0.2:8080"}}
 	}
 	list[n/2].Homes = uint8(rev)
-	return &roost.Edits{Rev: rev, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Pins: list}}}
+	return &core.Edits{Rev: rev, Pools: map[core.PoolID]core.PoolEdits{"fn": {Pins: list}}}
 }
 
-func save(t *testing.T, s store.Store, prev, next *roost.Edits) {
+func save(t *testing.T, s store.Store, prev, next *core.Edits) {
 	t.Helper()
 	if err := s.Save(t.Context(), prev, next); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestSaveOfAnySizeIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("loaded in %v", time.Since(begin))
-	if got.Rev != 2 || !slices.EqualFunc(got.Pools["fn"].Pins, two.Pools["fn"].Pins, func(a, b roost.PinIntent) bool {
+	if got.Rev != 2 || !slices.EqualFunc(got.Pools["fn"].Pins, two.Pools["fn"].Pins, func(a, b core.PinIntent) bool {
 		return a.Key == b.Key && a.Homes == b.Homes && slices.Equal(a.Nodes, b.Nodes)
 	}) {
 		t.Errorf("revision %d with %d pins differs from what was saved", got.Rev, len(got.Pools["fn"].Pins))
@@ -109,7 +109,7 @@ func TestSaveOfAnySizeIsAtomic(t *testing.T) {
 	big := pins(3, 1)
 	for i := range 3 {
 		key := fmt.Sprint(i, strings.Repeat("k", store.MaxValue-100))
-		big.Pools["fn"] = roost.PoolEdits{Pins: append(big.Pools["fn"].Pins, roost.PinIntent{Key: key, Homes: 1})}
+		big.Pools["fn"] = core.PoolEdits{Pins: append(big.Pools["fn"].Pins, core.PinIntent{Key: key, Homes: 1})}
 	}
 	save(t, d, two, big)
 	if got, err := other.Load(t.Context()); err != nil || len(got.Pools["fn"].Pins) != 4 {
@@ -129,9 +129,9 @@ func TestNextChangeDeletesCrashLeftovers(t *testing.T) {
 	}
 	save(t, d, nil, pins(1, 3))
 	table := []byte("table")
-	digest := roost.Digest(sha256.Sum256(table))
-	m := &roost.Manifest{Epoch: roost.Epoch{Term: 1}, Tables: map[roost.PoolID]roost.Digest{"fn": digest}}
-	if err := d.Publish(t.Context(), store.Lease{}, m, map[roost.Digest][]byte{digest: table}); err != nil {
+	digest := core.Digest(sha256.Sum256(table))
+	m := &core.Manifest{Epoch: core.Epoch{Term: 1}, Tables: map[core.PoolID]core.Digest{"fn": digest}}
+	if err := d.Publish(t.Context(), store.Lease{}, m, map[core.Digest][]byte{digest: table}); err != nil {
 		t.Fatal(err)
 	}
 	if pages, tables := keysBelow(t, d, keyPages), keysBelow(t, d, keyTables); pages != 1 || tables != 1 {
@@ -177,8 +177,8 @@ func TestIdleStoreWritesNothing(t *testing.T) {
 	d := openAt(t, etcdtest.Start(t).URL())
 	rest := func() int64 {
 		t.Helper()
-		l, errLead := d.Lead(t.Context(), store.Bid{By: roost.Incarnation{1}, For: 10 * time.Second})
-		all, errGreet := d.Greet(t.Context(), roost.Member{ID: "lb1", Addr: "10.0.0.1:7946"})
+		l, errLead := d.Lead(t.Context(), store.Bid{By: core.Incarnation{1}, For: 10 * time.Second})
+		all, errGreet := d.Greet(t.Context(), core.Member{ID: "lb1", Addr: "10.0.0.1:7946"})
 		p, errPeek := d.Peek(t.Context())
 		if err := errors.Join(errLead, errGreet, errPeek); err != nil || l.Term != 1 || len(all) != 1 || p.Led != l.Holder {
 			t.Fatalf("%+v, %+v, %+v, %v", l, all, p, err)
@@ -228,7 +228,7 @@ func TestRetryAfterLostResponseIsNotAConflict(t *testing.T) {
 		t.Fatal("no answer was lost")
 	}
 	lose = true
-	if l, err := d.Lead(t.Context(), store.Bid{By: roost.Incarnation{1}, For: time.Minute}); err != nil || l.Term != 1 || lose {
+	if l, err := d.Lead(t.Context(), store.Bid{By: core.Incarnation{1}, For: time.Minute}); err != nil || l.Term != 1 || lose {
 		t.Errorf("lead: %+v, %v", l, err)
 	}
 	if e, err := d.Load(t.Context()); err != nil || e.Rev != 1 {

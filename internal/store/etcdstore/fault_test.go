@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/clocktest"
 	"roost/internal/store"
@@ -20,7 +20,7 @@ import (
 )
 
 // back waits until the store can be used again, by using it: each failed call waits a while itself.
-func back(t *testing.T, d *database) *roost.Edits {
+func back(t *testing.T, d *database) *core.Edits {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -47,7 +47,7 @@ func TestRecoversAfterEtcdRestart(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
 	d := openAt(t, e.URL())
-	now := &roost.Edits{}
+	now := &core.Edits{}
 	rounds := 3
 	if testing.Short() {
 		rounds = 1
@@ -152,7 +152,7 @@ func TestEtcdIsFull(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t, "--quota-backend-bytes", "8000000")
 	d := openAt(t, e.URL())
-	now := &roost.Edits{}
+	now := &core.Edits{}
 	var err error
 	for range 100 {
 		next := pins(now.Rev+1, 1)

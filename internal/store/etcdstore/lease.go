@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
 // leaseValue is the stored form of a lease.
 type leaseValue struct {
-	Holder roost.Incarnation `json:"holder"` // zero if the lease was released
-	Term   uint64            `json:"term"`
+	Holder core.Incarnation `json:"holder"` // zero if the lease was released
+	Term   uint64           `json:"term"`
 }
 
 func encode(l store.Lease) string {
@@ -106,7 +106,7 @@ func (d *database) Resign(ctx context.Context, l store.Lease) error {
 	})
 }
 
-func (d *database) Greet(ctx context.Context, self roost.Member) (all []roost.Member, err error) {
+func (d *database) Greet(ctx context.Context, self core.Member) (all []core.Member, err error) {
 	text, err := store.EncodeMember(self)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
@@ -139,7 +139,7 @@ func (d *database) Greet(ctx context.Context, self roost.Member) (all []roost.Me
 			}
 		}
 		for _, kv := range now.below[keyMembers] {
-			m, err := store.DecodeMember(d.name, roost.MemberID(strings.TrimPrefix(string(kv.Key), d.prefix+keyMembers)), string(kv.Value))
+			m, err := store.DecodeMember(d.name, core.MemberID(strings.TrimPrefix(string(kv.Key), d.prefix+keyMembers)), string(kv.Value))
 			if err != nil {
 				return err
 			}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -15,12 +15,12 @@ import (
 // change, so that a table written twice has the same parts.
 const tablePart = 1 << 20
 
-func digestName(digest roost.Digest) string { return hex.EncodeToString(digest[:]) }
+func digestName(digest core.Digest) string { return hex.EncodeToString(digest[:]) }
 
 // tableKey returns the prefix of the keys of a table's parts.
-func tableKey(digest roost.Digest) string { return keyTables + digestName(digest) + "/" }
+func tableKey(digest core.Digest) string { return keyTables + digestName(digest) + "/" }
 
-func (d *database) manifest(now *view) (*roost.Manifest, error) {
+func (d *database) manifest(now *view) (*core.Manifest, error) {
 	text := now.value(keyManifest)
 	if text == "" {
 		return nil, nil
@@ -28,7 +28,7 @@ func (d *database) manifest(now *view) (*roost.Manifest, error) {
 	return store.DecodeManifest(d.name, []byte(text))
 }
 
-func (d *database) Published(ctx context.Context, have func(roost.Digest) bool) (m *roost.Manifest, tables map[roost.Digest][]byte, err error) {
+func (d *database) Published(ctx context.Context, have func(core.Digest) bool) (m *core.Manifest, tables map[core.Digest][]byte, err error) {
 	err = d.track(ctx, func(ctx context.Context) error {
 		return d.readConsistent(ctx, "load tables", []string{keyManifest}, func(now *view) (err error) {
 			if m, err = d.manifest(now); err == nil && m != nil {
@@ -44,15 +44,15 @@ func (d *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 }
 
 // tables reads, at etcd revision rev, the tables of m that the caller does not have.
-func (d *database) tables(ctx context.Context, m *roost.Manifest, rev int64, have func(roost.Digest) bool) (map[roost.Digest][]byte, error) {
+func (d *database) tables(ctx context.Context, m *core.Manifest, rev int64, have func(core.Digest) bool) (map[core.Digest][]byte, error) {
 	const doing = "load tables"
-	var wanted []roost.Digest
+	var wanted []core.Digest
 	for _, digest := range m.Tables {
 		if !have(digest) {
 			wanted = append(wanted, digest)
 		}
 	}
-	tables := map[roost.Digest][]byte{}
+	tables := map[core.Digest][]byte{}
 	for digests := range slices.Chunk(wanted, listed) {
 		// Get the first part of several tables at once. Few tables have more.
 		var txn transaction
@@ -85,7 +85,7 @@ func (d *database) tables(ctx context.Context, m *roost.Manifest, rev int64, hav
 	return tables, nil
 }
 
-func (d *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (d *database) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	const doing = "publish tables"
 	return d.track(ctx, func(ctx context.Context) error {
 		rev, err := d.update(ctx, doing, []string{keyLast, keyManifest}, func(now *view) ([]change, error) {
@@ -119,7 +119,7 @@ func (d *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest
 
 // putTables writes the parts of the tables with the given digests. Small parts share a request,
 // because each request waits for etcd's disk.
-func (d *database) putTables(ctx context.Context, doing string, digests []roost.Digest, tables map[roost.Digest][]byte) error {
+func (d *database) putTables(ctx context.Context, doing string, digests []core.Digest, tables map[core.Digest][]byte) error {
 	var batches []transaction
 	size := 0 // of the values in the last batch
 	for _, digest := range digests {

@@ -16,7 +16,7 @@ import (
 	"log/slog"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -37,7 +37,7 @@ const (
 // Options configures a Watch. The callbacks run sequentially on the goroutine that calls Run.
 type Options struct {
 	Store store.Store
-	Self  roost.Incarnation
+	Self  core.Incarnation
 	// MayLead reports whether this balancer may lead, and returns the highest term that it has seen
 	// anywhere. If MayLead is nil, the balancer never leads.
 	MayLead func() (term uint64, ok bool)
@@ -111,7 +111,7 @@ func (w *Watch) check(ctx context.Context) {
 			w.peek(ctx)
 		}
 	default:
-		if p, ok := w.peek(ctx); ok && (p.Led == (roost.Incarnation{}) || p.Led == w.opts.Self) {
+		if p, ok := w.peek(ctx); ok && (p.Led == (core.Incarnation{}) || p.Led == w.opts.Self) {
 			w.acquire(ctx, now.Add(trustFor))
 		}
 	}
@@ -137,7 +137,7 @@ func (w *Watch) peek(ctx context.Context) (store.Peek, bool) {
 		return p, false
 	}
 	// If another balancer leads, writes must be working again.
-	w.writeFailed = w.writeFailed && (p.Led == (roost.Incarnation{}) || p.Led == w.opts.Self)
+	w.writeFailed = w.writeFailed && (p.Led == (core.Incarnation{}) || p.Led == w.opts.Self)
 	if !w.writeFailed {
 		w.opts.Failed(asked, nil)
 	}

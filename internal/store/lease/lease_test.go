@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/store"
 )
@@ -84,7 +84,7 @@ func watch(t *testing.T, s store.Store, id byte) *balancer {
 	b := &balancer{flaky: &flaky{Store: s}}
 	ctx, cancel := context.WithCancel(t.Context())
 	start := time.Now()
-	w := New(Options{Store: b.flaky, Self: roost.Incarnation{id}, Log: slog.New(slog.DiscardHandler), Peeked: func(store.Peek) {},
+	w := New(Options{Store: b.flaky, Self: core.Incarnation{id}, Log: slog.New(slog.DiscardHandler), Peeked: func(store.Peek) {},
 		Failed: func(_ time.Time, err error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()

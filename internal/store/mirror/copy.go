@@ -9,23 +9,23 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/store"
 )
 
 // storeCopy is the format of the mirror file: the contents of the store when it was last read.
 type storeCopy struct {
-	Version  int                     `json:"Version"`
-	At       time.Time               `json:"At"`
-	ID       roost.StoreID           `json:"ID"`
-	Secret   [32]byte                `json:"Secret"`
-	Kind     string                  `json:"Kind"`
-	Rev      uint64                  `json:"Rev"`
-	Edits    []store.Record          `json:"Edits"`
-	Manifest *roost.Manifest         `json:"-"`
-	Encoded  json.RawMessage         `json:"Encoded,omitempty"` // Manifest in its stored form
-	Tables   map[roost.Digest][]byte `json:"Tables,omitempty"`
+	Version  int                    `json:"Version"`
+	At       time.Time              `json:"At"`
+	ID       core.StoreID           `json:"ID"`
+	Secret   [32]byte               `json:"Secret"`
+	Kind     string                 `json:"Kind"`
+	Rev      uint64                 `json:"Rev"`
+	Edits    []store.Record         `json:"Edits"`
+	Manifest *core.Manifest         `json:"-"`
+	Encoded  json.RawMessage        `json:"Encoded,omitempty"` // Manifest in its stored form
+	Tables   map[core.Digest][]byte `json:"Tables,omitempty"`
 }
 
 // version is the version of the file format. Files of other versions are not read, since the store
@@ -63,9 +63,9 @@ func readCopy(file string) (*storeCopy, error) {
 
 // differs reports whether c and d have different contents.
 func (c *storeCopy) differs(d *storeCopy) bool {
-	epoch := func(m *roost.Manifest) roost.Epoch {
+	epoch := func(m *core.Manifest) core.Epoch {
 		if m == nil {
-			return roost.Epoch{}
+			return core.Epoch{}
 		}
 		return m.Epoch
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -17,13 +17,13 @@ var update = flag.Bool("update", false, "rewrite the copy in testdata; what the 
 
 // The file in testdata is as the released version writes it.
 func TestCopyFormatMatchesReleasedVersion(t *testing.T) {
-	edits, err := store.Encode(&roost.Edits{Rev: 3, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}})
+	edits, err := store.Encode(&core.Edits{Rev: 3, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 2}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &storeCopy{Version: version, At: time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC), ID: roost.StoreID{1}, Secret: [32]byte{2}, Kind: "postgres", Rev: 3, Edits: edits,
-		Manifest: &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{4}}, Voters: []roost.MemberID{"lb1"}, Tables: map[roost.PoolID]roost.Digest{"fn": {5}}},
-		Tables:   map[roost.Digest][]byte{{5}: []byte("a table")}}
+	c := &storeCopy{Version: version, At: time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC), ID: core.StoreID{1}, Secret: [32]byte{2}, Kind: "postgres", Rev: 3, Edits: edits,
+		Manifest: &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3, Leader: core.Incarnation{4}}, Voters: []core.MemberID{"lb1"}, Tables: map[core.PoolID]core.Digest{"fn": {5}}},
+		Tables:   map[core.Digest][]byte{{5}: []byte("a table")}}
 	file, written := filepath.Join("testdata", "store.copy"), filepath.Join(t.TempDir(), "store.copy")
 	if *update {
 		written = file

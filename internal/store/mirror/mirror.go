@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -96,11 +96,11 @@ func (m *Mirror) connect(ctx context.Context) (store.Store, error) {
 	return s, nil
 }
 
-func (m *Mirror) ID() roost.StoreID { return m.copy.ID }
-func (m *Mirror) Secret() [32]byte  { return m.copy.Secret }
-func (m *Mirror) Kind() string      { return m.copy.Kind }
-func (m *Mirror) Path() string      { return "" }
-func (m *Mirror) Shared() bool      { return true }
+func (m *Mirror) ID() core.StoreID { return m.copy.ID }
+func (m *Mirror) Secret() [32]byte { return m.copy.Secret }
+func (m *Mirror) Kind() string     { return m.copy.Kind }
+func (m *Mirror) Path() string     { return "" }
+func (m *Mirror) Shared() bool     { return true }
 
 // offlineCopy returns the copy, and reports whether it must be used because the store has not been
 // reached yet.
@@ -110,7 +110,7 @@ func (m *Mirror) offlineCopy() (storeCopy, bool) {
 	return m.copy, m.store == nil && !m.closed
 }
 
-func (m *Mirror) Load(ctx context.Context) (*roost.Edits, error) {
+func (m *Mirror) Load(ctx context.Context) (*core.Edits, error) {
 	s, err := m.connect(ctx)
 	if err != nil {
 		if c, away := m.offlineCopy(); away && store.KindOf(err) == store.Unavailable {
@@ -127,7 +127,7 @@ func (m *Mirror) Load(ctx context.Context) (*roost.Edits, error) {
 	return e, err
 }
 
-func (m *Mirror) Save(ctx context.Context, prev, next *roost.Edits) error {
+func (m *Mirror) Save(ctx context.Context, prev, next *core.Edits) error {
 	s, err := m.connect(ctx)
 	if err != nil {
 		return err
@@ -149,11 +149,11 @@ func (m *Mirror) Peek(ctx context.Context) (store.Peek, error) {
 	return s.Peek(ctx)
 }
 
-func (m *Mirror) Published(ctx context.Context, have func(roost.Digest) bool) (*roost.Manifest, map[roost.Digest][]byte, error) {
+func (m *Mirror) Published(ctx context.Context, have func(core.Digest) bool) (*core.Manifest, map[core.Digest][]byte, error) {
 	s, err := m.connect(ctx)
 	if c, away := m.offlineCopy(); err != nil && away && store.KindOf(err) == store.Unavailable {
 		tables := maps.Clone(c.Tables)
-		maps.DeleteFunc(tables, func(d roost.Digest, _ []byte) bool { return have(d) })
+		maps.DeleteFunc(tables, func(d core.Digest, _ []byte) bool { return have(d) })
 		return c.Manifest, tables, nil
 	}
 	if err != nil {
@@ -162,7 +162,7 @@ func (m *Mirror) Published(ctx context.Context, have func(roost.Digest) bool) (*
 	return s.Published(ctx, have)
 }
 
-func (m *Mirror) Publish(ctx context.Context, l store.Lease, manifest *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (m *Mirror) Publish(ctx context.Context, l store.Lease, manifest *core.Manifest, tables map[core.Digest][]byte) error {
 	s, err := m.connect(ctx)
 	if err != nil {
 		return err
@@ -172,10 +172,10 @@ func (m *Mirror) Publish(ctx context.Context, l store.Lease, manifest *roost.Man
 
 // Remember saves this balancer's current manifest and tables in the copy, wherever they came from.
 // The tables callback returns the tables that the copy lacks.
-func (m *Mirror) Remember(manifest *roost.Manifest, tables func(has func(roost.Digest) bool) map[roost.Digest][]byte) {
+func (m *Mirror) Remember(manifest *core.Manifest, tables func(has func(core.Digest) bool) map[core.Digest][]byte) {
 	m.updateCopy(func(c *storeCopy) {
-		fresh := tables(func(d roost.Digest) bool { return c.Tables[d] != nil })
-		all := map[roost.Digest][]byte{}
+		fresh := tables(func(d core.Digest) bool { return c.Tables[d] != nil })
+		all := map[core.Digest][]byte{}
 		for _, d := range manifest.Tables {
 			all[d] = fresh[d]
 			if all[d] == nil {
@@ -205,7 +205,7 @@ func (m *Mirror) Resign(ctx context.Context, l store.Lease) error {
 	return s.Resign(ctx, l)
 }
 
-func (m *Mirror) Greet(ctx context.Context, self roost.Member) ([]roost.Member, error) {
+func (m *Mirror) Greet(ctx context.Context, self core.Member) ([]core.Member, error) {
 	s, err := m.connect(ctx)
 	if err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/storetest"
 )
@@ -52,20 +52,20 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	edits := &roost.Edits{Rev: 3, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}}
+	edits := &core.Edits{Rev: 3, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 2}}}
 	if err := first.Save(t.Context(), nil, edits); err != nil {
 		t.Fatal(err)
 	}
-	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 2, Seq: 3}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}, "ws": {2}}}
-	first.Remember(m, func(has func(roost.Digest) bool) map[roost.Digest][]byte {
-		return map[roost.Digest][]byte{{1}: []byte("one"), {2}: []byte("two")}
+	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3}, Tables: map[core.PoolID]core.Digest{"fn": {1}, "ws": {2}}}
+	first.Remember(m, func(has func(core.Digest) bool) map[core.Digest][]byte {
+		return map[core.Digest][]byte{{1}: []byte("one"), {2}: []byte("two")}
 	})
-	later := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 2, Seq: 4}, Tables: map[roost.PoolID]roost.Digest{"fn": {3}, "ws": {2}}}
-	first.Remember(later, func(has func(roost.Digest) bool) map[roost.Digest][]byte {
-		if !has(roost.Digest{2}) {
+	later := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 4}, Tables: map[core.PoolID]core.Digest{"fn": {3}, "ws": {2}}}
+	first.Remember(later, func(has func(core.Digest) bool) map[core.Digest][]byte {
+		if !has(core.Digest{2}) {
 			t.Error("it wants a table that it has")
 		}
-		return map[roost.Digest][]byte{{3}: []byte("three")}
+		return map[core.Digest][]byte{{3}: []byte("three")}
 	})
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
@@ -85,17 +85,17 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	if e, err := second.Load(t.Context()); err != nil || !reflect.DeepEqual(e, edits) {
 		t.Errorf("edits %+v, %v", e, err)
 	}
-	got, tables, err := second.Published(t.Context(), func(d roost.Digest) bool { return d == roost.Digest{2} })
-	if err != nil || !reflect.DeepEqual(got, later) || len(tables) != 1 || string(tables[roost.Digest{3}]) != "three" {
+	got, tables, err := second.Published(t.Context(), func(d core.Digest) bool { return d == core.Digest{2} })
+	if err != nil || !reflect.DeepEqual(got, later) || len(tables) != 1 || string(tables[core.Digest{3}]) != "three" {
 		t.Errorf("published %+v with %q, %v", got, tables, err)
 	}
-	if err := second.Save(t.Context(), edits, &roost.Edits{Rev: 4}); !errors.Is(err, store.Unavailable) {
+	if err := second.Save(t.Context(), edits, &core.Edits{Rev: 4}); !errors.Is(err, store.Unavailable) {
 		t.Errorf("a change without the store: %v", err)
 	}
 
 	// Back again, it counts.
 	away = nil
-	if err := s.Save(t.Context(), edits, &roost.Edits{Rev: 5}); err != nil {
+	if err := s.Save(t.Context(), edits, &core.Edits{Rev: 5}); err != nil {
 		t.Fatal(err)
 	}
 	if e, err := second.Load(t.Context()); err != nil || e.Rev != 5 {

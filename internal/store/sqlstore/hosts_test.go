@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
 	"roost/internal/store/storetest"
@@ -85,7 +85,7 @@ func TestAClusterOfGaleraKeepsTheContract(t *testing.T) {
 	t.Run("all that open a new store find one", func(t *testing.T) {
 		url := database()
 		beside := strings.Replace(url, fmt.Sprint(":", both[0].Port), fmt.Sprint(":", both[1].Port), 1)
-		ids := make(chan roost.StoreID, 2)
+		ids := make(chan core.StoreID, 2)
 		for _, url := range []string{url, beside} {
 			go func() { ids <- findOne(t, url) }()
 		}

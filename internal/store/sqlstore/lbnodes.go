@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -80,7 +80,7 @@ func (l *LbNodes) createTable(ctx context.Context) error {
 	})
 }
 
-// List returns the addresses in sorted order. It fails if there are more than roost.MaxNodes.
+// List returns the addresses in sorted order. It fails if there are more than core.MaxNodes.
 func (l *LbNodes) List(ctx context.Context) ([]string, error) {
 	var addresses []string
 	err := l.do(ctx, l.smallRead, "list nodes", func(ctx context.Context, tx querier) error {
@@ -88,8 +88,8 @@ func (l *LbNodes) List(ctx context.Context) ([]string, error) {
 		return l.each(ctx, tx, "SELECT DISTINCT address FROM lb_nodes", func(rows *sql.Rows) error {
 			var address string
 			err := rows.Scan(&address)
-			if addresses = append(addresses, address); len(addresses) > roost.MaxNodes {
-				return &store.Error{Kind: store.Unavailable, Err: fmt.Errorf("table has more than %d nodes", roost.MaxNodes)}
+			if addresses = append(addresses, address); len(addresses) > core.MaxNodes {
+				return &store.Error{Kind: store.Unavailable, Err: fmt.Errorf("table has more than %d nodes", core.MaxNodes)}
 			}
 			return err
 		})

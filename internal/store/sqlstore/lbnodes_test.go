@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -161,10 +161,10 @@ func TestLbNodesListIsBounded(t *testing.T) {
 	t.Parallel()
 	l := openLb(t, "sqlite3://:memory:")
 	const count = "WITH RECURSIVE c (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < ?) INSERT INTO lb_nodes SELECT 'n:' || i FROM c"
-	if err := l.change(t.Context(), "fill", count, roost.MaxNodes); err != nil {
+	if err := l.change(t.Context(), "fill", count, core.MaxNodes); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := l.List(t.Context()); err != nil || len(got) != roost.MaxNodes {
+	if got, err := l.List(t.Context()); err != nil || len(got) != core.MaxNodes {
 		t.Errorf("%d nodes, %v", len(got), err)
 	}
 	if err := l.Add(t.Context(), "one:more"); err != nil {

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
 // inForce returns the manifest in effect, or nil if there is none.
-func (s *database) inForce(ctx context.Context, tx querier) (*roost.Manifest, error) {
+func (s *database) inForce(ctx context.Context, tx querier) (*core.Manifest, error) {
 	var encoded string
 	err := tx.QueryRowContext(ctx, "SELECT manifest FROM roost_store WHERE one = 1").Scan(&encoded)
 	if err != nil || encoded == "" {
@@ -22,14 +22,14 @@ func (s *database) inForce(ctx context.Context, tx querier) (*roost.Manifest, er
 	return store.DecodeManifest(s.name, []byte(encoded))
 }
 
-func (s *database) Published(ctx context.Context, have func(roost.Digest) bool) (*roost.Manifest, map[roost.Digest][]byte, error) {
-	var m *roost.Manifest
-	var tables map[roost.Digest][]byte
+func (s *database) Published(ctx context.Context, have func(core.Digest) bool) (*core.Manifest, map[core.Digest][]byte, error) {
+	var m *core.Manifest
+	var tables map[core.Digest][]byte
 	err := s.inStore(ctx, read, "load tables", func(ctx context.Context, tx querier, _ *storeRow) (err error) {
 		if m, err = s.inForce(ctx, tx); m == nil || err != nil {
 			return err
 		}
-		var wanted []roost.Digest
+		var wanted []core.Digest
 		for _, d := range m.Tables {
 			if !have(d) {
 				wanted = append(wanted, d)
@@ -52,7 +52,7 @@ func (s *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 }
 
 // whereDigestIn returns a WHERE clause that selects the given tables, and its arguments.
-func whereDigestIn(digests []roost.Digest) (where string, args []any) {
+func whereDigestIn(digests []core.Digest) (where string, args []any) {
 	for _, d := range digests {
 		args = append(args, hex.EncodeToString(d[:]))
 	}
@@ -60,8 +60,8 @@ func whereDigestIn(digests []roost.Digest) (where string, args []any) {
 }
 
 // readTables returns the encoded tables with the given digests. A missing table has a nil entry.
-func (s *database) readTables(ctx context.Context, tx querier, wanted []roost.Digest) (map[roost.Digest][]byte, error) {
-	tables := make(map[roost.Digest][]byte, len(wanted))
+func (s *database) readTables(ctx context.Context, tx querier, wanted []core.Digest) (map[core.Digest][]byte, error) {
+	tables := make(map[core.Digest][]byte, len(wanted))
 	for _, d := range wanted {
 		tables[d] = nil
 	}
@@ -70,7 +70,7 @@ func (s *database) readTables(ctx context.Context, tx querier, wanted []roost.Di
 		err := s.each(ctx, tx, "SELECT digest, encoded FROM roost_tables"+where, func(rows *sql.Rows) error {
 			var name string
 			var encoded sql.RawBytes
-			var d roost.Digest
+			var d core.Digest
 			err := rows.Scan(&name, &encoded)
 			if err == nil {
 				err = unhex(d[:], name)
@@ -86,9 +86,9 @@ func (s *database) readTables(ctx context.Context, tx querier, wanted []roost.Di
 }
 
 // insertTables writes the tables with the given digests.
-func (s *database) insertTables(ctx context.Context, tx querier, digests []roost.Digest, tables map[roost.Digest][]byte) error {
+func (s *database) insertTables(ctx context.Context, tx querier, digests []core.Digest, tables map[core.Digest][]byte) error {
 	for len(digests) > 0 {
-		n := batchLen(digests, func(d roost.Digest) int { return len(tables[d]) })
+		n := batchLen(digests, func(d core.Digest) int { return len(tables[d]) })
 		var args []any
 		for _, d := range digests[:n] {
 			args = append(args, hex.EncodeToString(d[:]), tables[d])
@@ -101,7 +101,7 @@ func (s *database) insertTables(ctx context.Context, tx querier, digests []roost
 	return nil
 }
 
-func (s *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func (s *database) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	if _, err := store.EncodeManifest(m); err != nil {
 		return fmt.Errorf("%s: %w", s.name, err)
 	}
@@ -155,12 +155,12 @@ func (s *database) Resign(ctx context.Context, l store.Lease) error {
 	})
 }
 
-func (s *database) Greet(ctx context.Context, self roost.Member) ([]roost.Member, error) {
+func (s *database) Greet(ctx context.Context, self core.Member) ([]core.Member, error) {
 	value, err := store.EncodeMember(self)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.name, err)
 	}
-	var all []roost.Member
+	var all []core.Member
 	err = s.inStore(ctx, write, "greet", func(ctx context.Context, tx querier, now *storeRow) error {
 		all = nil // the transaction may be retried after a conflict
 		err := s.exec(ctx, tx, "DELETE FROM roost_members WHERE seen <= ? OR id = ?", now.now-store.GreetFor.Milliseconds(), string(self.ID))
@@ -171,7 +171,7 @@ func (s *database) Greet(ctx context.Context, self roost.Member) ([]roost.Member
 			return err
 		}
 		return s.each(ctx, tx, "SELECT id, value FROM roost_members", func(rows *sql.Rows) error {
-			var id roost.MemberID
+			var id core.MemberID
 			var text string
 			if err := rows.Scan(&id, &text); err != nil {
 				return err
@@ -185,6 +185,6 @@ func (s *database) Greet(ctx context.Context, self roost.Member) ([]roost.Member
 		return nil, err
 	}
 	// Sort bytewise, regardless of the database's collation.
-	slices.SortFunc(all, func(a, b roost.Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	slices.SortFunc(all, func(a, b core.Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	return all, nil
 }

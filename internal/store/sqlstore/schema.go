@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -109,7 +109,7 @@ func (d *dialect) createStore(ctx context.Context, tx querier) error {
 			return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("%s has rows, but roost_store, which identifies the store, is empty", table)}
 		}
 	}
-	var id roost.StoreID
+	var id core.StoreID
 	var secret [32]byte
 	rand.Read(id[:]) // never fails: crypto/rand crashes the process instead
 	rand.Read(secret[:])
@@ -119,7 +119,7 @@ func (d *dialect) createStore(ctx context.Context, tx querier) error {
 
 // storeRow is the row of roost_store.
 type storeRow struct {
-	id     roost.StoreID
+	id     core.StoreID
 	secret [32]byte
 	rev    uint64
 	epoch  string // encoded; "" if nothing was published

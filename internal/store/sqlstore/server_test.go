@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
 	"roost/internal/store/storetest"
@@ -235,13 +235,13 @@ func lostAnswers(t *testing.T, server *dbtest.Server) {
 	stands(t, s, 1)
 	says(t, s.Save(t.Context(), nil, edits(1, 3)), store.Conflict)
 
-	b := store.Bid{By: roost.Incarnation{1}, For: time.Minute}
+	b := store.Bid{By: core.Incarnation{1}, For: time.Minute}
 	lose(func() error { _, err := s.Lead(t.Context(), b); return err })
 	l, err := s.Lead(t.Context(), b)
 	if err != nil || l.Term != 1 {
 		t.Errorf("asked again: %+v, %v", l, err)
 	}
-	m := &roost.Manifest{Epoch: roost.Epoch{Term: 1}}
+	m := &core.Manifest{Epoch: core.Epoch{Term: 1}}
 	lose(func() error { return s.Publish(t.Context(), l, m, nil) })
 	if err := s.Publish(t.Context(), l, m, nil); err != nil {
 		t.Errorf("published again: %v", err)
@@ -262,7 +262,7 @@ func stopsInTheMiddle(t *testing.T, server *dbtest.Server) {
 		})
 	}()
 	<-has
-	bid := store.Bid{By: roost.Incarnation{2}, For: time.Minute}
+	bid := store.Bid{By: core.Incarnation{2}, For: time.Minute}
 	start := time.Now()
 	_, err := b.Lead(t.Context(), bid)
 	says(t, err, store.Locked)
@@ -285,14 +285,14 @@ func stopsInTheMiddle(t *testing.T, server *dbtest.Server) {
 func forgets(t *testing.T, server *dbtest.Server) {
 	url := server.Database()
 	s := openAt(t, url)
-	for _, id := range []roost.MemberID{"a", "b", "c"} {
-		if _, err := s.Greet(t.Context(), roost.Member{ID: id}); err != nil {
+	for _, id := range []core.MemberID{"a", "b", "c"} {
+		if _, err := s.Greet(t.Context(), core.Member{ID: id}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	server.Exec(dbtest.Name(url), fmt.Sprintf("UPDATE roost_members SET seen = seen - %d WHERE id = 'a'", store.GreetFor.Milliseconds()),
 		fmt.Sprintf("UPDATE roost_members SET seen = seen - %d WHERE id = 'b'", (store.GreetFor-time.Minute).Milliseconds()))
-	all, err := s.Greet(t.Context(), roost.Member{ID: "d"})
+	all, err := s.Greet(t.Context(), core.Member{ID: "d"})
 	if err != nil || len(all) != 3 || all[0].ID != "b" {
 		t.Errorf("members %+v, %v", all, err)
 	}

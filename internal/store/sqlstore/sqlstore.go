@@ -17,7 +17,7 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -25,7 +25,7 @@ import (
 // dialect and checkFile.
 type database struct {
 	*pool
-	id     roost.StoreID
+	id     core.StoreID
 	secret [32]byte
 	// checkFile checks a SQLite file at the start of each transaction. It is nil for a server.
 	checkFile func(context.Context, querier) error
@@ -94,14 +94,14 @@ func (s *database) inStore(ctx context.Context, mode mode, doing string, f func(
 	})
 }
 
-func (s *database) ID() roost.StoreID { return s.id }
-func (s *database) Secret() [32]byte  { return s.secret }
-func (s *database) Kind() string      { return s.kind }
-func (s *database) Path() string      { return s.path }
-func (s *database) Shared() bool      { return s.checkFile == nil }
+func (s *database) ID() core.StoreID { return s.id }
+func (s *database) Secret() [32]byte { return s.secret }
+func (s *database) Kind() string     { return s.kind }
+func (s *database) Path() string     { return s.path }
+func (s *database) Shared() bool     { return s.checkFile == nil }
 
-func (s *database) Load(ctx context.Context) (*roost.Edits, error) {
-	var e *roost.Edits
+func (s *database) Load(ctx context.Context) (*core.Edits, error) {
+	var e *core.Edits
 	err := s.inStore(ctx, read, "load edits", func(ctx context.Context, tx querier, now *storeRow) error {
 		var records []store.Record
 		err := s.each(ctx, tx, "SELECT kind, pool, name, value FROM roost_edits", func(rows *sql.Rows) error {
@@ -121,7 +121,7 @@ func (s *database) Load(ctx context.Context) (*roost.Edits, error) {
 	return e, nil
 }
 
-func (s *database) Save(ctx context.Context, prev, next *roost.Edits) error {
+func (s *database) Save(ctx context.Context, prev, next *core.Edits) error {
 	d, err := store.Diff(prev, next)
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.name, err)
@@ -208,8 +208,8 @@ func (s *database) Peek(ctx context.Context) (p store.Peek, err error) {
 }
 
 // holderText returns the stored form of a lease holder, or "" if there is none.
-func holderText(i roost.Incarnation) string {
-	if i == (roost.Incarnation{}) {
+func holderText(i core.Incarnation) string {
+	if i == (core.Incarnation{}) {
 		return ""
 	}
 	return hex.EncodeToString(i[:])

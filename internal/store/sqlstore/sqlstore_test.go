@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/storetest"
 )
@@ -43,19 +43,19 @@ func open(t testing.TB, path string) *database {
 func fresh(t testing.TB) *database { return open(t, filepath.Join(t.TempDir(), "roost.db")) }
 
 // edits at a revision are told from those at any other by every one of their n nodes.
-func edits(rev uint64, n int) *roost.Edits {
-	p := roost.PoolEdits{Weights: map[roost.NodeID]uint32{}}
+func edits(rev uint64, n int) *core.Edits {
+	p := core.PoolEdits{Weights: map[core.NodeID]uint32{}}
 	for i := range n {
-		id := roost.NodeID(fmt.Sprintf("node-%d", i))
+		id := core.NodeID(fmt.Sprintf("node-%d", i))
 		p.Weights[id] = uint32(rev)
-		p.Nodes = append(p.Nodes, roost.Node{ID: id, Addr: fmt.Sprintf("%s:%d", id, rev), Weight: uint32(rev)})
+		p.Nodes = append(p.Nodes, core.Node{ID: id, Addr: fmt.Sprintf("%s:%d", id, rev), Weight: uint32(rev)})
 	}
-	slices.SortFunc(p.Nodes, func(a, b roost.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	return &roost.Edits{Rev: rev, Pools: map[roost.PoolID]roost.PoolEdits{"p": p}}
+	slices.SortFunc(p.Nodes, func(a, b core.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	return &core.Edits{Rev: rev, Pools: map[core.PoolID]core.PoolEdits{"p": p}}
 }
 
 // revOf tells the revision that edits are those of, all of them.
-func revOf(e *roost.Edits, n int) (uint64, error) {
+func revOf(e *core.Edits, n int) (uint64, error) {
 	p := e.Pools["p"]
 	if e.Rev == 0 && len(p.Nodes) == 0 {
 		return 0, nil
@@ -106,14 +106,14 @@ func fails(t testing.TB, err error, s *database, kind store.Kind, words ...strin
 
 // publish puts a table in force, as the only one, by an epoch that is later than all before.
 func publish(ctx context.Context, s store.Store, encoded []byte) error {
-	d := roost.Digest(sha256.Sum256(encoded))
-	m := &roost.Manifest{Epoch: roost.Epoch{Term: uint64(time.Now().UnixNano())}, Tables: map[roost.PoolID]roost.Digest{"p": d}}
-	return s.Publish(ctx, store.Lease{}, m, map[roost.Digest][]byte{d: encoded})
+	d := core.Digest(sha256.Sum256(encoded))
+	m := &core.Manifest{Epoch: core.Epoch{Term: uint64(time.Now().UnixNano())}, Tables: map[core.PoolID]core.Digest{"p": d}}
+	return s.Publish(ctx, store.Lease{}, m, map[core.Digest][]byte{d: encoded})
 }
 
 // published is the table that publish put in force; nil: there is none.
 func published(ctx context.Context, s store.Store) ([]byte, error) {
-	m, tables, err := s.Published(ctx, func(roost.Digest) bool { return false })
+	m, tables, err := s.Published(ctx, func(core.Digest) bool { return false })
 	if m == nil {
 		return nil, err
 	}
@@ -197,9 +197,9 @@ func TestStoreSyncsFullyAndLeavesNoJournal(t *testing.T) {
 }
 
 // findOne opens a new store from many sides at once, and is the id that all of them found.
-func findOne(t *testing.T, url string) roost.StoreID {
+func findOne(t *testing.T, url string) core.StoreID {
 	t.Helper()
-	ids := make([]roost.StoreID, 8)
+	ids := make([]core.StoreID, 8)
 	var wg sync.WaitGroup
 	for i := range ids {
 		wg.Go(func() {
@@ -290,7 +290,7 @@ func BenchmarkStore(b *testing.B) {
 				for i := range next.Pools["p"].Nodes[1:] { // all but the first stay
 					next.Pools["p"].Nodes[i+1] = now.Pools["p"].Nodes[i+1]
 				}
-				next.Pools["p"] = roost.PoolEdits{Nodes: next.Pools["p"].Nodes, Weights: now.Pools["p"].Weights}
+				next.Pools["p"] = core.PoolEdits{Nodes: next.Pools["p"].Nodes, Weights: now.Pools["p"].Weights}
 				if err := s.Save(b.Context(), now, next); err != nil {
 					b.Fatal(err)
 				}

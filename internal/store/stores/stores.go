@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 	"roost/internal/store/etcdstore"
 	"roost/internal/store/sqlstore"
@@ -34,14 +34,14 @@ func Copy(ctx context.Context, from, to store.Store) (rev uint64, tables int, er
 	if err != nil {
 		return 0, 0, err
 	}
-	if there.Rev != 0 || there.Epoch != (roost.Epoch{}) || there.Term != 0 {
+	if there.Rev != 0 || there.Epoch != (core.Epoch{}) || there.Term != 0 {
 		return 0, 0, errors.New("the destination store is already in use: copy to a new one")
 	}
 	edits, err := from.Load(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	m, encoded, err := from.Published(ctx, func(roost.Digest) bool { return false })
+	m, encoded, err := from.Published(ctx, func(core.Digest) bool { return false })
 	if err != nil {
 		return 0, 0, err
 	}

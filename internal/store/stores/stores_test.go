@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -21,12 +21,12 @@ func TestCopyIsCompleteAndNeverOverwrites(t *testing.T) {
 		return s
 	}
 	from, to := open(filepath.Join(t.TempDir(), "a.db")), open("memory")
-	edits := &roost.Edits{Rev: 7, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}}
-	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 2, Seq: 3}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}}}
+	edits := &core.Edits{Rev: 7, Pools: map[core.PoolID]core.PoolEdits{"fn": {Homes: 2}}}
+	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3}, Tables: map[core.PoolID]core.Digest{"fn": {1}}}
 	if err := from.Save(t.Context(), nil, edits); err != nil {
 		t.Fatal(err)
 	}
-	if err := from.Publish(t.Context(), store.Lease{}, m, map[roost.Digest][]byte{{1}: []byte("table")}); err != nil {
+	if err := from.Publish(t.Context(), store.Lease{}, m, map[core.Digest][]byte{{1}: []byte("table")}); err != nil {
 		t.Fatal(err)
 	}
 	if rev, tables, err := Copy(t.Context(), from, to); err != nil || rev != 7 || tables != 1 {
@@ -35,8 +35,8 @@ func TestCopyIsCompleteAndNeverOverwrites(t *testing.T) {
 	if e, err := to.Load(t.Context()); err != nil || !reflect.DeepEqual(e, edits) {
 		t.Errorf("edits %+v, %v", e, err)
 	}
-	got, tables, err := to.Published(t.Context(), func(roost.Digest) bool { return false })
-	if err != nil || !reflect.DeepEqual(got, m) || string(tables[roost.Digest{1}]) != "table" {
+	got, tables, err := to.Published(t.Context(), func(core.Digest) bool { return false })
+	if err != nil || !reflect.DeepEqual(got, m) || string(tables[core.Digest{1}]) != "table" {
 		t.Errorf("published %+v, %q, %v", got, tables, err)
 	}
 	if _, _, err := Copy(t.Context(), from, to); err == nil || !strings.Contains(err.Error(), "in use") {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -22,13 +22,13 @@ const (
 	brief = time.Second
 )
 
-func incarnation(n byte) roost.Incarnation { return roost.Incarnation{n, 15: 0xff} }
+func incarnation(n byte) core.Incarnation { return core.Incarnation{n, 15: 0xff} }
 
-func digest(encoded []byte) roost.Digest { return sha256.Sum256(encoded) }
+func digest(encoded []byte) core.Digest { return sha256.Sum256(encoded) }
 
 // tablesOf returns the encoded tables keyed by digest.
-func tablesOf(encoded ...[]byte) map[roost.Digest][]byte {
-	tables := map[roost.Digest][]byte{}
+func tablesOf(encoded ...[]byte) map[core.Digest][]byte {
+	tables := map[core.Digest][]byte{}
 	for _, t := range encoded {
 		tables[digest(t)] = t
 	}
@@ -36,18 +36,18 @@ func tablesOf(encoded ...[]byte) map[roost.Digest][]byte {
 }
 
 // manifest returns a manifest with one pool per table.
-func manifest(epoch roost.Epoch, encoded ...[]byte) *roost.Manifest {
-	m := &roost.Manifest{Epoch: epoch, Voters: []roost.MemberID{"lb1", "lb2"}, Silent: []roost.MemberID{"lb2"}, Tables: map[roost.PoolID]roost.Digest{}}
+func manifest(epoch core.Epoch, encoded ...[]byte) *core.Manifest {
+	m := &core.Manifest{Epoch: epoch, Voters: []core.MemberID{"lb1", "lb2"}, Silent: []core.MemberID{"lb2"}, Tables: map[core.PoolID]core.Digest{}}
 	for i, t := range encoded {
-		m.Tables[roost.PoolID(fmt.Sprint("pool ", i))] = digest(t)
+		m.Tables[core.PoolID(fmt.Sprint("pool ", i))] = digest(t)
 	}
 	return m
 }
 
-func none(roost.Digest) bool { return false }
+func none(core.Digest) bool { return false }
 
 // inForce returns an error unless the store holds m and exactly the given tables.
-func inForce(s store.Store, t *testing.T, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+func inForce(s store.Store, t *testing.T, m *core.Manifest, tables map[core.Digest][]byte) error {
 	t.Helper()
 	got, have, err := s.Published(t.Context(), none)
 	if err != nil {
@@ -85,7 +85,7 @@ func publishes(t *testing.T, s store.Store) {
 	}
 	big := bytes.Repeat([]byte{0, 1, 0xff, '\''}, 1<<18)
 	one, two, three := []byte("one"), []byte("two"), []byte{}
-	first := manifest(roost.Epoch{Term: 1, Seq: 1, Leader: incarnation(1)}, one, big)
+	first := manifest(core.Epoch{Term: 1, Seq: 1, Leader: incarnation(1)}, one, big)
 	first.Tables["a \"pool\" é"] = digest(one) // two pools may share a table
 	given := tablesOf(bytes.Clone(one), big)
 	if err := s.Publish(t.Context(), store.Lease{}, first, given); err != nil {
@@ -96,18 +96,18 @@ func publishes(t *testing.T, s store.Store) {
 		t.Fatal(err)
 	}
 
-	second := manifest(roost.Epoch{Term: 1, Seq: 2, Leader: incarnation(1)}, one, two, three)
+	second := manifest(core.Epoch{Term: 1, Seq: 2, Leader: incarnation(1)}, one, two, three)
 	if err := s.Publish(t.Context(), store.Lease{}, second, tablesOf(two, three)); err != nil {
 		t.Fatal(err)
 	}
 	if err := inForce(s, t, second, tablesOf(one, two, three)); err != nil { // big was dropped
 		t.Fatal(err)
 	}
-	m, tables, err := s.Published(t.Context(), func(d roost.Digest) bool { return d == digest(one) })
+	m, tables, err := s.Published(t.Context(), func(d core.Digest) bool { return d == digest(one) })
 	if err != nil || m.Epoch != second.Epoch || !maps.EqualFunc(tables, tablesOf(two, three), bytes.Equal) {
 		t.Errorf("to who has one table it gives %+v and %d tables, %v", m, len(tables), err)
 	}
-	m, tables, err = s.Published(t.Context(), func(roost.Digest) bool { return true })
+	m, tables, err = s.Published(t.Context(), func(core.Digest) bool { return true })
 	if err != nil || m == nil || len(tables) > 0 {
 		t.Errorf("to who has all tables it gives %+v and %d tables, %v", m, len(tables), err)
 	}
@@ -115,7 +115,7 @@ func publishes(t *testing.T, s store.Store) {
 		t.Errorf("tables raised the edits' revision to %d", e.Rev)
 	}
 
-	empty := &roost.Manifest{Epoch: roost.Epoch{Era: 1<<64 - 1, Term: 1<<64 - 1, Seq: 1<<64 - 1}}
+	empty := &core.Manifest{Epoch: core.Epoch{Era: 1<<64 - 1, Term: 1<<64 - 1, Seq: 1<<64 - 1}}
 	if err := s.Publish(t.Context(), store.Lease{}, empty, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func publishesMany(t *testing.T, s store.Store) {
 		all = append(all, fmt.Append(nil, "table ", i))
 	}
 	for i, encoded := range [][][]byte{all[:140], all[110:]} {
-		m := manifest(roost.Epoch{Term: 1, Seq: uint64(i + 1), Leader: incarnation(1)}, encoded...)
+		m := manifest(core.Epoch{Term: 1, Seq: uint64(i + 1), Leader: incarnation(1)}, encoded...)
 		if err := s.Publish(t.Context(), store.Lease{}, m, tablesOf(encoded...)); err != nil {
 			t.Fatal(err)
 		}
@@ -144,7 +144,7 @@ func publishesMany(t *testing.T, s store.Store) {
 
 func ordersEpochs(t *testing.T, s store.Store) {
 	one, two := []byte("one"), []byte("two")
-	now := manifest(roost.Epoch{Era: 1, Term: 4, Seq: 2, Leader: incarnation(3)}, one)
+	now := manifest(core.Epoch{Era: 1, Term: 4, Seq: 2, Leader: incarnation(3)}, one)
 	if err := s.Publish(t.Context(), store.Lease{}, now, tablesOf(one)); err != nil {
 		t.Fatal(err)
 	}
@@ -156,12 +156,12 @@ func ordersEpochs(t *testing.T, s store.Store) {
 			t.Errorf("the same again, without tables: %v", err)
 		}
 	}
-	later := roost.Epoch{Era: 1, Term: 5}
-	for name, m := range map[string]*roost.Manifest{
-		"an earlier era":                           manifest(roost.Epoch{Term: 9, Seq: 9, Leader: incarnation(9)}, two),
-		"an earlier term":                          manifest(roost.Epoch{Era: 1, Term: 3, Seq: 9, Leader: incarnation(9)}, two),
-		"an earlier number":                        manifest(roost.Epoch{Era: 1, Term: 4, Seq: 1, Leader: incarnation(9)}, two),
-		"an earlier leader":                        manifest(roost.Epoch{Era: 1, Term: 4, Seq: 2, Leader: incarnation(2)}, two),
+	later := core.Epoch{Era: 1, Term: 5}
+	for name, m := range map[string]*core.Manifest{
+		"an earlier era":                           manifest(core.Epoch{Term: 9, Seq: 9, Leader: incarnation(9)}, two),
+		"an earlier term":                          manifest(core.Epoch{Era: 1, Term: 3, Seq: 9, Leader: incarnation(9)}, two),
+		"an earlier number":                        manifest(core.Epoch{Era: 1, Term: 4, Seq: 1, Leader: incarnation(9)}, two),
+		"an earlier leader":                        manifest(core.Epoch{Era: 1, Term: 4, Seq: 2, Leader: incarnation(2)}, two),
 		"another of that epoch":                    manifest(now.Epoch, two),
 		"a table that is neither there, nor given": manifest(later, two, []byte("three")),
 	} {
@@ -169,11 +169,11 @@ func ordersEpochs(t *testing.T, s store.Store) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	for name, m := range map[string]*roost.Manifest{
-		"no epoch":             manifest(roost.Epoch{}, two),
-		"a voter not UTF-8":    {Epoch: later, Voters: []roost.MemberID{"\xff"}},
-		"a pool not UTF-8":     {Epoch: later, Tables: map[roost.PoolID]roost.Digest{"\xff": digest(two)}},
-		"a pool with too long": {Epoch: later, Tables: map[roost.PoolID]roost.Digest{roost.PoolID(strings.Repeat("n", store.MaxName+1)): digest(two)}},
+	for name, m := range map[string]*core.Manifest{
+		"no epoch":             manifest(core.Epoch{}, two),
+		"a voter not UTF-8":    {Epoch: later, Voters: []core.MemberID{"\xff"}},
+		"a pool not UTF-8":     {Epoch: later, Tables: map[core.PoolID]core.Digest{"\xff": digest(two)}},
+		"a pool with too long": {Epoch: later, Tables: map[core.PoolID]core.Digest{core.PoolID(strings.Repeat("n", store.MaxName+1)): digest(two)}},
 	} {
 		if err := s.Publish(t.Context(), store.Lease{}, m, tablesOf(two)); err == nil || errors.Is(err, store.Conflict) || errors.Is(err, store.Fenced) {
 			t.Errorf("%s: %v", name, err)
@@ -189,15 +189,15 @@ func leases(t *testing.T, s store.Store) {
 	next := uint64(0)
 	publish := func(l store.Lease) error {
 		next++
-		return s.Publish(t.Context(), l, manifest(roost.Epoch{Term: next}, one), tablesOf(one))
+		return s.Publish(t.Context(), l, manifest(core.Epoch{Term: next}, one), tablesOf(one))
 	}
-	led := func(want roost.Incarnation, term uint64) {
+	led := func(want core.Incarnation, term uint64) {
 		t.Helper()
 		if p, err := s.Peek(t.Context()); err != nil || p.Led != want || p.Term != term {
 			t.Errorf("a peek gives %+v, %v, want %s in term %d", p, err, want, term)
 		}
 	}
-	led(roost.Incarnation{}, 0)
+	led(core.Incarnation{}, 0)
 	if err := publish(store.Lease{Holder: incarnation(1), Term: 1}); !errors.Is(err, store.Fenced) {
 		t.Errorf("by a lease that nobody gave: %v", err)
 	}
@@ -229,7 +229,7 @@ func leases(t *testing.T, s store.Store) {
 	if err := s.Resign(t.Context(), a); err != nil {
 		t.Fatal(err)
 	}
-	led(roost.Incarnation{}, a.Term)
+	led(core.Incarnation{}, a.Term)
 	for _, l := range []store.Lease{a, {}, {Term: a.Term}} {
 		if err := publish(l); !errors.Is(err, store.Fenced) {
 			t.Errorf("after it was given back, by %+v: %v", l, err)
@@ -291,7 +291,7 @@ func leasesEnd(t *testing.T, s store.Store) {
 		t.Errorf("the one before bids again: %v", err)
 	}
 	one := []byte("one")
-	if err := s.Publish(t.Context(), a, manifest(roost.Epoch{Term: 9}, one), tablesOf(one)); !errors.Is(err, store.Fenced) {
+	if err := s.Publish(t.Context(), a, manifest(core.Epoch{Term: 9}, one), tablesOf(one)); !errors.Is(err, store.Fenced) {
 		t.Errorf("the one before publishes: %v", err)
 	}
 }
@@ -349,7 +349,7 @@ func fences(t *testing.T, s store.Store) {
 					before := top
 					mu.Unlock()
 					own := fmt.Appendf(nil, "%d %d %d", i, w, seq)
-					err := s.Publish(t.Context(), l, manifest(roost.Epoch{Term: l.Term, Seq: seq, Leader: incarnation(byte(w))}, own), tablesOf(own))
+					err := s.Publish(t.Context(), l, manifest(core.Epoch{Term: l.Term, Seq: seq, Leader: incarnation(byte(w))}, own), tablesOf(own))
 					if err == nil && before > l.Term {
 						t.Errorf("term %d was published after %d had begun", l.Term, before)
 					}
@@ -389,9 +389,9 @@ func fences(t *testing.T, s store.Store) {
 }
 
 func greets(t *testing.T, s store.Store) {
-	a := roost.Member{ID: "b", Incarnation: incarnation(1), Roles: roost.Balancer, Addr: "10.0.0.1:7946", Version: "1.0"}
-	b := roost.Member{ID: "B é", Incarnation: incarnation(2), Roles: roost.Balancer | roost.Agent, Addr: "[::1]:7946"}
-	greet := func(m roost.Member, want ...roost.Member) {
+	a := core.Member{ID: "b", Incarnation: incarnation(1), Roles: core.Balancer, Addr: "10.0.0.1:7946", Version: "1.0"}
+	b := core.Member{ID: "B é", Incarnation: incarnation(2), Roles: core.Balancer | core.Agent, Addr: "[::1]:7946"}
+	greet := func(m core.Member, want ...core.Member) {
 		t.Helper()
 		if all, err := s.Greet(t.Context(), m); err != nil || !slices.Equal(all, want) {
 			t.Errorf("greeted by %s it gives %+v, %v, want %+v", m.ID, all, err, want)
@@ -402,8 +402,8 @@ func greets(t *testing.T, s store.Store) {
 	a.Incarnation, a.Addr = incarnation(3), "10.0.0.1:7947" // simulate a restart
 	greet(a, b, a)
 	greet(a, b, a)
-	for name, m := range map[string]roost.Member{"no id": {Addr: "a:1"}, "an id not UTF-8": {ID: "\xff"}, "an address not UTF-8": {ID: "c", Addr: "\xff"},
-		"an id that is too long": {ID: roost.MemberID(strings.Repeat("n", store.MaxName+1))}} {
+	for name, m := range map[string]core.Member{"no id": {Addr: "a:1"}, "an id not UTF-8": {ID: "\xff"}, "an address not UTF-8": {ID: "c", Addr: "\xff"},
+		"an id that is too long": {ID: core.MemberID(strings.Repeat("n", store.MaxName+1))}} {
 		if all, err := s.Greet(t.Context(), m); err == nil {
 			t.Errorf("greeted with %s it gives %+v", name, all)
 		}
@@ -426,7 +426,7 @@ func peeks(t *testing.T, s store.Store) {
 	peek(store.Peek{Rev: 7})
 	l := lead(t, s, store.Bid{By: incarnation(1), For: long})
 	peek(store.Peek{Rev: 7, Led: incarnation(1), Term: l.Term})
-	epoch := roost.Epoch{Era: 1, Term: 1<<64 - 1, Seq: 3, Leader: incarnation(1)}
+	epoch := core.Epoch{Era: 1, Term: 1<<64 - 1, Seq: 3, Leader: incarnation(1)}
 	if err := s.Publish(t.Context(), l, manifest(epoch), nil); err != nil {
 		t.Fatal(err)
 	}

@@ -7,14 +7,14 @@ import (
 	"maps"
 	"math/rand/v2"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
 // model is a minimal reference model of a store's tables and leases.
 type model struct {
-	manifest *roost.Manifest
-	tables   map[roost.Digest][]byte
+	manifest *core.Manifest
+	tables   map[core.Digest][]byte
 	last     store.Lease // leases never expire in the model
 }
 
@@ -25,13 +25,13 @@ func (w *model) lead(ctx context.Context, s store.Store, rnd *rand.Rand) error {
 		l := store.Lease{Holder: by, Term: w.last.Term - rnd.Uint64N(2)}
 		err := s.Resign(ctx, l)
 		if l == w.last {
-			w.last.Holder = roost.Incarnation{}
+			w.last.Holder = core.Incarnation{}
 		}
 		return err
 	}
 	b := store.Bid{By: by, Above: w.last.Term + 2 - min(w.last.Term+2, rnd.Uint64N(5)), For: long}
 	l, err := s.Lead(ctx, b)
-	held := w.last.Holder != by && w.last.Holder != (roost.Incarnation{})
+	held := w.last.Holder != by && w.last.Holder != (core.Incarnation{})
 	renewed := w.last.Holder == by && b.Above <= w.last.Term
 	switch {
 	case held && !errors.Is(err, store.Held), !held && err != nil,
@@ -51,12 +51,12 @@ func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) erro
 	if rnd.IntN(5) == 0 {
 		l.Term += 1 - rnd.Uint64N(3)
 	}
-	m := &roost.Manifest{Epoch: roost.Epoch{Term: 5, Seq: 1000, Leader: incarnation(1)}, Tables: map[roost.PoolID]roost.Digest{}}
+	m := &core.Manifest{Epoch: core.Epoch{Term: 5, Seq: 1000, Leader: incarnation(1)}, Tables: map[core.PoolID]core.Digest{}}
 	if w.manifest != nil {
 		m.Epoch = w.manifest.Epoch
 	}
 	m.Epoch.Seq += 3 - rnd.Uint64N(5)*uint64(rnd.IntN(2)) // usually a later epoch
-	given, all, whole := map[roost.Digest][]byte{}, map[roost.Digest][]byte{}, true
+	given, all, whole := map[core.Digest][]byte{}, map[core.Digest][]byte{}, true
 	for i := range rnd.IntN(4) {
 		b := make([]byte, rnd.IntN(3000))
 		for i := range b {
@@ -76,12 +76,12 @@ func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) erro
 				whole = false
 			}
 		}
-		all[d], m.Tables[roost.PoolID(fmt.Sprint("pool", i))] = b, d
+		all[d], m.Tables[core.PoolID(fmt.Sprint("pool", i))] = b, d
 	}
 	err := s.Publish(ctx, l, m, given)
 	var want error
 	switch {
-	case l != w.last || l.Holder == (roost.Incarnation{}) && l.Term > 0:
+	case l != w.last || l.Holder == (core.Incarnation{}) && l.Term > 0:
 		want = store.Fenced
 	// Publishing the same manifest again succeeds.
 	case w.manifest != nil && m.Epoch == w.manifest.Epoch && maps.Equal(m.Tables, w.manifest.Tables):

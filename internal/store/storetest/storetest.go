@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/store"
 )
 
@@ -53,7 +53,7 @@ func Run(t *testing.T, open func(*testing.T) store.Store) {
 		a, b := open(t), open(t)
 		defer a.Close()
 		defer b.Close()
-		if a.ID() == b.ID() || a.ID() == (roost.StoreID{}) {
+		if a.ID() == b.ID() || a.ID() == (core.StoreID{}) {
 			t.Errorf("ids %x and %x", a.ID(), b.ID())
 		}
 		if a.Secret() == b.Secret() || a.Secret() == ([32]byte{}) {
@@ -75,38 +75,38 @@ func isEmpty(t *testing.T, s store.Store) {
 }
 
 func loadsWhatWasSaved(t *testing.T, s store.Store) {
-	all := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{
+	all := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{
 		"fn": {
-			Nodes: []roost.Node{
+			Nodes: []core.Node{
 				{ID: "10.0.0.1:80", Addr: "10.0.0.1:80", Weight: 1000},
 				{ID: "b", Addr: "unix:/run/b \"quoted\" é.sock", Zone: "z", Weight: 1, Host: "lb", Sleeps: true},
 				{ID: "d", Addr: "d:1883", Weight: 1000, Ports: map[string]uint16{"web": 65535, "mqtt": 1883}, Public: "d.example.com"},
 			},
-			Weights: map[roost.NodeID]uint32{"b": roost.MaxWeight, "c": 0},
-			Holds: map[roost.NodeID]roost.Hold{
-				"b": {Kind: roost.Draining, Cause: "operator", Since: roost.Stamp{Wall: 1<<64 - 1, Count: 7, By: "lb"}, Deadline: time.Nanosecond},
-				"c": {Kind: roost.Down},
+			Weights: map[core.NodeID]uint32{"b": core.MaxWeight, "c": 0},
+			Holds: map[core.NodeID]core.Hold{
+				"b": {Kind: core.Draining, Cause: "operator", Since: core.Stamp{Wall: 1<<64 - 1, Count: 7, By: "lb"}, Deadline: time.Nanosecond},
+				"c": {Kind: core.Down},
 			},
-			Pins: []roost.PinIntent{
+			Pins: []core.PinIntent{
 				{Key: "", Homes: 1},
-				{Key: "/r/a/<b>&\x00\u2028\ufffd\\ufffd" + strings.Repeat("long", 1000), Nodes: []roost.NodeID{"c", "b"}},
+				{Key: "/r/a/<b>&\x00\u2028\ufffd\\ufffd" + strings.Repeat("long", 1000), Nodes: []core.NodeID{"c", "b"}},
 				{Key: "k", Homes: 255},
 			},
 			Homes: 4,
 		},
 		"FN":    {Homes: 1}, // names are case-sensitive
-		"other": {Weights: map[roost.NodeID]uint32{"b": 5}},
+		"other": {Weights: map[core.NodeID]uint32{"b": 5}},
 	}}
 	save(t, s, nil, all)
 	if err := same(load(t, s), all); err != nil {
 		t.Fatal(err)
 	}
-	less := &roost.Edits{Rev: 5, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Nodes: all.Pools["fn"].Nodes[:1]}}}
+	less := &core.Edits{Rev: 5, Pools: map[core.PoolID]core.PoolEdits{"fn": {Nodes: all.Pools["fn"].Nodes[:1]}}}
 	save(t, s, all, less)
 	if err := same(load(t, s), less); err != nil {
 		t.Fatal(err)
 	}
-	none := &roost.Edits{Rev: 6}
+	none := &core.Edits{Rev: 6}
 	save(t, s, less, none)
 	if err := same(load(t, s), none); err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func loadsWhatWasSaved(t *testing.T, s store.Store) {
 func conflicts(t *testing.T, s store.Store) {
 	one := edits(1, "a")
 	save(t, s, nil, one)
-	for _, prev := range []*roost.Edits{nil, edits(0), edits(2, "a")} {
+	for _, prev := range []*core.Edits{nil, edits(0), edits(2, "a")} {
 		err := s.Save(t.Context(), prev, edits(3, "b"))
 		if !errors.Is(err, store.Conflict) || store.KindOf(err) != store.Conflict {
 			t.Errorf("from %+v: %v", prev, err)
@@ -130,22 +130,22 @@ func conflicts(t *testing.T, s store.Store) {
 func refuses(t *testing.T, s store.Store) {
 	one := edits(1, "a")
 	save(t, s, nil, one)
-	node := func(n roost.Node) roost.PoolEdits { return roost.PoolEdits{Nodes: []roost.Node{{ID: "ok"}, n}} }
-	for name, p := range map[string]roost.PoolEdits{
-		"an address not UTF-8":  node(roost.Node{ID: "b", Addr: "\xff"}),
-		"a port not UTF-8":      node(roost.Node{ID: "b", Ports: map[string]uint16{"\xff": 1}}),
-		"a host not UTF-8":      node(roost.Node{ID: "b", Public: "\xff"}),
-		"an id not UTF-8":       node(roost.Node{ID: "\xff"}),
-		"an id with a NUL":      node(roost.Node{ID: "b\x00"}),
-		"an id too long":        node(roost.Node{ID: roost.NodeID(strings.Repeat("n", store.MaxName+1))}),
-		"a node twice":          node(roost.Node{ID: "ok"}),
-		"a node with sources":   node(roost.Node{ID: "b", Sources: []roost.Source{{Kind: "api"}}}),
-		"a node with holds":     node(roost.Node{ID: "b", Holds: []roost.Hold{{}}}),
-		"a hold of no kind":     {Holds: map[roost.NodeID]roost.Hold{"b": {}}},
-		"a cause not UTF-8":     {Holds: map[roost.NodeID]roost.Hold{"b": {Kind: roost.Down, Cause: "\xff"}}},
-		"a key not UTF-8":       {Pins: []roost.PinIntent{{Key: "\xff", Homes: 1}}},
-		"a pin too long":        {Pins: []roost.PinIntent{{Key: strings.Repeat("k", store.MaxValue), Homes: 1}}},
-		"a pinned id not UTF-8": {Pins: []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"\xff"}}}},
+	node := func(n core.Node) core.PoolEdits { return core.PoolEdits{Nodes: []core.Node{{ID: "ok"}, n}} }
+	for name, p := range map[string]core.PoolEdits{
+		"an address not UTF-8":  node(core.Node{ID: "b", Addr: "\xff"}),
+		"a port not UTF-8":      node(core.Node{ID: "b", Ports: map[string]uint16{"\xff": 1}}),
+		"a host not UTF-8":      node(core.Node{ID: "b", Public: "\xff"}),
+		"an id not UTF-8":       node(core.Node{ID: "\xff"}),
+		"an id with a NUL":      node(core.Node{ID: "b\x00"}),
+		"an id too long":        node(core.Node{ID: core.NodeID(strings.Repeat("n", store.MaxName+1))}),
+		"a node twice":          node(core.Node{ID: "ok"}),
+		"a node with sources":   node(core.Node{ID: "b", Sources: []core.Source{{Kind: "api"}}}),
+		"a node with holds":     node(core.Node{ID: "b", Holds: []core.Hold{{}}}),
+		"a hold of no kind":     {Holds: map[core.NodeID]core.Hold{"b": {}}},
+		"a cause not UTF-8":     {Holds: map[core.NodeID]core.Hold{"b": {Kind: core.Down, Cause: "\xff"}}},
+		"a key not UTF-8":       {Pins: []core.PinIntent{{Key: "\xff", Homes: 1}}},
+		"a pin too long":        {Pins: []core.PinIntent{{Key: strings.Repeat("k", store.MaxValue), Homes: 1}}},
+		"a pinned id not UTF-8": {Pins: []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"\xff"}}}},
 	} {
 		next := edits(2, "b")
 		next.Pools["q"] = p
@@ -165,7 +165,7 @@ func refuses(t *testing.T, s store.Store) {
 
 // calls returns a valid call of each Store method that takes a context. Where possible, the call
 // modifies the store.
-func calls(s store.Store, prev, next *roost.Edits) map[string]func(context.Context) error {
+func calls(s store.Store, prev, next *core.Edits) map[string]func(context.Context) error {
 	one := []byte("one")
 	return map[string]func(context.Context) error{
 		"Load":      func(ctx context.Context) error { _, err := s.Load(ctx); return err },
@@ -173,14 +173,14 @@ func calls(s store.Store, prev, next *roost.Edits) map[string]func(context.Conte
 		"Peek":      func(ctx context.Context) error { _, err := s.Peek(ctx); return err },
 		"Published": func(ctx context.Context) error { _, _, err := s.Published(ctx, none); return err },
 		"Publish": func(ctx context.Context) error {
-			return s.Publish(ctx, store.Lease{}, manifest(roost.Epoch{Term: 1}, one), tablesOf(one))
+			return s.Publish(ctx, store.Lease{}, manifest(core.Epoch{Term: 1}, one), tablesOf(one))
 		},
 		"Lead": func(ctx context.Context) error {
 			_, err := s.Lead(ctx, store.Bid{By: incarnation(1), For: long})
 			return err
 		},
 		"Resign": func(ctx context.Context) error { return s.Resign(ctx, store.Lease{}) },
-		"Greet":  func(ctx context.Context) error { _, err := s.Greet(ctx, roost.Member{ID: "late"}); return err },
+		"Greet":  func(ctx context.Context) error { _, err := s.Greet(ctx, core.Member{ID: "late"}); return err },
 	}
 }
 
@@ -200,8 +200,8 @@ func obeysContexts(t *testing.T, s store.Store) {
 	if p, err := s.Peek(t.Context()); err != nil || p != (store.Peek{Rev: 1}) {
 		t.Errorf("a peek gives %+v, %v", p, err)
 	}
-	self := roost.Member{ID: "self"}
-	if all, err := s.Greet(t.Context(), self); err != nil || !slices.Equal(all, []roost.Member{self}) {
+	self := core.Member{ID: "self"}
+	if all, err := s.Greet(t.Context(), self); err != nil || !slices.Equal(all, []core.Member{self}) {
 		t.Errorf("members %+v, %v", all, err)
 	}
 }
@@ -254,10 +254,10 @@ func behavesLikeTheModel(t *testing.T, s store.Store) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 1))
-	now := &roost.Edits{}
+	now := &core.Edits{}
 	var model model
 	for step := range 150 {
-		pool := roost.PoolID(fmt.Sprint("pool", rnd.IntN(3)))
+		pool := core.PoolID(fmt.Sprint("pool", rnd.IntN(3)))
 		switch rnd.IntN(9) {
 		case 0, 1, 2:
 			if err := model.publish(t.Context(), s, rnd); err != nil {
@@ -276,9 +276,9 @@ func behavesLikeTheModel(t *testing.T, s store.Store) {
 				t.Fatalf("step %d: %v", step, err)
 			}
 		default:
-			next := &roost.Edits{Rev: now.Rev + 1 + rnd.Uint64N(3), Pools: maps.Clone(now.Pools)}
+			next := &core.Edits{Rev: now.Rev + 1 + rnd.Uint64N(3), Pools: maps.Clone(now.Pools)}
 			if next.Pools == nil {
-				next.Pools = map[roost.PoolID]roost.PoolEdits{}
+				next.Pools = map[core.PoolID]core.PoolEdits{}
 			}
 			next.Pools[pool] = random(rnd, next.Pools[pool])
 			save(t, s, now, next)
@@ -298,38 +298,38 @@ func behavesLikeTheModel(t *testing.T, s store.Store) {
 }
 
 // random returns p with a random change.
-func random(rnd *rand.Rand, p roost.PoolEdits) roost.PoolEdits {
+func random(rnd *rand.Rand, p core.PoolEdits) core.PoolEdits {
 	if rnd.IntN(12) == 0 {
-		return roost.PoolEdits{}
+		return core.PoolEdits{}
 	}
-	id := roost.NodeID(fmt.Sprint("n", rnd.IntN(9)))
+	id := core.NodeID(fmt.Sprint("n", rnd.IntN(9)))
 	p.Weights, p.Holds = maps.Clone(p.Weights), maps.Clone(p.Holds)
 	switch rnd.IntN(5) {
 	case 0:
-		p.Nodes = slices.DeleteFunc(slices.Clone(p.Nodes), func(n roost.Node) bool { return n.ID == id })
+		p.Nodes = slices.DeleteFunc(slices.Clone(p.Nodes), func(n core.Node) bool { return n.ID == id })
 		if rnd.IntN(3) > 0 {
-			p.Nodes = append(p.Nodes, roost.Node{ID: id, Addr: fmt.Sprint(rnd.IntN(99)), Zone: "z", Weight: rnd.Uint32(), Sleeps: rnd.IntN(2) == 0})
+			p.Nodes = append(p.Nodes, core.Node{ID: id, Addr: fmt.Sprint(rnd.IntN(99)), Zone: "z", Weight: rnd.Uint32(), Sleeps: rnd.IntN(2) == 0})
 		}
-		slices.SortFunc(p.Nodes, func(a, b roost.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
+		slices.SortFunc(p.Nodes, func(a, b core.Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	case 1:
 		if p.Weights == nil {
-			p.Weights = map[roost.NodeID]uint32{}
+			p.Weights = map[core.NodeID]uint32{}
 		}
 		p.Weights[id] = rnd.Uint32()
 		delete(p.Weights, "n1")
 	case 2:
 		if p.Holds == nil {
-			p.Holds = map[roost.NodeID]roost.Hold{}
+			p.Holds = map[core.NodeID]core.Hold{}
 		}
-		p.Holds[id] = roost.Hold{Kind: roost.HoldKind(1 + rnd.IntN(2)), Cause: "c", Since: roost.Stamp{Wall: rnd.Uint64()}, Deadline: time.Duration(rnd.Int64())}
+		p.Holds[id] = core.Hold{Kind: core.HoldKind(1 + rnd.IntN(2)), Cause: "c", Since: core.Stamp{Wall: rnd.Uint64()}, Deadline: time.Duration(rnd.Int64())}
 		delete(p.Holds, "n1")
 	case 3:
 		key := fmt.Sprint("k", rnd.IntN(9))
-		p.Pins = slices.DeleteFunc(slices.Clone(p.Pins), func(p roost.PinIntent) bool { return p.Key == key })
+		p.Pins = slices.DeleteFunc(slices.Clone(p.Pins), func(p core.PinIntent) bool { return p.Key == key })
 		if rnd.IntN(3) > 0 {
-			p.Pins = append(p.Pins, roost.PinIntent{Key: key, Nodes: []roost.NodeID{id}})
+			p.Pins = append(p.Pins, core.PinIntent{Key: key, Nodes: []core.NodeID{id}})
 		}
-		slices.SortFunc(p.Pins, func(a, b roost.PinIntent) int { return strings.Compare(a.Key, b.Key) })
+		slices.SortFunc(p.Pins, func(a, b core.PinIntent) int { return strings.Compare(a.Key, b.Key) })
 	case 4:
 		p.Homes = uint8(rnd.IntN(5))
 	}
@@ -337,15 +337,15 @@ func random(rnd *rand.Rand, p roost.PoolEdits) roost.PoolEdits {
 }
 
 // edits returns edits that give each pool one node and set its Homes to 1.
-func edits(rev uint64, pools ...string) *roost.Edits {
-	e := &roost.Edits{Rev: rev, Pools: map[roost.PoolID]roost.PoolEdits{}}
+func edits(rev uint64, pools ...string) *core.Edits {
+	e := &core.Edits{Rev: rev, Pools: map[core.PoolID]core.PoolEdits{}}
 	for _, p := range pools {
-		e.Pools[roost.PoolID(p)] = roost.PoolEdits{Homes: 1, Nodes: []roost.Node{{ID: "n", Addr: "n:1"}}}
+		e.Pools[core.PoolID(p)] = core.PoolEdits{Homes: 1, Nodes: []core.Node{{ID: "n", Addr: "n:1"}}}
 	}
 	return e
 }
 
-func load(t *testing.T, s store.Store) *roost.Edits {
+func load(t *testing.T, s store.Store) *core.Edits {
 	t.Helper()
 	e, err := s.Load(t.Context())
 	if err != nil {
@@ -354,7 +354,7 @@ func load(t *testing.T, s store.Store) *roost.Edits {
 	return e
 }
 
-func save(t *testing.T, s store.Store, prev, next *roost.Edits) {
+func save(t *testing.T, s store.Store, prev, next *core.Edits) {
 	t.Helper()
 	if err := s.Save(t.Context(), prev, next); err != nil {
 		t.Fatal(err)
@@ -362,7 +362,7 @@ func save(t *testing.T, s store.Store, prev, next *roost.Edits) {
 }
 
 // same returns an error if the edits differ. It treats empty and missing values as equal.
-func same(got, want *roost.Edits) error {
+func same(got, want *core.Edits) error {
 	if got.Rev != want.Rev {
 		return fmt.Errorf("revision %d, want %d", got.Rev, want.Rev)
 	}
@@ -379,7 +379,7 @@ func same(got, want *roost.Edits) error {
 	return nil
 }
 
-func withoutEmpty(p roost.PoolEdits) roost.PoolEdits {
+func withoutEmpty(p core.PoolEdits) core.PoolEdits {
 	if len(p.Nodes) == 0 {
 		p.Nodes = nil
 	}

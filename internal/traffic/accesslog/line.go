@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Maximum lengths of the strings in a line, in bytes of JSON. Longer strings are truncated and end
@@ -27,7 +27,7 @@ const maxLine = 6400
 
 // appendLine appends r as one line of JSON. The fields have a fixed order, and empty ones are
 // omitted.
-func appendLine(dst []byte, r *roost.Record, listener string, mask Mask) []byte {
+func appendLine(dst []byte, r *core.Record, listener string, mask Mask) []byte {
 	dst = append(dst, `{"ts":"`...)
 	dst = appendTime(dst, r.Start)
 	dst = append(dst, '"')
@@ -50,7 +50,7 @@ func appendLine(dst []byte, r *roost.Record, listener string, mask Mask) []byte 
 	dst = appendInt(dst, `,"status":`, int64(r.Status))
 	dst = appendText(dst, `,"reason":`, r.Reason, maxName)
 	dst = appendText(dst, `,"cause":`, r.Cause, maxCause)
-	if r.Fault != roost.NoFault {
+	if r.Fault != core.NoFault {
 		dst = append(dst, `,"fault":"`...)
 		dst = append(dst, r.Fault.String()...)
 		dst = append(dst, '"')
@@ -94,12 +94,12 @@ func appendLine(dst []byte, r *roost.Record, listener string, mask Mask) []byte 
 		dst = appendText(dst, `,"closed_by":`, r.ClosedBy.String(), maxName)
 		dst = append(appendTime(append(dst, `,"end":"`...), r.Start+max(r.Nanos, 0)), '"')
 	}
-	if r.TraceID != (roost.TraceID{}) {
+	if r.TraceID != (core.TraceID{}) {
 		dst = append(hex.AppendEncode(append(dst, `,"trace_id":"`...), r.TraceID[:]), '"')
 	}
 	if id := &r.RequestID; id.Given != "" {
 		dst = appendText(dst, `,"request_id":`, id.Given, maxName)
-	} else if *id != (roost.RequestID{}) {
+	} else if *id != (core.RequestID{}) {
 		dst = append(id.AppendTo(append(dst, `,"request_id":"`...)), '"')
 	}
 	dst = appendText(dst, `,"user_agent":`, r.UserAgent, maxHeader)

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -20,42 +20,42 @@ var update = flag.Bool("update", false, "rewrite golden files")
 var start = time.Date(2026, 11, 20, 12, 0, 0, 123_456_789, time.UTC).UnixNano()
 
 // full is an ordinary exchange with something to say in most fields.
-func full() *roost.Record {
-	return &roost.Record{
-		Start: start, Route: &roost.Route{Name: "functions"}, Pool: "fn", Key: []byte("app/thumbnail"), Node: "10.0.0.7:8080",
-		Why: roost.WhyHome, Tries: 1, Proto: "HTTP/1.1", Method: "POST", Host: "fn.example.com", Target: "/r/app/thumbnail?size=64",
+func full() *core.Record {
+	return &core.Record{
+		Start: start, Route: &core.Route{Name: "functions"}, Pool: "fn", Key: []byte("app/thumbnail"), Node: "10.0.0.7:8080",
+		Why: core.WhyHome, Tries: 1, Proto: "HTTP/1.1", Method: "POST", Host: "fn.example.com", Target: "/r/app/thumbnail?size=64",
 		Client: netip.MustParseAddr("203.0.113.9"), Status: 200, BytesIn: 512, BytesOut: 18_231, Nanos: 12_345_678,
 		NodeNanos: 11_000_400,
 	}
 }
 
 // records are those of the golden file, in its order.
-func records() []*roost.Record {
+func records() []*core.Record {
 	retried := full()
-	retried.Why, retried.Tries, retried.Queued, retried.Spilled = roost.WhyRetry, 3, 1_500_000, true
+	retried.Why, retried.Tries, retried.Queued, retried.Spilled = core.WhyRetry, 3, 1_500_000, true
 	retried.Wait = 730_000_000
-	refused := &roost.Record{Start: start, Proto: "HTTP/1.1", Status: 400, Reason: "head_invalid",
+	refused := &core.Record{Start: start, Proto: "HTTP/1.1", Status: 400, Reason: "head_invalid",
 		Cause: `the request line holds "\" `, Client: netip.MustParseAddr("::ffff:192.0.2.1"), Nanos: 42_000}
 	failed := full()
 	failed.Status, failed.Reason, failed.Cause, failed.Fault = 502, "node_unreachable", "10.0.0.7:8080: connection refused",
-		roost.FaultRefused
-	failed.NodeNanos, failed.Panic, failed.Why = 0, true, roost.WhyPanic
+		core.FaultRefused
+	failed.NodeNanos, failed.Panic, failed.Why = 0, true, core.WhyPanic
 	upgraded := full()
-	upgraded.Status, upgraded.Upgraded, upgraded.Aborted, upgraded.Fault = 101, true, true, roost.FaultClientGone
+	upgraded.Status, upgraded.Upgraded, upgraded.Aborted, upgraded.Fault = 101, true, true, core.FaultClientGone
 	hostile := full()
 	hostile.Key = []byte("a\"b\\c\xff\x00\x1b[2J\u009b")
 	hostile.Host, hostile.Target = `x","status":200,"y":"`, "/\r\n{\"ts\":0}/\u2028é"
 	hostile.Client = netip.MustParseAddr(`fe80::1%","status":"200`)
 	keyless := full()
-	keyless.Key, keyless.Why = nil, roost.WhyBalance
+	keyless.Key, keyless.Why = nil, core.WhyBalance
 	empty := full()
 	empty.Key = []byte{}
 	long := full()
 	long.Key = bytes.Repeat([]byte("0123456789"), 100)
 	moved := full()
-	moved.ClientPort, moved.Nanos, moved.ClosedBy = 50123, int64(90*time.Minute), roost.ClosedByRoost
-	moved.Moved, moved.MovedTo, moved.MoveCause = true, "b2", roost.MovedByDrain
-	return []*roost.Record{full(), retried, refused, failed, upgraded, hostile, keyless, empty, long, {}, moved}
+	moved.ClientPort, moved.Nanos, moved.ClosedBy = 50123, int64(90*time.Minute), core.ClosedByRoost
+	moved.Moved, moved.MovedTo, moved.MoveCause = true, "b2", core.MovedByDrain
+	return []*core.Record{full(), retried, refused, failed, upgraded, hostile, keyless, empty, long, {}, moved}
 }
 
 func TestLinesAreAsInTheGoldenFile(t *testing.T) {
@@ -100,21 +100,21 @@ func TestNoClientCanForgeAField(t *testing.T) {
 }
 
 func TestAMoveNamesTheNewNode(t *testing.T) {
-	if line := string(appendLine(nil, &roost.Record{Moved: true, MovedTo: "b2"}, "", Mask{})); !strings.HasSuffix(line, `,"moved":true,"moved_to":"b2"}`+"\n") {
+	if line := string(appendLine(nil, &core.Record{Moved: true, MovedTo: "b2"}, "", Mask{})); !strings.HasSuffix(line, `,"moved":true,"moved_to":"b2"}`+"\n") {
 		t.Error(line)
 	}
 }
 
 func TestLongestLineFitsMaxLine(t *testing.T) {
 	bad := strings.Repeat("\x00", 1<<16)
-	r := &roost.Record{
-		Start: math.MaxInt64, Route: &roost.Route{Name: bad}, Pool: roost.PoolID(bad), Key: []byte(bad), Node: roost.NodeID(bad),
-		Why: roost.WhySuccessor, Tries: math.MaxUint8, Proto: bad, Method: bad, Host: bad, Target: bad, Status: math.MaxUint16,
-		RequestID: roost.RequestID{Given: bad}, UserAgent: bad, Referer: bad,
-		Reason: bad, Cause: bad, Fault: roost.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
+	r := &core.Record{
+		Start: math.MaxInt64, Route: &core.Route{Name: bad}, Pool: core.PoolID(bad), Key: []byte(bad), Node: core.NodeID(bad),
+		Why: core.WhySuccessor, Tries: math.MaxUint8, Proto: bad, Method: bad, Host: bad, Target: bad, Status: math.MaxUint16,
+		RequestID: core.RequestID{Given: bad}, UserAgent: bad, Referer: bad,
+		Reason: bad, Cause: bad, Fault: core.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
 		BytesIn: math.MinInt64, BytesOut: math.MinInt64, Nanos: math.MaxInt64, NodeNanos: math.MaxInt64, Queued: math.MaxInt64, Wait: math.MaxInt64,
-		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: roost.NodeID(bad), Via: roost.MemberID(bad),
-		TraceID: roost.TraceID{1}, ClientPort: math.MaxUint16, MoveCause: roost.MovedByKeyChange, ClosedBy: roost.ClosedByClient,
+		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: core.NodeID(bad), Via: core.MemberID(bad),
+		TraceID: core.TraceID{1}, ClientPort: math.MaxUint16, MoveCause: core.MovedByKeyChange, ClosedBy: core.ClosedByClient,
 	}
 	line := appendLine(nil, r, bad, Mask{})
 	if !json.Valid(line) {

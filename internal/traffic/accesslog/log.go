@@ -22,7 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -112,7 +112,7 @@ func (l *Log) Enabled() bool { return l.buffers != nil }
 
 // Write adds a line for r, or drops and counts it. listener is the name of the listener that
 // received the request.
-func (l *Log) Write(r *roost.Record, listener string, mask Mask) {
+func (l *Log) Write(r *core.Record, listener string, mask Mask) {
 	if l.buffers == nil {
 		return
 	}

@@ -5,19 +5,19 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
 // Mask hides credentials in a line, by the same rules as 'roost top'. A hidden value is replaced by
 // the first eight digits of its hash, so that lines with the same value can still be found.
 type Mask struct {
-	Show roost.ShowKeys
-	Hash *roost.Hash // the hash function of the record's pool; nil if there is none
+	Show core.ShowKeys
+	Hash *core.Hash // the hash function of the record's pool; nil if there is none
 }
 
 // MaskFor returns the mask for a record.
-func MaskFor(s *roost.Snapshot, r *roost.Record) Mask {
+func MaskFor(s *core.Snapshot, r *core.Record) Mask {
 	m := Mask{Show: s.Listener(r.Listener).Settings.ShowKeys}
 	if r.Route != nil && int(r.Route.Pool) < len(s.Pools) {
 		m.Hash = &s.Pools[r.Route.Pool].Table.Hash
@@ -25,14 +25,14 @@ func MaskFor(s *roost.Snapshot, r *roost.Record) Mask {
 	return m
 }
 
-func (m Mask) hidesKey(rt *roost.Route) bool {
-	return m.Show == roost.ShowKeysNone || m.Show == roost.ShowKeysAuto && rt != nil && route.ReadsSecrets(rt)
+func (m Mask) hidesKey(rt *core.Route) bool {
+	return m.Show == core.ShowKeysNone || m.Show == core.ShowKeysAuto && rt != nil && route.ReadsSecrets(rt)
 }
 
 func (m Mask) appendHash(dst, value []byte) []byte {
 	h := m.Hash
 	if h == nil {
-		h = &roost.Hash{}
+		h = &core.Hash{}
 	}
 	var sum [8]byte
 	binary.BigEndian.PutUint64(sum[:], uint64(h.Sum(value)))
@@ -41,10 +41,10 @@ func (m Mask) appendHash(dst, value []byte) []byte {
 
 // appendURL is like appendText, for a request target or a URL. It hides the values of query
 // parameters, and of the route's captures, that may be credentials. rt may be nil.
-func (m Mask) appendURL(dst []byte, name, url string, limit int, rt *roost.Route) []byte {
+func (m Mask) appendURL(dst []byte, name, url string, limit int, rt *core.Route) []byte {
 	path, query, hasQuery := strings.Cut(url, "?")
 	secretPath := strings.HasPrefix(path, "/") && route.HasSecretCapture(rt)
-	if m.Show == roost.ShowKeysAll || !hasQuery && !secretPath {
+	if m.Show == core.ShowKeysAll || !hasQuery && !secretPath {
 		return appendText(dst, name, url, limit)
 	}
 	b := maskedURL{mask: m}
@@ -83,7 +83,7 @@ func (b *maskedURL) addValue(s string, secret bool) {
 		b.add(s)
 		return
 	}
-	var value [roost.MaxKey]byte
+	var value [core.MaxKey]byte
 	var hash [9]byte
 	b.n += copy(b.text[b.n:], b.mask.appendHash(hash[:0], value[:copy(value[:], s)]))
 }

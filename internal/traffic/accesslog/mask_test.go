@@ -5,24 +5,24 @@ import (
 	"fmt"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
 func TestCredentialsAreHashed(t *testing.T) {
-	hash := &roost.Hash{Algo: roost.SipHash13, Key: [16]byte{1}}
+	hash := &core.Hash{Algo: core.SipHash13, Key: [16]byte{1}}
 	hidden := func(s string) string { return fmt.Sprintf("#%08x", uint64(hash.Sum([]byte(s)))>>32) } // as in roost top
 	token, _ := route.ParseToken("query:t")
 	key, _ := route.ParseKey("jwt:sub", route.Scope{Token: token})
 	r := full()
-	r.Route.Keys = []roost.KeyProgram{key}
+	r.Route.Keys = []core.KeyProgram{key}
 	route.AddPattern(&r.Route.Match, "/reset/{token}/*")
 	r.Key, r.Target, r.Referer = []byte("k"), "/reset/a/b?Access_%74oken=c&page=2&t=d&api_key=&sid", "https://h/?x=1&password=e"
 	masked := "/reset/" + hidden("a") + "/b?Access_%74oken=" + hidden("c") + "&page=2&t=" + hidden("d") + "&api_key=&sid"
 	type fields struct{ Key, Target, Referer string }
-	for show, want := range map[roost.ShowKeys]fields{
-		roost.ShowKeysAuto: {hidden("k"), masked, "https://h/?x=1&password=" + hidden("e")},
-		roost.ShowKeysAll:  {"k", r.Target, r.Referer},
+	for show, want := range map[core.ShowKeys]fields{
+		core.ShowKeysAuto: {hidden("k"), masked, "https://h/?x=1&password=" + hidden("e")},
+		core.ShowKeysAll:  {"k", r.Target, r.Referer},
 	} {
 		var got fields
 		mask, line := Mask{Show: show, Hash: hash}, make([]byte, 0, maxLine)

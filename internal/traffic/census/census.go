@@ -11,7 +11,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -28,21 +28,21 @@ const (
 
 // Counter accumulates one census.
 type Counter struct {
-	census  roost.Census
-	table   *roost.Table
+	census  core.Census
+	table   *core.Table
 	shift   int
 	before  []uint32 // slot counts of the previous census, or nil
 	crowded uint32   // count in before at which a slot is crowded
 	fullest uint32   // count in before at which a slot is among the fullest
-	split   map[roost.KeyHash]bool
-	ranges  roost.KeyRangeSet
+	split   map[core.KeyHash]bool
+	ranges  core.KeyRangeSet
 }
 
 // Begin starts a census. last is the previous census, or the zero value.
-func Begin(t *roost.Table, last roost.Census) *Counter {
-	slots := min(t.Slots(), roost.MaxCensusSlots)
-	c := &Counter{table: t, shift: 64 - bits.TrailingZeros(uint(slots)), split: map[roost.KeyHash]bool{},
-		census: roost.Census{Pool: t.Pool, Slots: make([]uint32, slots), Keys: map[roost.KeyHash]uint32{}, Nodes: map[roost.NodeID]int{}}}
+func Begin(t *core.Table, last core.Census) *Counter {
+	slots := min(t.Slots(), core.MaxCensusSlots)
+	c := &Counter{table: t, shift: 64 - bits.TrailingZeros(uint(slots)), split: map[core.KeyHash]bool{},
+		census: core.Census{Pool: t.Pool, Slots: make([]uint32, slots), Keys: map[core.KeyHash]uint32{}, Nodes: map[core.NodeID]int{}}}
 	if len(last.Slots) == slots {
 		var total uint32
 		var top [namedSlots]uint32 // ascending
@@ -60,7 +60,7 @@ func Begin(t *roost.Table, last roost.Census) *Counter {
 
 // Add counts a connection with key k. It returns true at most once per group: for a large group,
 // or for one in the fullest slots. The caller should then call Name, unless the key is secret.
-func (c *Counter) Add(k roost.KeyHash, stray bool) (name bool) {
+func (c *Counter) Add(k core.KeyHash, stray bool) (name bool) {
 	slot, keys := k>>c.shift, c.census.Keys
 	c.census.Slots[slot]++
 	c.ranges.Add(k.Range())
@@ -77,7 +77,7 @@ func (c *Counter) Add(k roost.KeyHash, stray bool) (name bool) {
 	}
 	if stray {
 		c.census.Strays++
-		if len(c.split) < roost.MaxSplit {
+		if len(c.split) < core.MaxSplit {
 			c.split[k] = true
 		}
 	}
@@ -85,19 +85,19 @@ func (c *Counter) Add(k roost.KeyHash, stray bool) (name bool) {
 }
 
 // Name records the text of a group's key, for the log and the live view.
-func (c *Counter) Name(k roost.KeyHash, text string) {
+func (c *Counter) Name(k core.KeyHash, text string) {
 	if c.census.Names == nil {
-		c.census.Names = map[roost.KeyHash]string{}
+		c.census.Names = map[core.KeyHash]string{}
 	}
 	c.census.Names[k] = text
 }
 
 // AddNode adds to a node's connection count, which includes connections without a key.
-func (c *Counter) AddNode(id roost.NodeID, conns int) { c.census.Nodes[id] += conns }
+func (c *Counter) AddNode(id core.NodeID, conns int) { c.census.Nodes[id] += conns }
 
 // End returns the census. The Counter must not be used afterwards.
-func (c *Counter) End() roost.Census {
-	maps.DeleteFunc(c.census.Keys, func(k roost.KeyHash, n uint32) bool { return n < minLarge && c.table.Exception(k) == nil })
+func (c *Counter) End() core.Census {
+	maps.DeleteFunc(c.census.Keys, func(k core.KeyHash, n uint32) bool { return n < minLarge && c.table.Exception(k) == nil })
 	c.census.Split = slices.Sorted(maps.Keys(c.split))
 	c.census.Ranges = c.ranges.Take()
 	return c.census

@@ -6,21 +6,21 @@ import (
 	"reflect"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestLargeGroupsAndExceptionsAreListedByKey(t *testing.T) {
 	const large, neighbour, moved = 1<<60 + 1, 1<<60 + 2, 77
-	table := &roost.Table{Pool: "fleet", SlotBits: roost.MinSlotBits}
-	for range table.Slots() / roost.PageSlots {
-		table.Pages = append(table.Pages, &roost.Page{})
+	table := &core.Table{Pool: "fleet", SlotBits: core.MinSlotBits}
+	for range table.Slots() / core.PageSlots {
+		table.Pages = append(table.Pages, &core.Page{})
 	}
-	table.Pages[0].SetExceptions([]roost.Exception{{Key: moved, Cause: roost.MovedGroup}})
-	var got roost.Census
-	for _, want := range []map[roost.KeyHash]uint32{{moved: 1}, {moved: 1, large: 500, neighbour: 500}} {
+	table.Pages[0].SetExceptions([]core.Exception{{Key: moved, Cause: core.MovedGroup}})
+	var got core.Census
+	for _, want := range []map[core.KeyHash]uint32{{moved: 1}, {moved: 1, large: 500, neighbour: 500}} {
 		c, rnd := Begin(table, got), rand.New(rand.NewPCG(1, 1))
 		for i := range 50_000 {
-			c.Add(roost.KeyHash(rnd.Uint64()), i < 2000)
+			c.Add(core.KeyHash(rnd.Uint64()), i < 2000)
 		}
 		for range 500 {
 			c.Add(large, false)
@@ -28,42 +28,42 @@ func TestLargeGroupsAndExceptionsAreListedByKey(t *testing.T) {
 		}
 		c.Add(moved, false)
 		got = c.End()
-		if total := got.Spread(1)[0]; !maps.Equal(got.Keys, want) || total != 51_001 || got.Strays != 2000 || len(got.Split) != roost.MaxSplit {
+		if total := got.Spread(1)[0]; !maps.Equal(got.Keys, want) || total != 51_001 || got.Strays != 2000 || len(got.Split) != core.MaxSplit {
 			t.Errorf("%d connections, %d strays in %d groups, and %v; want %v", total, got.Strays, len(got.Split), got.Keys, want)
 		}
 	}
 }
 
 func TestSumCensusesMergesDifferentTableSizes(t *testing.T) {
-	parts := func() []roost.Census {
-		return []roost.Census{
-			{Pool: "a", Slots: []uint32{3, 0}, Ranges: roost.KeyRanges{0}, Keys: map[roost.KeyHash]uint32{1: 3}, Strays: 1, Split: []roost.KeyHash{2}},
+	parts := func() []core.Census {
+		return []core.Census{
+			{Pool: "a", Slots: []uint32{3, 0}, Ranges: core.KeyRanges{0}, Keys: map[core.KeyHash]uint32{1: 3}, Strays: 1, Split: []core.KeyHash{2}},
 			{Pool: "b", Waiting: 4},
-			{Pool: "a", Slots: []uint32{1, 0, 0, 5}, Ranges: roost.KeyRanges{0, 60000}, Keys: map[roost.KeyHash]uint32{1: 1}, Nodes: map[roost.NodeID]int{"n": 6}, Strays: 2, Split: []roost.KeyHash{1, 2}},
+			{Pool: "a", Slots: []uint32{1, 0, 0, 5}, Ranges: core.KeyRanges{0, 60000}, Keys: map[core.KeyHash]uint32{1: 1}, Nodes: map[core.NodeID]int{"n": 6}, Strays: 2, Split: []core.KeyHash{1, 2}},
 		}
 	}
-	want := []roost.Census{
-		{Pool: "a", Slots: []uint32{3, 2, 0, 5}, Ranges: roost.KeyRanges{0, 60000}, Keys: map[roost.KeyHash]uint32{1: 4}, Nodes: map[roost.NodeID]int{"n": 6}, Strays: 3, Split: []roost.KeyHash{1, 2}},
+	want := []core.Census{
+		{Pool: "a", Slots: []uint32{3, 2, 0, 5}, Ranges: core.KeyRanges{0, 60000}, Keys: map[core.KeyHash]uint32{1: 4}, Nodes: map[core.NodeID]int{"n": 6}, Strays: 3, Split: []core.KeyHash{1, 2}},
 		{Pool: "b", Waiting: 4},
 	}
 	given := parts()
-	if got := roost.SumCensuses(given); !reflect.DeepEqual(got, want) || !reflect.DeepEqual(given, parts()) {
+	if got := core.SumCensuses(given); !reflect.DeepEqual(got, want) || !reflect.DeepEqual(given, parts()) {
 		t.Errorf("got %+v of %+v", got, given)
 	}
 }
 
 func TestGroupsInTheFullestSlotsAreNamedOnce(t *testing.T) {
-	table := &roost.Table{Pool: "fleet", SlotBits: roost.MinSlotBits}
-	for range table.Slots() / roost.PageSlots {
-		table.Pages = append(table.Pages, &roost.Page{})
+	table := &core.Table{Pool: "fleet", SlotBits: core.MinSlotBits}
+	for range table.Slots() / core.PageSlots {
+		table.Pages = append(table.Pages, &core.Page{})
 	}
-	var last roost.Census
+	var last core.Census
 	asked := map[int]int{}
 	for range 2 {
 		c := Begin(table, last)
 		for group := range 200 {
 			for range 1 + group/10 {
-				if c.Add(roost.KeyHash(group+1)<<56, false) {
+				if c.Add(core.KeyHash(group+1)<<56, false) {
 					asked[group]++
 				}
 			}

@@ -14,17 +14,17 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Engine is the interface that the contract tests exercise.
 type Engine interface {
-	Serve(ctx context.Context, ln net.Listener, id roost.ListenerID, conf func() *tls.Config) error
-	Retire(id roost.ListenerID)
+	Serve(ctx context.Context, ln net.Listener, id core.ListenerID, conf func() *tls.Config) error
+	Retire(id core.ListenerID)
 	Drain(ctx context.Context) error
 	HandOver(ctx context.Context) error
-	Connections(id roost.ListenerID) int64
-	Census() []roost.Census
+	Connections(id core.ListenerID) int64
+	Census() []core.Census
 
 	// Housekeeping runs the engine's periodic work immediately, with now as the current time.
 	Housekeeping(now time.Time)
@@ -38,10 +38,10 @@ type Engine interface {
 
 // Options holds the dependencies of an engine.
 type Options struct {
-	Snapshot *atomic.Pointer[roost.Snapshot]
-	Record   func(*roost.Record)
+	Snapshot *atomic.Pointer[core.Snapshot]
+	Record   func(*core.Record)
 	Log      *slog.Logger
-	Relay    func(context.Context, *roost.Way) (net.Conn, error)
+	Relay    func(context.Context, *core.Way) (net.Conn, error)
 }
 
 // Open creates an engine.

@@ -2,18 +2,19 @@ package enginetest
 
 import (
 	"fmt"
+	"path"
 	"reflect"
 	"runtime"
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // IsOurs reports whether a goroutine's stack contains a function from this module's internal
 // packages. It does not depend on the module's name.
 func IsOurs(stack string) bool {
-	return strings.Contains(stack, reflect.TypeFor[roost.Table]().PkgPath()+"/internal/")
+	return strings.Contains(stack, path.Dir(reflect.TypeFor[core.Table]().PkgPath())+"/")
 }
 
 // Leaks reports whether any of this module's goroutines are still running, and prints them. Call it

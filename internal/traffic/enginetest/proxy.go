@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -22,8 +22,8 @@ type Proxy struct {
 	T      testing.TB
 	Engine Engine
 	Addr   string
-	Snap   *atomic.Pointer[roost.Snapshot]
-	First  *roost.Snapshot // the initial snapshot; later ones share its counters
+	Snap   *atomic.Pointer[core.Snapshot]
+	First  *core.Snapshot  // the initial snapshot; later ones share its counters
 	Ctx    context.Context // cancelled when the test ends
 	Served chan error      // result of the first listener's Serve; a receiver must put it back
 	cancel context.CancelFunc
@@ -31,17 +31,17 @@ type Proxy struct {
 	ended  sync.Once
 
 	mu      sync.Mutex // guards records
-	records []roost.Record
+	records []core.Record
 	seen    *sync.Cond
 }
 
 // Settings returns generous limits, so that tests do not hit a limit by accident.
-func Settings() (roost.ListenerSettings, roost.PoolSettings) {
-	return roost.ListenerSettings{
+func Settings() (core.ListenerSettings, core.PoolSettings) {
+	return core.ListenerSettings{
 			MaxConns: 1000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: time.Minute,
 			BodyTimeout: 10 * time.Second, SendTimeout: 10 * time.Second, Via: "roost", HTTP2: true,
 			Upgrades: []string{"websocket"},
-		}, roost.PoolSettings{
+		}, core.PoolSettings{
 			ConnectTimeout: 5 * time.Second, HeadTimeout: 10 * time.Second, BodyTimeout: 10 * time.Second, MaxTries: 3,
 			QueueLen: 10, QueueTimeout: 5 * time.Second, IdleConns: 32, IdleTimeout: time.Minute, ReplayBody: 64 << 10,
 		}
@@ -49,53 +49,53 @@ func Settings() (roost.ListenerSettings, roost.PoolSettings) {
 
 // Setup holds the settings that a test may change.
 type Setup struct {
-	Listener roost.ListenerSettings
-	Pool     roost.PoolSettings
+	Listener core.ListenerSettings
+	Pool     core.PoolSettings
 	TLS      *tls.Config
-	Relay    func(context.Context, *roost.Way) (net.Conn, error) // connects through another balancer
+	Relay    func(context.Context, *core.Way) (net.Conn, error) // connects through another balancer
 	Wrap     func(net.Listener) net.Listener
-	Edit     func(*roost.Snapshot)
+	Edit     func(*core.Snapshot)
 
-	Routes []*roost.Route // all lead to the single pool; nil for one route keyed by path
-	Policy roost.Policy   // zero for a shared pool with one home
-	Pace   roost.Pace
-	Ports  []*roost.NodePorts // ports of the first nodes, in order
+	Routes []*core.Route // all lead to the single pool; nil for one route keyed by path
+	Policy core.Policy   // zero for a shared pool with one home
+	Pace   core.Pace
+	Ports  []*core.NodePorts // ports of the first nodes, in order
 }
 
 // Snapshot returns a snapshot with one listener and one pool of the given nodes. By default it has
 // one route, keyed by path. Every key's first home is the first node.
-func Snapshot(set *Setup, nodes ...string) *roost.Snapshot {
-	table := &roost.Table{Pool: "pool", Hash: roost.Hash{Algo: roost.SipHash13},
-		Policy: cmp.Or(set.Policy, roost.Policy{Homes: 1, WalkFloor: 1 << 20}), SlotBits: roost.MinSlotBits, Stride: []uint32{1}}
-	page := &roost.Page{}
+func Snapshot(set *Setup, nodes ...string) *core.Snapshot {
+	table := &core.Table{Pool: "pool", Hash: core.Hash{Algo: core.SipHash13},
+		Policy: cmp.Or(set.Policy, core.Policy{Homes: 1, WalkFloor: 1 << 20}), SlotBits: core.MinSlotBits, Stride: []uint32{1}}
+	page := &core.Page{}
 	for s := range page.Rows {
 		for i := range page.Rows[s] {
-			page.Rows[s][i] = roost.NoNode
+			page.Rows[s][i] = core.NoNode
 			if i < len(nodes) {
-				page.Rows[s][i] = roost.NodeRef(i)
+				page.Rows[s][i] = core.NodeRef(i)
 			}
 		}
 	}
-	for range table.Slots() / roost.PageSlots {
+	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
-	pool := roost.PoolView{ID: "pool", Table: table, Live: &roost.PoolLive{}, Settings: set.Pool, Pace: set.Pace,
-		Weight: uint64(len(nodes)) * roost.WeightOne, Takers: len(nodes)}
+	pool := core.PoolView{ID: "pool", Table: table, Live: &core.PoolLive{}, Settings: set.Pool, Pace: set.Pace,
+		Weight: uint64(len(nodes)) * core.WeightOne, Takers: len(nodes)}
 	for i, addr := range nodes {
-		id := roost.NodeID(fmt.Sprintf("n%d", i+1))
-		table.Roster = append(table.Roster, roost.RosterNode{ID: id, Share: roost.WeightOne})
-		pool.Nodes = append(pool.Nodes, roost.NodeView{ID: id, Addr: addr, Weight: roost.WeightOne, Verdict: roost.Well, Live: &roost.Live{}})
+		id := core.NodeID(fmt.Sprintf("n%d", i+1))
+		table.Roster = append(table.Roster, core.RosterNode{ID: id, Share: core.WeightOne})
+		pool.Nodes = append(pool.Nodes, core.NodeView{ID: id, Addr: addr, Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}})
 	}
 	for i, ports := range set.Ports {
 		pool.Nodes[i].Ports = ports
 	}
-	return &roost.Snapshot{Seq: 1, Listeners: []roost.ListenerView{set.listenerView()}, Pools: []roost.PoolView{pool}}
+	return &core.Snapshot{Seq: 1, Listeners: []core.ListenerView{set.listenerView()}, Pools: []core.PoolView{pool}}
 }
 
-func (set *Setup) listenerView() roost.ListenerView {
-	view := roost.ListenerView{Name: "main", Settings: set.Listener}
+func (set *Setup) listenerView() core.ListenerView {
+	view := core.ListenerView{Name: "main", Settings: set.Listener}
 	if set.Routes == nil {
-		view.Routes = []*roost.Route{{Name: "all", PoolID: "pool", Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromPath}}, Text: "path"}}}}
+		view.Routes = []*core.Route{{Name: "all", PoolID: "pool", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}, Text: "path"}}}}
 	}
 	for _, rt := range set.Routes {
 		bound, want, err := route.Bind(rt, view.Want)
@@ -117,7 +117,7 @@ func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy
 	if change != nil {
 		change(set)
 	}
-	p := &Proxy{T: t, Snap: &atomic.Pointer[roost.Snapshot]{}}
+	p := &Proxy{T: t, Snap: &atomic.Pointer[core.Snapshot]{}}
 	p.seen = sync.NewCond(&p.mu)
 	p.First = Snapshot(set, nodes...)
 	if set.Edit != nil {
@@ -141,7 +141,7 @@ func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy
 
 // Serve serves an additional listener until the test ends. The returned channel receives the result
 // of Engine.Serve.
-func (p *Proxy) Serve(ln net.Listener, id roost.ListenerID, conf func() *tls.Config) (served chan error) {
+func (p *Proxy) Serve(ln net.Listener, id core.ListenerID, conf func() *tls.Config) (served chan error) {
 	served = make(chan error, 1)
 	p.all.Go(func() { served <- p.Engine.Serve(p.Ctx, ln, id, conf) })
 	return served
@@ -173,7 +173,7 @@ func (p *Proxy) close() {
 	}
 }
 
-func (p *Proxy) record(r *roost.Record) {
+func (p *Proxy) record(r *core.Record) {
 	c := *r
 	// The record's strings and bytes are valid only during this call.
 	c.Method, c.Host, c.Target = clone(r.Method), clone(r.Host), clone(r.Target)
@@ -187,7 +187,7 @@ func (p *Proxy) record(r *roost.Record) {
 func clone(s string) string { return string([]byte(s)) }
 
 // Wait waits for the nth record, counting from 1, and returns it.
-func (p *Proxy) Wait(n int) roost.Record {
+func (p *Proxy) Wait(n int) core.Record {
 	p.T.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +198,7 @@ func (p *Proxy) Wait(n int) roost.Record {
 }
 
 // Records returns the records received so far.
-func (p *Proxy) Records() []roost.Record {
+func (p *Proxy) Records() []core.Record {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.records)

@@ -14,7 +14,7 @@ import (
 	"time"
 	"unicode"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -36,7 +36,7 @@ func newHTTPClient() *http.Client {
 }
 
 func refuseForbidden(_, address string, _ syscall.RawConn) error {
-	if a, err := netip.ParseAddrPort(address); err == nil && roost.Forbidden(a.Addr()) {
+	if a, err := netip.ParseAddrPort(address); err == nil && core.Forbidden(a.Addr()) {
 		return errors.New("connections to link-local addresses are not allowed")
 	}
 	return nil
@@ -74,7 +74,7 @@ func urlFor(template, value string) (_ string, ok bool) {
 
 // get fetches the group of a value, and returns "" if the value is not listed. Errors include only
 // the host, because the rest of the URL may be secret.
-func (c *Client) get(at *roost.Lookup, value string) (group string, err error) {
+func (c *Client) get(at *core.Lookup, value string) (group string, err error) {
 	address, ok := urlFor(at.URL, value)
 	if !ok {
 		return "", nil

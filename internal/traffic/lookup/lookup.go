@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -87,7 +87,7 @@ func (c *Client) Wait() {
 }
 
 // Cached returns a cached result, if there is a usable one. It does not retain value.
-func (c *Client) Cached(at *roost.Lookup, value string) (_ Answer, ok bool) {
+func (c *Client) Cached(at *core.Lookup, value string) (_ Answer, ok bool) {
 	e, now := c.cache.find(c.cache.idOf(at.URL, value)), c.now()
 	switch {
 	case e == nil:
@@ -103,13 +103,13 @@ func (c *Client) Cached(at *roost.Lookup, value string) (_ Answer, ok bool) {
 
 // Ask looks up value and calls done exactly once, either synchronously or on another goroutine
 // within the lookup's timeout. It does not retain value.
-func (c *Client) Ask(at *roost.Lookup, value string, done func(Answer)) {
+func (c *Client) Ask(at *core.Lookup, value string, done func(Answer)) {
 	if a, waits := c.join(at, value, done); !waits {
 		done(a)
 	}
 }
 
-func (c *Client) join(at *roost.Lookup, value string, done func(Answer)) (_ Answer, waits bool) {
+func (c *Client) join(at *core.Lookup, value string, done func(Answer)) (_ Answer, waits bool) {
 	key := c.cache.idOf(at.URL, value)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,7 +130,7 @@ func (c *Client) join(at *roost.Lookup, value string, done func(Answer)) (_ Answ
 	return Answer{}, true
 }
 
-func (c *Client) call(at *roost.Lookup, value string, key id) {
+func (c *Client) call(at *core.Lookup, value string, key id) {
 	group, err := c.get(at, value)
 	a, now := Answer{group, err}, c.now()
 	due := now + at.Cache

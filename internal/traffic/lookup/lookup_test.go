@@ -11,19 +11,19 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 type fixture struct {
 	*Client
-	at           *roost.Lookup
+	at           *core.Lookup
 	clock, count atomic.Int64
 }
 
 func start(t *testing.T, h http.HandlerFunc) *fixture {
 	f := &fixture{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.count.Add(1); h(w, r) }))
-	f.at = &roost.Lookup{URL: s.URL + "/{key}?token=secret", Timeout: time.Minute, Cache: time.Hour}
+	f.at = &core.Lookup{URL: s.URL + "/{key}?token=secret", Timeout: time.Minute, Cache: time.Hour}
 	f.Client = New(t.Context(), slog.New(slog.DiscardHandler), func() time.Duration { return time.Duration(f.clock.Load()) })
 	t.Cleanup(func() { f.Wait(); s.Close() })
 	return f

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/loads"
 	"roost/internal/traffic/pick"
 )
@@ -26,12 +26,12 @@ func BenchmarkRequestOnAllCores(b *testing.B) {
 			b.ReportAllocs()
 			b.ResetTimer()
 			b.RunParallel(func(pb *testing.PB) {
-				ok := roost.Outcome{Stage: roost.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
-				open, k := make([]roost.Attempt, c.inFlight), new(roost.Key)
+				ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
+				open, k := make([]core.Attempt, c.inFlight), new(core.Key)
 				for i := 0; pb.Next(); i = (i + 1) % len(open) {
-					var tried roost.Tried
+					var tried core.Tried
 					if open[i].Live != nil {
-						pick.Finish(p, &open[i], &ok, roost.Replay{}, &tried, now)
+						pick.Finish(p, &open[i], &ok, core.Replay{}, &tried, now)
 					}
 					rnd := rand.Uint64()
 					k.Bytes, k.Hash = keys[rnd%uint64(len(keys))], 0
@@ -43,9 +43,9 @@ func BenchmarkRequestOnAllCores(b *testing.B) {
 }
 
 // runControl samples a pool ten times as often as control does, so that a short benchmark reaches the steady state.
-func runControl(p *roost.PoolView) (stop func()) {
+func runControl(p *core.PoolView) (stop func()) {
 	var tracker loads.Tracker
-	tracker.Follow([]roost.PoolView{*p})
+	tracker.Follow([]core.PoolView{*p})
 	done, tick := make(chan struct{}), time.NewTicker(loads.TickEvery/10)
 	var wg sync.WaitGroup
 	wg.Go(func() {

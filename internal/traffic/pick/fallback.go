@@ -1,9 +1,9 @@
 package pick
 
-import "roost"
+import "roost/internal/core"
 
 // Pool returns a route's pool, or that pool's fallback if the pool has no healthy node.
-func Pool(s *roost.Snapshot, rt *roost.Route) *roost.PoolView {
+func Pool(s *core.Snapshot, rt *core.Route) *core.PoolView {
 	p := &s.Pools[rt.Pool]
 	if p.Settings.Fallback == "" {
 		return p
@@ -11,12 +11,12 @@ func Pool(s *roost.Snapshot, rt *roost.Route) *roost.PoolView {
 	return fallbackOf(s, p)
 }
 
-func fallbackOf(s *roost.Snapshot, p *roost.PoolView) *roost.PoolView {
+func fallbackOf(s *core.Snapshot, p *core.PoolView) *core.PoolView {
 	for i := range p.Nodes {
-		ref := roost.NodeRef(i)
+		ref := core.NodeRef(i)
 		// An owner keeps its keys until all balancers agree that it has failed. So does a node that
 		// is reachable through a peer.
-		agreed := p.Table.Policy.Owner != roost.Shared || p.Nodes[i].Via != nil
+		agreed := p.Table.Policy.Owner != core.Shared || p.Nodes[i].Via != nil
 		if takesRequests(p, ref) || agreed && i < len(p.Table.Roster) && p.Table.Roster[i].Share > 0 && !p.Table.Roster[i].Closed && !p.Liveness.IsDead(ref) {
 			return p
 		}

@@ -3,8 +3,8 @@ package pick
 import (
 	"slices"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 // draws is the number of a hot key's homes that are compared per request. Each draw uses 16 random
@@ -15,7 +15,7 @@ const draws = 4
 type Spread struct {
 	// Homes lists the homes of a hot key, in the key's order. It is nil for other keys, which go to
 	// their first home.
-	Homes []roost.NodeRef
+	Homes []core.NodeRef
 	// Burst reports whether the number of homes is determined by the key's in-flight requests
 	// rather than its recent load.
 	Burst bool
@@ -24,7 +24,7 @@ type Spread struct {
 }
 
 // SpreadOf returns the spread of a key, for display to operators.
-func SpreadOf(p *roost.PoolView, k roost.KeyHash) Spread {
+func SpreadOf(p *core.PoolView, k core.KeyHash) Spread {
 	if !p.Spreads() || p.Table.Exception(k) != nil {
 		return Spread{}
 	}
@@ -44,10 +44,10 @@ func SpreadOf(p *roost.PoolView, k roost.KeyHash) Spread {
 
 // hotHomes returns the number of homes that a key needs for its recent load or for its in-flight
 // requests, whichever is greater.
-func hotHomes(p *roost.PoolView, total poolLoad, key keyload.Load) int {
+func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load) int {
 	homes := key.Homes
 	if floor := max(int(p.Table.Policy.WalkFloor), 1); key.InFlight >= max(homes, 1)*floor {
-		byShare := uint64(key.InFlight) * keyload.HomesPerNode * p.Weight / (uint64(max(total.own, 1)) * roost.WeightOne)
+		byShare := uint64(key.InFlight) * keyload.HomesPerNode * p.Weight / (uint64(max(total.own, 1)) * core.WeightOne)
 		homes = max(homes, 1+min(key.InFlight/floor, int(byShare)))
 	}
 	return min(homes, p.Takers)
@@ -56,33 +56,33 @@ func hotHomes(p *roost.PoolView, total poolLoad, key keyload.Load) int {
 // chooseHot draws one of a hot key's homes from each quarter of the list, and returns the least
 // loaded. Ties go to the earliest, so that a key uses few of its homes while they are idle. It
 // returns NoNode if the chosen home is at its limit.
-func (s *search) chooseHot(o *order, homes int, rnd uint64) roost.NodeRef {
+func (s *search) chooseHot(o *order, homes int, rnd uint64) core.NodeRef {
 	p := s.pool
 	span, others := o.span(p, homes), othersWeight(s.total)
-	best, least := roost.NoNode, 0.0
+	best, least := core.NoNode, 0.0
 	for d := range draws {
 		// Rounded up, so that the first quarter is never empty.
 		from, to := (d*span+draws-1)/draws, ((d+1)*span+draws-1)/draws
 		ref := s.drawHome(o, from, to, uint16(rnd>>(16*d)))
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			continue
 		}
 		l := load(p, ref, others, s.now)
 		if l == 0 {
 			return ref
 		}
-		if best == roost.NoNode || l < least {
+		if best == core.NoNode || l < least {
 			best, least = ref, l
 		}
 	}
-	if best == roost.NoNode || !s.belowLimit(best) {
-		return roost.NoNode
+	if best == core.NoNode || !s.belowLimit(best) {
+		return core.NoNode
 	}
 	return best
 }
 
 // drawHome returns an available node from the positions [from, to) of an order, or NoNode.
-func (s *search) drawHome(o *order, from, to int, rnd uint16) roost.NodeRef {
+func (s *search) drawHome(o *order, from, to int, rnd uint16) core.NodeRef {
 	i := from + int(rnd)*(to-from)>>16
 	for range to - from {
 		if ref := o.at(i); s.available(ref) {
@@ -92,7 +92,7 @@ func (s *search) drawHome(o *order, from, to int, rnd uint16) roost.NodeRef {
 			i = from
 		}
 	}
-	return roost.NoNode
+	return core.NoNode
 }
 
 // othersWeight returns the weight given to other balancers' requests when homes are compared. All
@@ -107,21 +107,21 @@ func othersWeight(total poolLoad) float64 {
 }
 
 // order is a key's ordering of the nodes: the row of its slot, followed by the rest of the roster.
-// Unlike a [roost.Walk], it contains each node exactly once and supports random access.
+// Unlike a [core.Walk], it contains each node exactly once and supports random access.
 type order struct {
-	table *roost.Table
-	row   *roost.Row
+	table *core.Table
+	row   *core.Row
 	slot  uint32
 }
 
-func orderOf(t *roost.Table, k roost.KeyHash) order {
+func orderOf(t *core.Table, k core.KeyHash) order {
 	slot := t.SlotOf(k)
 	return order{t, t.Row(slot), slot}
 }
 
 // at returns the node at position i, which must be less than the result of span.
-func (o *order) at(i int) roost.NodeRef {
-	if i < roost.RowLen {
+func (o *order) at(i int) core.NodeRef {
+	if i < core.RowLen {
 		return o.row[i]
 	}
 	// A stride that is coprime to the roster's length permutes the roster. If the permutation
@@ -130,7 +130,7 @@ func (o *order) at(i int) roost.NodeRef {
 	n, strides := uint32(len(o.table.Roster)), o.table.Stride
 	stride := strides[o.slot%uint32(len(strides))]
 	for {
-		ref := roost.NodeRef((o.slot/roost.MaxStrides%n + uint32(i)*stride) % n)
+		ref := core.NodeRef((o.slot/core.MaxStrides%n + uint32(i)*stride) % n)
 		if i = slices.Index(o.row[:], ref); i < 0 {
 			return ref
 		}
@@ -140,13 +140,13 @@ func (o *order) at(i int) roost.NodeRef {
 // span returns the number of positions needed to include the given number of homes that accept
 // requests. Beyond the row the result is an estimate, because an exact count would take time
 // proportional to the number of homes.
-func (o *order) span(p *roost.PoolView, homes int) int {
+func (o *order) span(p *core.PoolView, homes int) int {
 	if p.Takers == len(p.Nodes) {
 		return homes
 	}
 	takers := p.Takers
 	for i, ref := range o.row {
-		if homes == 0 || ref == roost.NoNode {
+		if homes == 0 || ref == core.NoNode {
 			return i
 		}
 		if takesRequests(p, ref) {
@@ -154,10 +154,10 @@ func (o *order) span(p *roost.PoolView, homes int) int {
 			takers--
 		}
 	}
-	rest, takers := len(p.Nodes)-roost.RowLen, max(takers, 1)
-	return roost.RowLen + min(rest, (homes*rest+takers-1)/takers)
+	rest, takers := len(p.Nodes)-core.RowLen, max(takers, 1)
+	return core.RowLen + min(rest, (homes*rest+takers-1)/takers)
 }
 
-func takesRequests(p *roost.PoolView, ref roost.NodeRef) bool {
+func takesRequests(p *core.PoolView, ref core.NodeRef) bool {
 	return p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref)
 }

@@ -6,27 +6,27 @@ import (
 	"slices"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/loads"
 	"roost/internal/traffic/pick"
 )
 
 // open begins n requests of a key, and returns them.
-func open(t testing.TB, p *roost.PoolView, k *roost.Key, n int) []roost.Attempt {
+func open(t testing.TB, p *core.PoolView, k *core.Key, n int) []core.Attempt {
 	t.Helper()
-	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]roost.Attempt, n)
+	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]core.Attempt, n)
 	for i := range attempts {
-		var refusal roost.Refusal
-		attempts[i], refusal = pick.Begin(p, k, &roost.Tried{}, rnd.Uint64(), now)
-		if refusal != roost.NotRefused {
+		var refusal core.Refusal
+		attempts[i], refusal = pick.Begin(p, k, &core.Tried{}, rnd.Uint64(), now)
+		if refusal != core.NotRefused {
 			t.Fatalf("request %d: %v", i, refusal)
 		}
 	}
 	return attempts
 }
 
-func nodesOf(attempts []roost.Attempt) map[roost.NodeRef]int {
-	counts := map[roost.NodeRef]int{}
+func nodesOf(attempts []core.Attempt) map[core.NodeRef]int {
+	counts := map[core.NodeRef]int{}
 	for _, a := range attempts {
 		counts[a.Node]++
 	}
@@ -34,9 +34,9 @@ func nodesOf(attempts []roost.Attempt) map[roost.NodeRef]int {
 }
 
 // control returns a function that samples the pool for some seconds, as control does.
-func control(p *roost.PoolView) func(seconds int) {
+func control(p *core.PoolView) func(seconds int) {
 	var tracker loads.Tracker
-	tracker.Follow([]roost.PoolView{*p})
+	tracker.Follow([]core.PoolView{*p})
 	return func(seconds int) {
 		for range 10 * seconds {
 			tracker.Tick(now, false)
@@ -61,7 +61,7 @@ func TestHotKeyGetsAHomeForEachFourRequests(t *testing.T) {
 		if s := pick.SpreadOf(p, p.Table.Hash.Sum(k.Bytes)); homes > 1 && (!slices.Equal(s.Homes, o[:homes]) || !s.Burst) {
 			t.Fatalf("with %d in flight: %+v, want the homes %v", i, s, o[:homes])
 		}
-		if a := open(t, p, k, 1)[0]; !slices.Contains(o[:homes], a.Node) || (a.Why == roost.WhyHot) != (homes > 1) {
+		if a := open(t, p, k, 1)[0]; !slices.Contains(o[:homes], a.Node) || (a.Why == core.WhyHot) != (homes > 1) {
 			t.Fatalf("with %d in flight: node %d because of %v; the homes are %v", i, a.Node, a.Why, o[:homes])
 		}
 	}
@@ -69,13 +69,13 @@ func TestHotKeyGetsAHomeForEachFourRequests(t *testing.T) {
 
 func TestKeyIsNotHotBelowAnEighthOfAMeanNode(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
-	for ref := range roost.NodeRef(10) {
+	for ref := range core.NodeRef(10) {
 		load(p, ref, 160)
 	}
 	if got := nodesOf(open(t, p, k, 21)); len(got) != 1 {
 		t.Errorf("21 requests beside 160 at each node: %v", got)
 	}
-	begin(t, p, k, &roost.Tried{}, order(p, k)[1], roost.WhyHot)
+	begin(t, p, k, &core.Tried{}, order(p, k)[1], core.WhyHot)
 }
 
 // Beyond the row of its slot, a key's order is computed.
@@ -84,11 +84,11 @@ func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
 		for _, dead := range []int{0, 1, nodes / 2} {
 			p, k := pool(t, shared, equal(nodes)...), key(fmt.Sprint(nodes, dead))
 			for _, ref := range rand.New(rand.NewPCG(uint64(nodes), 2)).Perm(nodes)[:dead] {
-				kill(p, roost.NodeRef(ref))
+				kill(p, core.NodeRef(ref))
 			}
-			var before []roost.NodeRef
+			var before []core.NodeRef
 			for range 4 * p.Takers {
-				if a := open(t, p, k, 1)[0]; a.Why == roost.WhyHot && !slices.Contains(before, a.Node) {
+				if a := open(t, p, k, 1)[0]; a.Why == core.WhyHot && !slices.Contains(before, a.Node) {
 					t.Fatalf("%d nodes, %d dead: node %d is not among the homes %v", nodes, dead, a.Node, before)
 				}
 				homes := pick.SpreadOf(p, k.Hash).Homes
@@ -108,7 +108,7 @@ func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
 func TestHotKeyLoadsALargePoolEvenly(t *testing.T) {
 	p := pool(t, shared, equal(200)...)
 	counts := nodesOf(open(t, p, key("hot"), 200*50))
-	for ref := range roost.NodeRef(200) {
+	for ref := range core.NodeRef(200) {
 		if n := counts[ref]; n < 45 || n > 53 {
 			t.Errorf("node %d has %d requests, and the mean is 50", ref, n)
 		}
@@ -118,9 +118,9 @@ func TestHotKeyLoadsALargePoolEvenly(t *testing.T) {
 func TestPinsOwnersAndTheSettingKeepAKeyFromSpreading(t *testing.T) {
 	k := key("k")
 	pinned, off := pool(t, shared, 1, 1), pool(t, shared, 1, 1)
-	with(pinned, k, roost.Pin, 1)
+	with(pinned, k, core.Pin, 1)
 	off.Settings.NoSpread = true
-	for name, p := range map[string]*roost.PoolView{"pin": pinned, "owner": pool(t, owned, 1, 1), "off": off} {
+	for name, p := range map[string]*core.PoolView{"pin": pinned, "owner": pool(t, owned, 1, 1), "off": off} {
 		attempts := open(t, p, k, 12)
 		control(p)(60)
 		if got := nodesOf(append(attempts, open(t, p, k, 12)...)); len(got) != 1 || pick.SpreadOf(p, k.Hash).Homes != nil {
@@ -148,12 +148,12 @@ func TestRecentLoadKeepsHomesBetweenBursts(t *testing.T) {
 func TestBusyConversationStaysOnItsFirstHome(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("conversation")
 	home, pass := order(p, k)[0], control(p)
-	for ref := range roost.NodeRef(10) {
+	for ref := range core.NodeRef(10) {
 		load(p, ref, 8)
 	}
 	load(p, home, 10) // between the tight and the loose limit
 	for range 30 {
-		a := begin(t, p, k, &roost.Tried{}, home, roost.WhyHome)
+		a := begin(t, p, k, &core.Tried{}, home, core.WhyHome)
 		pass(10)
 		pick.Release(&a)
 	}
@@ -169,18 +169,18 @@ func TestConcurrentKeyLeavesAnOverloadedNode(t *testing.T) {
 		load(p, ref, 8)
 	}
 	load(p, o[0], 15)
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyHome)
-	second := begin(t, p, k, &roost.Tried{}, o[0], roost.WhyHome) // the load has not lasted yet
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
+	second := begin(t, p, k, &core.Tried{}, o[0], core.WhyHome) // the load has not lasted yet
 	pick.Release(&second)
 	control(p)(3)
 	n := &p.Nodes[o[0]]
 	if loose, tight := pick.Limit(p, n, now), pick.ConcurrentLimit(p, n, now); loose != 24 || tight != 12 { // a is 8.9
 		t.Errorf("the limits are %d and %d", loose, tight)
 	}
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyNextHome)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
 }
 
-func setElsewhere(p *roost.PoolView, ref roost.NodeRef, requests int64) {
+func setElsewhere(p *core.PoolView, ref core.NodeRef, requests int64) {
 	p.Live.Elsewhere.Add(1000*requests - p.Nodes[ref].Live.Elsewhere.Swap(1000*requests))
 }
 
@@ -190,7 +190,7 @@ func TestRequestsOfOtherBalancersCountTowardsTheLimit(t *testing.T) {
 	p.Settings.MaxInFlight = 1 // hard limits count only this balancer's requests
 	setElsewhere(p, o[0], 30)
 	setElsewhere(p, o[1], 3)
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyNextHome)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
 }
 
 func TestBalancerCorrectsOnlyItsShareOfAnImbalance(t *testing.T) {
@@ -206,7 +206,7 @@ func TestRefusalIsNotCountedForItsKey(t *testing.T) {
 	p, k := pool(t, shared, 1, 1), key("k")
 	p.Settings.MaxInFlight = 1
 	attempts := open(t, p, k, 2)
-	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+	refused(t, p, k, &core.Tried{}, core.RefusedFull)
 	pick.Release(&attempts[0])
 	pick.Release(&attempts[1])
 	if pick.SpreadOf(p, k.Hash).Concurrent {

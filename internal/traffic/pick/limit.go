@@ -3,7 +3,7 @@ package pick
 import (
 	"math"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Limit returns how many requests a node may have in flight before a key's next candidate is tried.
@@ -20,7 +20,7 @@ import (
 // root term dominates, which allows four times the mean at three requests per node. The limit is
 // deliberately loose, so that random peaks do not send small keys away from their caches. Extra
 // homes for hot keys and [ConcurrentLimit] keep the load even.
-func Limit(p *roost.PoolView, n *roost.NodeView, now int64) int64 {
+func Limit(p *core.PoolView, n *core.NodeView, now int64) int64 {
 	return limitsOf(p, nextLoad(p)).of(n, false, now)
 }
 
@@ -30,7 +30,7 @@ func Limit(p *roost.PoolView, n *roost.NodeView, now int64) int64 {
 //	ceil(w * max(floor, 1.25*a, a + sqrt(a)))
 //
 // again reduced by the pressure. For other nodes it equals [Limit].
-func ConcurrentLimit(p *roost.PoolView, n *roost.NodeView, now int64) int64 {
+func ConcurrentLimit(p *core.PoolView, n *core.NodeView, now int64) int64 {
 	return limitsOf(p, nextLoad(p)).of(n, true, now)
 }
 
@@ -41,14 +41,14 @@ type poolLoad struct {
 }
 
 // nextLoad returns the pool's load as the next request will see it.
-func nextLoad(p *roost.PoolView) poolLoad {
+func nextLoad(p *core.PoolView) poolLoad {
 	return poolLoad{p.Live.InFlight.Load() + 1, p.Live.Elsewhere.Load()}
 }
 
 // limits holds the unrounded limits for a node with weight 1 and no pressure.
 type limits struct{ loose, tight float64 }
 
-func limitsOf(p *roost.PoolView, total poolLoad) limits {
+func limitsOf(p *core.PoolView, total poolLoad) limits {
 	if p.Weight == 0 {
 		return limits{}
 	}
@@ -57,12 +57,12 @@ func limitsOf(p *roost.PoolView, total poolLoad) limits {
 	return limits{max(floor, 1.5*a, a+5*root), max(floor, 1.25*a, a+root)}
 }
 
-func (l limits) of(n *roost.NodeView, concurrent bool, now int64) int64 {
+func (l limits) of(n *core.NodeView, concurrent bool, now int64) int64 {
 	base := l.loose
 	if concurrent && n.Live.Overloaded.Load() {
 		base = l.tight
 	}
-	limit := math.Ceil(base * float64(n.Weight) / roost.WeightOne)
+	limit := math.Ceil(base * float64(n.Weight) / core.WeightOne)
 	if pressure := n.Live.Pressure(now); pressure > 0 {
 		limit *= 1 - pressure
 	}
@@ -71,7 +71,7 @@ func (l limits) of(n *roost.NodeView, concurrent bool, now int64) int64 {
 
 // belowLimit reports whether a node is below its limit. It first checks the floor common to all
 // limits, which is cheap and usually sufficient.
-func (s *search) belowLimit(ref roost.NodeRef) bool {
+func (s *search) belowLimit(ref core.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
 	in := n.Live.InFlight.Load()*1000 + n.Live.Elsewhere.Load()
 	if n.Live.Pressure(s.now) == 0 && in < int64(s.pool.Table.Policy.WalkFloor)*int64(n.Weight) {
@@ -84,7 +84,7 @@ func (s *search) belowLimit(ref roost.NodeRef) bool {
 }
 
 // full reports whether n is at the hard limit for the given weight, in thousandths.
-func (s *search) full(n *roost.NodeView, weight uint32) bool {
+func (s *search) full(n *core.NodeView, weight uint32) bool {
 	if s.pool.Settings.MaxInFlight == 0 {
 		return false
 	}
@@ -95,13 +95,13 @@ func (s *search) full(n *roost.NodeView, weight uint32) bool {
 	return atHardLimit(s.pool, in, weight)
 }
 
-func atHardLimit(p *roost.PoolView, in int64, weight uint32) bool {
-	return in*roost.WeightOne >= int64(p.Settings.MaxInFlight)*int64(weight)
+func atHardLimit(p *core.PoolView, in int64, weight uint32) bool {
+	return in*core.WeightOne >= int64(p.Settings.MaxInFlight)*int64(weight)
 }
 
 // claim increments a node's in-flight count, unless the node is at the hard limit for its full
 // weight. A search never chooses such a node, so claim fails only if another thread came first.
-func claim(p *roost.PoolView, ref roost.NodeRef) bool {
+func claim(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
 	if p.Settings.MaxInFlight == 0 {
 		n.Live.InFlight.Add(1)
@@ -122,7 +122,7 @@ func claim(p *roost.PoolView, ref roost.NodeRef) bool {
 // load returns a node's in-flight requests divided by its weight, for comparing nodes. Anything
 // that reduces a node's share (degraded health, slow start, pressure) adds load, so that the node
 // is avoided even in an idle pool. Requests from other balancers are multiplied by others.
-func load(p *roost.PoolView, ref roost.NodeRef, others float64, now int64) float64 {
+func load(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64 {
 	n := &p.Nodes[ref]
 	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.Elsewhere.Load())
 	share, pressure := p.Table.Roster[ref].Share, n.Live.Pressure(now)

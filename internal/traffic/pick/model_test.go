@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
 // model is Begin for keys as its documentation reads, without a thought of speed.
-func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roost.Why, roost.Refusal) {
+func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why, core.Refusal) {
 	w := p.Table.Walk(p.Table.Hash.Sum(k.Bytes))
-	var all, homes []roost.NodeRef
-	for ref, home := w.Next(); ref != roost.NoNode; ref, home = w.Next() {
+	var all, homes []core.NodeRef
+	for ref, home := w.Next(); ref != core.NoNode; ref, home = w.Next() {
 		if home {
 			homes = append(homes, ref)
 		}
@@ -24,7 +24,7 @@ func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roos
 			all = append(all, ref)
 		}
 	}
-	keep := func(from []roost.NodeRef, is func(roost.NodeRef) bool) (out []roost.NodeRef) {
+	keep := func(from []core.NodeRef, is func(core.NodeRef) bool) (out []core.NodeRef) {
 		for _, ref := range from {
 			if is(ref) {
 				out = append(out, ref)
@@ -32,92 +32,92 @@ func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roos
 		}
 		return out
 	}
-	in := func(ref roost.NodeRef) float64 { return float64(p.Nodes[ref].Live.InFlight.Load()) }
-	hard := func(ref roost.NodeRef, weight uint32) bool {
+	in := func(ref core.NodeRef) float64 { return float64(p.Nodes[ref].Live.InFlight.Load()) }
+	hard := func(ref core.NodeRef, weight uint32) bool {
 		return p.Settings.MaxInFlight > 0 && in(ref) >= math.Ceil(float64(p.Settings.MaxInFlight)*float64(weight)/1000)
 	}
-	tried := func(ref roost.NodeRef) bool { return slices.Contains(t.Refs[:t.N], ref) }
-	open := keep(all, func(r roost.NodeRef) bool { return !p.Table.Roster[r].Closed && p.Table.Roster[r].Share > 0 })
+	tried := func(ref core.NodeRef) bool { return slices.Contains(t.Refs[:t.N], ref) }
+	open := keep(all, func(r core.NodeRef) bool { return !p.Table.Roster[r].Closed && p.Table.Roster[r].Share > 0 })
 
-	if p.Table.Policy.Owner != roost.Shared {
-		owners := keep(open, func(r roost.NodeRef) bool { return !p.Liveness.IsDead(r) })
-		why := roost.WhySuccessor
+	if p.Table.Policy.Owner != core.Shared {
+		owners := keep(open, func(r core.NodeRef) bool { return !p.Liveness.IsDead(r) })
+		why := core.WhySuccessor
 		if len(owners) == 0 {
-			owners, why = open, roost.WhyPanic
+			owners, why = open, core.WhyPanic
 		} else if slices.Contains(homes, owners[0]) {
-			why = roost.WhyNextHome
+			why = core.WhyNextHome
 			if owners[0] == homes[0] {
-				why = roost.WhyHome
+				why = core.WhyHome
 			}
 		}
-		if t.N > 0 && why != roost.WhyPanic {
-			why = roost.WhyRetry
+		if t.N > 0 && why != core.WhyPanic {
+			why = core.WhyRetry
 		}
 		if len(owners) == 0 {
-			return roost.NoNode, 0, roost.RefusedEmpty
+			return core.NoNode, 0, core.RefusedEmpty
 		}
 		n := &p.Nodes[owners[0]]
 		again := tried(owners[0]) && t.Via == n.Via // by the same way
 		held := n.Via == nil && n.Live.HoldUntil.Load() > now
 		switch {
 		case (again || held) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
-			return roost.NoNode, 0, roost.RefusedForNow
+			return core.NoNode, 0, core.RefusedForNow
 		case again:
-			return roost.NoNode, 0, roost.RefusedOwner
+			return core.NoNode, 0, core.RefusedOwner
 		case hard(owners[0], p.Table.Roster[owners[0]].Share):
-			return roost.NoNode, 0, roost.RefusedFull
+			return core.NoNode, 0, core.RefusedFull
 		}
-		return owners[0], why, roost.NotRefused
+		return owners[0], why, core.NotRefused
 	}
 
-	taking := keep(all, func(r roost.NodeRef) bool { return p.Nodes[r].Weight > 0 && !p.Liveness.IsDead(r) })
+	taking := keep(all, func(r core.NodeRef) bool { return p.Nodes[r].Weight > 0 && !p.Liveness.IsDead(r) })
 	panics := len(taking) == 0
 	if panics {
 		taking = open
 	}
-	fresh := keep(taking, func(r roost.NodeRef) bool {
+	fresh := keep(taking, func(r core.NodeRef) bool {
 		last := t.N > 0 && t.Refs[t.N-1] == r
 		return !tried(r) || !panics && last && t.Via != p.Nodes[r].Via // there is another way to it
 	})
-	held := keep(fresh, func(r roost.NodeRef) bool {
+	held := keep(fresh, func(r core.NodeRef) bool {
 		return !panics && p.Nodes[r].Via == nil && p.Nodes[r].Live.HoldUntil.Load() > now
 	})
-	fresh = keep(fresh, func(r roost.NodeRef) bool { return !slices.Contains(held, r) })
-	room := keep(fresh, func(r roost.NodeRef) bool {
+	fresh = keep(fresh, func(r core.NodeRef) bool { return !slices.Contains(held, r) })
+	room := keep(fresh, func(r core.NodeRef) bool {
 		weight := p.Nodes[r].Weight
 		if panics {
 			weight = p.Table.Roster[r].Share
 		}
 		return !hard(r, weight)
 	})
-	relays := keep(open, func(r roost.NodeRef) bool {
+	relays := keep(open, func(r core.NodeRef) bool {
 		n, last := &p.Nodes[r], t.N > 0 && t.Refs[t.N-1] == r
 		return n.Via != nil && n.Weight == 0 && !p.Liveness.IsDead(r) && (!tried(r) || last && t.Via != n.Via) && !hard(r, p.Table.Roster[r].Share)
 	})
 	if len(relays) > 0 && (panics || len(fresh) == 0) {
 		if t.N > 0 {
-			return relays[0], roost.WhyRetry, roost.NotRefused
+			return relays[0], core.WhyRetry, core.NotRefused
 		}
-		return relays[0], roost.WhySuccessor, roost.NotRefused
+		return relays[0], core.WhySuccessor, core.NotRefused
 	}
 	switch {
 	case len(room) == 0 && len(fresh) > 0:
-		return roost.NoNode, 0, roost.RefusedFull
+		return core.NoNode, 0, core.RefusedFull
 	case len(room) == 0 && len(held) > 0:
-		if held = keep(held, func(r roost.NodeRef) bool { return !hard(r, p.Nodes[r].Weight) }); len(held) == 0 {
-			return roost.NoNode, 0, roost.RefusedFull
+		if held = keep(held, func(r core.NodeRef) bool { return !hard(r, p.Nodes[r].Weight) }); len(held) == 0 {
+			return core.NoNode, 0, core.RefusedFull
 		}
-		return held[0], roost.WhyPanic, roost.NotRefused
+		return held[0], core.WhyPanic, core.NotRefused
 	case len(room) == 0 && len(taking) > 0:
-		return roost.NoNode, 0, roost.RefusedTried
+		return core.NoNode, 0, core.RefusedTried
 	case len(room) == 0:
-		return roost.NoNode, 0, roost.RefusedEmpty
+		return core.NoNode, 0, core.RefusedEmpty
 	case panics:
-		return room[0], roost.WhyPanic, roost.NotRefused
+		return room[0], core.WhyPanic, core.NotRefused
 	}
 
 	a := float64(p.Live.InFlight.Load()+1) / (float64(p.Weight) / 1000)
-	below := func(r roost.NodeRef) bool {
+	below := func(r core.NodeRef) bool {
 		n := &p.Nodes[r]
 		limit := math.Ceil(float64(n.Weight) / 1000 * max(float64(p.Table.Policy.WalkFloor), 1.5*a, a+5*math.Sqrt(a)))
 		if pressure := n.Live.Pressure(now); pressure > 0 {
@@ -126,11 +126,11 @@ func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roos
 		return in(r) < limit
 	}
 	first := slices.IndexFunc(room, below)
-	var ref roost.NodeRef
-	why := roost.WhyLeast
+	var ref core.NodeRef
+	why := core.WhyLeast
 	if first < 0 {
-		ref = slices.MinFunc(room, func(x, y roost.NodeRef) int {
-			busy := func(r roost.NodeRef) float64 {
+		ref = slices.MinFunc(room, func(x, y core.NodeRef) int {
+			busy := func(r core.NodeRef) float64 {
 				n := &p.Nodes[r]
 				return (in(r)+1)/max(1, float64(n.Weight)*(1-n.Live.Pressure(now))) - 1/float64(p.Table.Roster[r].Share)
 			}
@@ -144,33 +144,33 @@ func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roos
 		})
 	} else {
 		ref = room[first]
-		crowded := slices.ContainsFunc(homes, func(r roost.NodeRef) bool {
+		crowded := slices.ContainsFunc(homes, func(r core.NodeRef) bool {
 			return slices.Contains(fresh, r) && (!slices.Contains(room, r) || !below(r))
 		})
 		switch {
 		case !slices.Contains(homes, ref) && crowded:
-			why = roost.WhySpill
+			why = core.WhySpill
 		case !slices.Contains(homes, ref):
-			why = roost.WhySuccessor
+			why = core.WhySuccessor
 		case ref == homes[0]:
-			why = roost.WhyHome
+			why = core.WhyHome
 		default:
-			why = roost.WhyNextHome
+			why = core.WhyNextHome
 		}
 	}
 	if t.N > 0 {
-		why = roost.WhyRetry
+		why = core.WhyRetry
 	}
-	return ref, why, roost.NotRefused
+	return ref, why, core.NotRefused
 }
 
 func TestBeginAgreesWithModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(100) {
 		rnd, ways := rand.New(rand.NewPCG(seed, 4)), rand.New(rand.NewPCG(seed, 5))
-		policy := roost.Policy{Homes: uint8(1 + rnd.IntN(4)), WalkFloor: uint32(rnd.IntN(6))}
+		policy := core.Policy{Homes: uint8(1 + rnd.IntN(4)), WalkFloor: uint32(rnd.IntN(6))}
 		if rnd.IntN(4) == 0 {
-			policy.Owner = roost.Available
+			policy.Owner = core.Available
 			policy.HoldFor = time.Duration(ways.IntN(2)) * time.Second
 		}
 		var weights []int
@@ -184,14 +184,14 @@ func TestBeginAgreesWithModel(t *testing.T) {
 		p.Settings.MaxInFlight = rnd.IntN(3) * 4
 		busy, ill := 1+rnd.IntN(12), rnd.IntN(3)
 		for i := range p.Nodes {
-			ref := roost.NodeRef(i)
+			ref := core.NodeRef(i)
 			load(p, ref, int64(rnd.IntN(busy)))
 			n := &p.Nodes[i]
 			if ways.IntN(4) == 0 {
-				n.Via = &roost.Way{Member: "lb2"}
+				n.Via = &core.Way{Member: "lb2"}
 			}
 			if rnd.IntN(4) == 0 {
-				n.Live.Report(roost.Load{Has: true, Pressure: uint16(rnd.Uint32())}, now-rnd.Int64N(30e9))
+				n.Live.Report(core.Load{Has: true, Pressure: uint16(rnd.Uint32())}, now-rnd.Int64N(30e9))
 			}
 			switch r := rnd.IntN(10) - 3*ill; {
 			case r < 0 && rnd.IntN(2) == 0:
@@ -209,9 +209,9 @@ func TestBeginAgreesWithModel(t *testing.T) {
 		}
 		for i := range 50 {
 			k := key(fmt.Sprint(i))
-			var tried roost.Tried
+			var tried core.Tried
 			for range rnd.IntN(4) {
-				tried.Add(roost.NodeRef(rnd.IntN(len(p.Nodes))))
+				tried.Add(core.NodeRef(rnd.IntN(len(p.Nodes))))
 			}
 			if ways.IntN(2) == 0 {
 				tried.Via = p.Nodes[ways.IntN(len(p.Nodes))].Via
@@ -219,11 +219,11 @@ func TestBeginAgreesWithModel(t *testing.T) {
 			before := tried
 			node, why, refusal := model(p, k, &before)
 			a, got := pick.Begin(p, k, &tried, rnd.Uint64(), now)
-			if got != refusal || got == roost.NotRefused && (a.Node != node || a.Why != why) {
+			if got != refusal || got == core.NotRefused && (a.Node != node || a.Why != why) {
 				t.Fatalf("seed %d key %d: node %d, %v, %v; the model: node %d, %v, %v", seed, i, a.Node, a.Why, got, node, why, refusal)
 			}
 			seen[a.Why.String()+" "+got.String()]++
-			if got == roost.NotRefused && rnd.IntN(3) > 0 {
+			if got == core.NotRefused && rnd.IntN(3) > 0 {
 				pick.Release(&a)
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // HoldFor is how long this balancer avoids a node after a failed connect. It only has to last until
@@ -26,72 +26,72 @@ const HoldFor = time.Second
 // For a response that is forwarded to the client, call Finish once, when the response ends. The
 // exception is a busy response (Outcome.Busy): call Finish at its head, with StageHead, and forward
 // the response if the result is StepDone.
-func Finish(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay roost.Replay, t *roost.Tried, now int64) roost.Step {
+func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	countOutcome(p, a, o, now)
 	return FinishExcused(p, a, o, replay, t)
 }
 
 // FinishExcused is like Finish, for a failure caused by the client. The failure does not count
 // against the node's health.
-func FinishExcused(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay roost.Replay, t *roost.Tried) roost.Step {
+func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried) core.Step {
 	Release(a)
 	step := nextStep(p, o, replay, t)
-	if step == roost.StepRetry {
+	if step == core.StepRetry {
 		p.Live.Retries.Add(1)
 	}
 	return step
 }
 
 // nextStep decides what to do after an attempt has ended.
-func nextStep(p *roost.PoolView, o *roost.Outcome, replay roost.Replay, t *roost.Tried) roost.Step {
+func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tried) core.Step {
 	most := maxTries(p, o.Fault)
 	mayTry := !replay.EarlyData && int(t.N) < most
 	// Even an unsent request may not be replayable: its body can be read and discarded before the
 	// node reports that it did not process the request.
 	safe := replay.Replayable && (!o.Sent || replay.Idempotent)
 	switch {
-	case unacknowledged(o.Fault) && o.Stage == roost.StageHead && !o.Answered && safe && !replay.EarlyData && most > 1:
+	case unacknowledged(o.Fault) && o.Stage == core.StageHead && !o.Answered && safe && !replay.EarlyData && most > 1:
 		// HasAlternative has found another node or path. This retry does not use a try, because a
 		// second has already passed. Nor does it spend the budget, because it adds no load to the
 		// unreachable host.
 		if int(t.N) >= most {
 			t.N = uint8(copy(t.Refs[:], t.Refs[1:t.N])) // drop the oldest entry
 		}
-		return roost.StepRetry
-	case o.Fault == roost.NoFault && o.Busy && !o.Answered:
+		return core.StepRetry
+	case o.Fault == core.NoFault && o.Busy && !o.Answered:
 		// Retry on another node if possible. Otherwise forward the node's response, which best
 		// tells the client when to retry.
-		elsewhere := p.Takers > int(t.N) && p.Table.Policy.Owner == roost.Shared
-		may := p.Settings.RetryOn503 == roost.RetryAll || p.Settings.RetryOn503 == roost.RetryIdempotent && replay.Idempotent
+		elsewhere := p.Takers > int(t.N) && p.Table.Policy.Owner == core.Shared
+		may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
 		if mayTry && elsewhere && may && replay.Replayable && p.Live.Budget.Spend() {
-			return roost.StepRetry
+			return core.StepRetry
 		}
-		return roost.StepDone
-	case o.Fault == roost.NoFault:
-		return roost.StepDone
-	case !mayTry || o.Answered || o.Stage > roost.StageHead || !isNodeFault(o.Fault) && o.Fault != roost.FaultRelay:
-		return roost.StepFail
-	case o.Stage == roost.StageConnect:
-		return roost.StepRetry
+		return core.StepDone
+	case o.Fault == core.NoFault:
+		return core.StepDone
+	case !mayTry || o.Answered || o.Stage > core.StageHead || !isNodeFault(o.Fault) && o.Fault != core.FaultRelay:
+		return core.StepFail
+	case o.Stage == core.StageConnect:
+		return core.StepRetry
 	}
-	if safe && closedWhileIdle(o) && !t.Has(roost.NoNode) {
+	if safe && closedWhileIdle(o) && !t.Has(core.NoNode) {
 		t.Forgive() // not the node's fault, so the key stays on its home
-		return roost.StepRetry
+		return core.StepRetry
 	}
 	// A node that timed out is still working on the request. A node that broke the connection may
 	// have been restarted. But if the next node breaks it too, the request is the likely cause and
 	// must not be sent to every node in turn.
-	ended := o.Fault == roost.FaultReset && !t.Fell || o.Fault == roost.FaultTimeout && p.Settings.RetryOnTimeout
-	t.Fell = t.Fell || o.Fault == roost.FaultReset && o.Sent
+	ended := o.Fault == core.FaultReset && !t.Fell || o.Fault == core.FaultTimeout && p.Settings.RetryOnTimeout
+	t.Fell = t.Fell || o.Fault == core.FaultReset && o.Sent
 	if safe && (ended || !o.Sent) && p.Live.Budget.Spend() {
-		return roost.StepRetry
+		return core.StepRetry
 	}
-	return roost.StepFail
+	return core.StepFail
 }
 
 // countOutcome updates the node's health counters from an outcome. A failure of the relaying peer
 // is not counted.
-func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int64) {
+func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64) {
 	if a.Port != "" && a.Addr == "" { // the node lacks the port and was not contacted
 		return
 	}
@@ -99,7 +99,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 	l.Report(o.Load, now)
 	// After a fault, only the engine has the time of the last byte. A raw TCP connection proves
 	// nothing yet, because the kernel accepts connections even for a hung program.
-	if o.Fault == roost.NoFault && o.Status != 0 {
+	if o.Fault == core.NoFault && o.Status != 0 {
 		l.Hear(now)
 	}
 	// An attempt that began before the node last recovered went to the failed process. Its timeout
@@ -107,7 +107,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 	late := now-o.Nanos < l.Back.Load()
 	switch {
 	// A raw TCP connection was established.
-	case o.Status == 0 && o.Fault == roost.NoFault && o.Stage == roost.StageDone:
+	case o.Status == 0 && o.Fault == core.NoFault && o.Stage == core.StageDone:
 		addLatency(l, o.Nanos)
 	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
 		return
@@ -122,7 +122,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 			addFailingKey(l, a.Key, l.Errors.Add(1))
 		}
 		addLatency(l, o.Nanos)
-	case o.Stage == roost.StageConnect || o.Fault == roost.FaultConnect:
+	case o.Stage == core.StageConnect || o.Fault == core.FaultConnect:
 		l.ConnectFail.Add(1)
 		hold(p, l, now)
 	default:
@@ -133,35 +133,35 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 
 // addLatency records a latency sample. It writes Nanos last, because Nanos shares a cache line with
 // Requests and InFlight, which are written next.
-func addLatency(l *roost.Live, nanos int64) {
+func addLatency(l *core.Live, nanos int64) {
 	l.Latency.Add(nanos)
 	l.Nanos.Add(uint64(max(0, nanos)))
 }
 
 // addFailingKey records the key of a failed request. Each request without a key counts as a
 // distinct key.
-func addFailingKey(l *roost.Live, k roost.KeyHash, nth uint64) {
+func addFailingKey(l *core.Live, k core.KeyHash, nth uint64) {
 	if k == 0 {
-		k = roost.KeyHash(nth)
+		k = core.KeyHash(nth)
 	}
 	addKey(&l.Failing, k)
 }
 
 // addKey adds a key to a set. It skips the write if the key is already present, as most are, to
 // avoid invalidating other CPUs' caches.
-func addKey(to *atomic.Uint64, k roost.KeyHash) {
-	if key := uint64(roost.KeySetOf(k)); k != 0 && to.Load()&key == 0 {
+func addKey(to *atomic.Uint64, k core.KeyHash) {
+	if key := uint64(core.KeySetOf(k)); k != 0 && to.Load()&key == 0 {
 		to.Or(key)
 	}
 }
 
-func hold(p *roost.PoolView, l *roost.Live, now int64) {
+func hold(p *core.PoolView, l *core.Live, now int64) {
 	l.HoldUntil.Store(now + int64(max(HoldFor, p.Table.Policy.HoldFor)))
 }
 
 // CountUnacked records that the host of an ongoing attempt is not acknowledging data. For health
 // tracking, this counts as a failed connect.
-func CountUnacked(p *roost.PoolView, a *roost.Attempt, began, now int64) {
+func CountUnacked(p *core.PoolView, a *core.Attempt, began, now int64) {
 	// For an attempt that began before the node recovered, the kernel may not have retransmitted
 	// since then.
 	if a.Via == nil && began >= a.Live.Back.Load() {
@@ -174,36 +174,36 @@ func CountUnacked(p *roost.PoolView, a *roost.Attempt, began, now int64) {
 // the request may be retried, and that p, the current view of the pool, offers another node or
 // another path to the same node. Otherwise it is better to keep waiting, because the kernel keeps
 // retransmitting. The entries of t must refer to the nodes of p.
-func HasAlternative(p *roost.PoolView, a *roost.Attempt, k *roost.Key, sent bool, replay roost.Replay, t *roost.Tried, rnd uint64, now int64) bool {
-	most := maxTries(p, roost.FaultConnect)
+func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, t *core.Tried, rnd uint64, now int64) bool {
+	most := maxTries(p, core.FaultConnect)
 	if replay.EarlyData || most <= 1 || !replay.Replayable || sent && !replay.Idempotent {
 		return false
 	}
 	s := search{pool: p, tried: t, now: now, total: nextLoad(p), ending: a.Live}
 	c := s.choose(k, rnd)
-	return c.refusal == roost.NotRefused && c.why != roost.WhyPanic
+	return c.refusal == core.NotRefused && c.why != core.WhyPanic
 }
 
 // maxTries returns the maximum number of attempts for a request. For unreachable hosts it is the
 // full capacity of Tried, because the first candidates may all be nodes that this balancer has not
 // yet found to be unreachable.
-func maxTries(p *roost.PoolView, f roost.Fault) int {
+func maxTries(p *core.PoolView, f core.Fault) int {
 	if p.Settings.MaxTries > 1 && unacknowledged(f) {
-		return roost.MaxTries
+		return core.MaxTries
 	}
-	return min(p.Settings.MaxTries, roost.MaxTries)
+	return min(p.Settings.MaxTries, core.MaxTries)
 }
 
 // unacknowledged reports whether f means that a host acknowledged nothing, either the node's host
 // or the relaying peer's.
-func unacknowledged(f roost.Fault) bool { return f == roost.FaultConnect || f == roost.FaultRelay }
+func unacknowledged(f core.Fault) bool { return f == core.FaultConnect || f == core.FaultRelay }
 
 // isNodeFault reports whether f was caused by the node rather than by the client or this balancer.
-func isNodeFault(f roost.Fault) bool { return f >= roost.FaultRefused && f <= roost.FaultTooLarge }
+func isNodeFault(f core.Fault) bool { return f >= core.FaultRefused && f <= core.FaultTooLarge }
 
 // closedWhileIdle reports whether the node probably closed a pooled connection before it was
 // reused. This is a heuristic: the connection broke before any response arrived.
-func closedWhileIdle(o *roost.Outcome) bool {
-	return o.Reused && o.Fault == roost.FaultReset && o.Status == 0 &&
-		(o.Stage == roost.StageSend || o.Stage == roost.StageHead)
+func closedWhileIdle(o *core.Outcome) bool {
+	return o.Reused && o.Fault == core.FaultReset && o.Status == 0 &&
+		(o.Stage == core.StageSend || o.Stage == core.StageHead)
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
@@ -17,7 +17,7 @@ const (
 	heldPut        // a post whose body is held
 )
 
-var replays = []roost.Replay{
+var replays = []core.Replay{
 	get:     {Idempotent: true, Replayable: true},
 	post:    {Replayable: true},
 	upload:  {Idempotent: true},
@@ -26,61 +26,61 @@ var replays = []roost.Replay{
 }
 
 func TestNextStepForEachOutcome(t *testing.T) {
-	const done, again, fail = roost.StepDone, roost.StepRetry, roost.StepFail
-	busy := roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true, Sent: true}
+	const done, again, fail = core.StepDone, core.StepRetry, core.StepFail
+	busy := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true, Sent: true}
 	for _, c := range []struct {
 		name    string
 		request int
-		o       roost.Outcome
-		want    roost.Step
+		o       core.Outcome
+		want    core.Step
 		charged bool
 	}{
-		{"answered", get, roost.Outcome{Stage: roost.StageDone, Status: 200, Sent: true, Answered: true}, done, false},
-		{"answered with 500", get, roost.Outcome{Stage: roost.StageDone, Status: 500, Sent: true, Answered: true}, done, false},
+		{"answered", get, core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true}, done, false},
+		{"answered with 500", get, core.Outcome{Stage: core.StageDone, Status: 500, Sent: true, Answered: true}, done, false},
 
-		{"refused", post, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultRefused}, again, false},
-		{"unreachable", upload, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultConnect}, again, false},
-		{"not resolved", post, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultResolve}, again, false},
-		{"not to be dialled", post, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultForbidden}, again, false},
-		{"refused, early data", early, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultRefused}, fail, false},
-		{"no descriptors left", get, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultLocal}, fail, false},
-		{"client gone while connecting", get, roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultClientGone}, fail, false},
+		{"refused", post, core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, again, false},
+		{"unreachable", upload, core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, again, false},
+		{"not resolved", post, core.Outcome{Stage: core.StageConnect, Fault: core.FaultResolve}, again, false},
+		{"not to be dialled", post, core.Outcome{Stage: core.StageConnect, Fault: core.FaultForbidden}, again, false},
+		{"refused, early data", early, core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, fail, false},
+		{"no descriptors left", get, core.Outcome{Stage: core.StageConnect, Fault: core.FaultLocal}, fail, false},
+		{"client gone while connecting", get, core.Outcome{Stage: core.StageConnect, Fault: core.FaultClientGone}, fail, false},
 
-		{"stale, unsent", post, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultReset, Reused: true}, again, false},
-		{"stale, get", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Reused: true, Sent: true}, again, false},
-		{"stale, post", post, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Reused: true, Sent: true}, fail, false},
-		{"stale, body gone", upload, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultReset, Reused: true, Sent: true}, fail, false},
-		{"stale, early data", early, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Reused: true, Sent: true}, fail, false},
+		{"stale, unsent", post, core.Outcome{Stage: core.StageSend, Fault: core.FaultReset, Reused: true}, again, false},
+		{"stale, get", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}, again, false},
+		{"stale, post", post, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}, fail, false},
+		{"stale, body gone", upload, core.Outcome{Stage: core.StageSend, Fault: core.FaultReset, Reused: true, Sent: true}, fail, false},
+		{"stale, early data", early, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}, fail, false},
 
-		{"reset, unsent", post, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultReset}, again, true},
-		{"reset, get", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true}, again, true},
-		{"reset, post", post, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true}, fail, false},
-		{"reset, body gone", upload, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultReset, Sent: true}, fail, false},
-		{"timeout, get", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTimeout, Sent: true, Reused: true}, fail, false}, // it is still at work
-		{"timeout, post", heldPut, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTimeout, Sent: true}, fail, false},
-		{"unheard, get", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}, again, false},
-		{"unheard, post", post, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}, fail, false},
-		{"unheard, body gone", upload, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}, fail, false},
-		{"relay unheard, get", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultRelay, Sent: true}, again, false},
-		{"nonsense, get", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultProtocol, Sent: true}, fail, false},
-		{"head too large", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTooLarge, Sent: true}, fail, false},
-		{"nonsense before anything was sent", post, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultProtocol}, again, true},
+		{"reset, unsent", post, core.Outcome{Stage: core.StageSend, Fault: core.FaultReset}, again, true},
+		{"reset, get", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true}, again, true},
+		{"reset, post", post, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true}, fail, false},
+		{"reset, body gone", upload, core.Outcome{Stage: core.StageSend, Fault: core.FaultReset, Sent: true}, fail, false},
+		{"timeout, get", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true, Reused: true}, fail, false}, // it is still at work
+		{"timeout, post", heldPut, core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true}, fail, false},
+		{"unheard, get", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}, again, false},
+		{"unheard, post", post, core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}, fail, false},
+		{"unheard, body gone", upload, core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}, fail, false},
+		{"relay unheard, get", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultRelay, Sent: true}, again, false},
+		{"nonsense, get", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultProtocol, Sent: true}, fail, false},
+		{"head too large", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultTooLarge, Sent: true}, fail, false},
+		{"nonsense before anything was sent", post, core.Outcome{Stage: core.StageSend, Fault: core.FaultProtocol}, again, true},
 
-		{"broken off in the body", get, roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultReset, Sent: true, Answered: true}, fail, false},
-		{"broken off after a 1xx", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true, Answered: true}, fail, false},
-		{"client gone", get, roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultClientGone, Sent: true}, fail, false},
-		{"client slow", get, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultClientSlow, Sent: true}, fail, false},
-		{"client's framing", get, roost.Outcome{Stage: roost.StageSend, Fault: roost.FaultClientFrames, Sent: true}, fail, false},
+		{"broken off in the body", get, core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultReset, Sent: true, Answered: true}, fail, false},
+		{"broken off after a 1xx", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true, Answered: true}, fail, false},
+		{"client gone", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultClientGone, Sent: true}, fail, false},
+		{"client slow", get, core.Outcome{Stage: core.StageSend, Fault: core.FaultClientSlow, Sent: true}, fail, false},
+		{"client's framing", get, core.Outcome{Stage: core.StageSend, Fault: core.FaultClientFrames, Sent: true}, fail, false},
 
 		{"busy, get", get, busy, again, true},
 		{"busy, post", post, busy, again, true}, // it did not start
 		{"busy, body gone", upload, busy, done, false},
 		{"busy, early data", early, busy, done, false},
-		{"503 that is not busy", get, roost.Outcome{Stage: roost.StageHead, Status: 503, Sent: true}, done, false},
+		{"503 that is not busy", get, core.Outcome{Stage: core.StageHead, Status: 503, Sent: true}, done, false},
 	} {
 		p, k := pool(t, shared, 1, 1, 1), key("k")
-		p.Settings.RetryOn503 = roost.RetryAll
-		var tried roost.Tried
+		p.Settings.RetryOn503 = core.RetryAll
+		var tried core.Tried
 		a, _ := pick.Begin(p, k, &tried, 1, now)
 		p.Live.Budget.Tenths.Store(0)
 		if got := pick.Finish(p, &a, &c.o, replays[c.request], &tried, now); got != c.want {
@@ -100,15 +100,15 @@ func TestNextStepForEachOutcome(t *testing.T) {
 
 func TestRequestThatBrokeTwoNodesIsNotRetriedOnAThird(t *testing.T) {
 	p := pool(t, shared, 1, 1, 1, 1)
-	p.Settings.MaxTries = roost.MaxTries
-	var tried roost.Tried
+	p.Settings.MaxTries = core.MaxTries
+	var tried core.Tried
 	for i, c := range []struct {
-		o    roost.Outcome
-		want roost.Step
+		o    core.Outcome
+		want core.Step
 	}{
-		{roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultRefused}, roost.StepRetry},
-		{roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true}, roost.StepRetry}, // it may have been restarted
-		{roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true}, roost.StepFail},
+		{core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, core.StepRetry},
+		{core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true}, core.StepRetry}, // it may have been restarted
+		{core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true}, core.StepFail},
 	} {
 		a, _ := pick.Begin(p, key("k"), &tried, 1, now)
 		if got := pick.Finish(p, &a, &c.o, replays[get], &tried, now); got != c.want {
@@ -118,26 +118,26 @@ func TestRequestThatBrokeTwoNodesIsNotRetriedOnAThird(t *testing.T) {
 }
 
 func TestPoolSettingsDecideWhichRequestsAreRetried(t *testing.T) {
-	busy := roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true, Sent: true}
-	late := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTimeout, Sent: true}
+	busy := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true, Sent: true}
+	late := core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true}
 	for _, c := range []struct {
 		name     string
-		settings func(s *roost.PoolSettings)
+		settings func(s *core.PoolSettings)
 		request  int
-		o        roost.Outcome
-		want     roost.Step
+		o        core.Outcome
+		want     core.Step
 	}{
-		{"busy get", func(*roost.PoolSettings) {}, get, busy, roost.StepRetry},
-		{"busy post", func(*roost.PoolSettings) {}, post, busy, roost.StepDone},
-		{"busy post that did not start", func(s *roost.PoolSettings) { s.RetryOn503 = roost.RetryAll }, post, busy, roost.StepRetry},
-		{"busy get, never", func(s *roost.PoolSettings) { s.RetryOn503 = roost.RetryNone }, get, busy, roost.StepDone},
-		{"late get", func(*roost.PoolSettings) {}, get, late, roost.StepFail},
-		{"late get, on purpose", func(s *roost.PoolSettings) { s.RetryOnTimeout = true }, get, late, roost.StepRetry},
-		{"late post, on purpose", func(s *roost.PoolSettings) { s.RetryOnTimeout = true }, post, late, roost.StepFail},
+		{"busy get", func(*core.PoolSettings) {}, get, busy, core.StepRetry},
+		{"busy post", func(*core.PoolSettings) {}, post, busy, core.StepDone},
+		{"busy post that did not start", func(s *core.PoolSettings) { s.RetryOn503 = core.RetryAll }, post, busy, core.StepRetry},
+		{"busy get, never", func(s *core.PoolSettings) { s.RetryOn503 = core.RetryNone }, get, busy, core.StepDone},
+		{"late get", func(*core.PoolSettings) {}, get, late, core.StepFail},
+		{"late get, on purpose", func(s *core.PoolSettings) { s.RetryOnTimeout = true }, get, late, core.StepRetry},
+		{"late post, on purpose", func(s *core.PoolSettings) { s.RetryOnTimeout = true }, post, late, core.StepFail},
 	} {
 		p := pool(t, shared, 1, 1, 1)
 		c.settings(&p.Settings)
-		var tried roost.Tried
+		var tried core.Tried
 		a, _ := pick.Begin(p, key("k"), &tried, 1, now)
 		if got := pick.Finish(p, &a, &c.o, replays[c.request], &tried, now); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
@@ -146,38 +146,38 @@ func TestPoolSettingsDecideWhichRequestsAreRetried(t *testing.T) {
 }
 
 func TestBusyResponseIsForwardedWithoutAnotherNode(t *testing.T) {
-	for name, change := range map[string]func(p *roost.PoolView){
-		"switched off":   func(p *roost.PoolView) { p.Settings.RetryOn503 = roost.RetryNone },
-		"one node":       func(p *roost.PoolView) { out(p, 0, 1) },
-		"an owner":       func(p *roost.PoolView) { p.Table.Policy.Owner = roost.Available },
-		"no budget left": func(p *roost.PoolView) { p.Live.Budget.Tenths.Store(-roost.RetryCredit) },
-		"one try":        func(p *roost.PoolView) { p.Settings.MaxTries = 1 },
+	for name, change := range map[string]func(p *core.PoolView){
+		"switched off":   func(p *core.PoolView) { p.Settings.RetryOn503 = core.RetryNone },
+		"one node":       func(p *core.PoolView) { out(p, 0, 1) },
+		"an owner":       func(p *core.PoolView) { p.Table.Policy.Owner = core.Available },
+		"no budget left": func(p *core.PoolView) { p.Live.Budget.Tenths.Store(-core.RetryCredit) },
+		"one try":        func(p *core.PoolView) { p.Settings.MaxTries = 1 },
 	} {
 		p := pool(t, shared, 1, 1, 1)
-		p.Settings.RetryOn503 = roost.RetryAll
+		p.Settings.RetryOn503 = core.RetryAll
 		change(p)
-		var tried roost.Tried
+		var tried core.Tried
 		a, refusal := pick.Begin(p, key("k"), &tried, 1, now)
-		if refusal != roost.NotRefused {
+		if refusal != core.NotRefused {
 			t.Fatalf("%s: %v", name, refusal)
 		}
-		o := roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true, Sent: true}
-		if got := pick.Finish(p, &a, &o, replays[get], &tried, now); got != roost.StepDone {
+		o := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true, Sent: true}
+		if got := pick.Finish(p, &a, &o, replays[get], &tried, now); got != core.StepDone {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
 
 func TestTriesAreLimitedByMaxTries(t *testing.T) {
-	refused := roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultRefused}
-	for setting, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 4: 4, 100: roost.MaxTries} {
+	refused := core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}
+	for setting, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 4: 4, 100: core.MaxTries} {
 		p := pool(t, shared, equal(20)...)
 		p.Settings.MaxTries = setting
-		var tried roost.Tried
+		var tried core.Tried
 		got := 0
-		for step := roost.StepRetry; step == roost.StepRetry; got++ {
+		for step := core.StepRetry; step == core.StepRetry; got++ {
 			a, refusal := pick.Begin(p, key("k"), &tried, 1, now)
-			if refusal != roost.NotRefused {
+			if refusal != core.NotRefused {
 				t.Fatal(refusal)
 			}
 			step = pick.Finish(p, &a, &refused, replays[get], &tried, now)
@@ -190,11 +190,11 @@ func TestTriesAreLimitedByMaxTries(t *testing.T) {
 
 func TestRetriesStayWithinBudget(t *testing.T) {
 	p := pool(t, shared, equal(20)...)
-	reset := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true}
+	reset := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true}
 	const requests = 10_000
 	for range requests {
-		var tried roost.Tried
-		for step := roost.StepRetry; step == roost.StepRetry; {
+		var tried core.Tried
+		for step := core.StepRetry; step == core.StepRetry; {
 			a, _ := pick.Begin(p, key("k"), &tried, 1, now)
 			step = pick.Finish(p, &a, &reset, replays[get], &tried, now)
 		}
@@ -206,15 +206,15 @@ func TestRetriesStayWithinBudget(t *testing.T) {
 
 func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
-	stale := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Reused: true, Sent: true}
+	stale := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}
 	o := order(p, k)
-	var tried roost.Tried
-	a := begin(t, p, k, &tried, o[0], roost.WhyHome)
+	var tried core.Tried
+	a := begin(t, p, k, &tried, o[0], core.WhyHome)
 	if a.Fresh {
 		t.Error("the first attempt must not dial")
 	}
 	pick.Finish(p, &a, &stale, replays[get], &tried, now)
-	a = begin(t, p, k, &tried, o[0], roost.WhyRetry)
+	a = begin(t, p, k, &tried, o[0], core.WhyRetry)
 	if !a.Fresh || a.Try != 1 {
 		t.Errorf("fresh %v, try %d: the second attempt is to dial", a.Fresh, a.Try)
 	}
@@ -222,32 +222,32 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 		t.Error("a stale connection was held against the node")
 	}
 	// Had it come from the pool and failed again, the next node would be asked, at a price.
-	if step := pick.Finish(p, &a, &stale, replays[get], &tried, now); step != roost.StepRetry {
+	if step := pick.Finish(p, &a, &stale, replays[get], &tried, now); step != core.StepRetry {
 		t.Fatal(step)
 	}
-	begin(t, p, k, &tried, o[1], roost.WhyRetry)
+	begin(t, p, k, &tried, o[1], core.WhyRetry)
 	if got := p.Live.Budget.Tenths.Load(); got != 1-10 {
 		t.Errorf("budget at %d", got)
 	}
 
 	// The owner of a key is tried again, too.
 	p = pool(t, owned, equal(5)...)
-	tried = roost.Tried{}
-	a = begin(t, p, k, &tried, o[0], roost.WhyHome)
+	tried = core.Tried{}
+	a = begin(t, p, k, &tried, o[0], core.WhyHome)
 	pick.Finish(p, &a, &stale, replays[get], &tried, now)
-	begin(t, p, k, &tried, o[0], roost.WhyRetry)
+	begin(t, p, k, &tried, o[0], core.WhyRetry)
 }
 
 func TestFailedConnectionPutsNodeOnHold(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
 	o := order(p, k)
-	var tried roost.Tried
-	a := begin(t, p, k, &tried, o[0], roost.WhyHome)
-	refused := roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultRefused}
+	var tried core.Tried
+	a := begin(t, p, k, &tried, o[0], core.WhyHome)
+	refused := core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}
 	pick.Finish(p, &a, &refused, replays[get], &tried, now)
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyNextHome)
-	for after, want := range map[time.Duration]roost.NodeRef{pick.HoldFor - 1: o[1], pick.HoldFor: o[0]} {
-		if a, _ := pick.Begin(p, k, &roost.Tried{}, 1, now+int64(after)); a.Node != want {
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
+	for after, want := range map[time.Duration]core.NodeRef{pick.HoldFor - 1: o[1], pick.HoldFor: o[0]} {
+		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, now+int64(after)); a.Node != want {
 			t.Errorf("after %v: node %d, want %d", after, a.Node, want)
 		}
 	}
@@ -256,32 +256,32 @@ func TestFailedConnectionPutsNodeOnHold(t *testing.T) {
 func TestOutcomesUpdateNodeCounters(t *testing.T) {
 	type tally struct{ requests, connect, broken, errors uint64 }
 	for name, c := range map[string]struct {
-		o    roost.Outcome
+		o    core.Outcome
 		want tally
 	}{
-		"good":                  {roost.Outcome{Stage: roost.StageDone, Status: 200}, tally{1, 0, 0, 0}},
-		"not found":             {roost.Outcome{Stage: roost.StageDone, Status: 404}, tally{1, 0, 0, 0}},
-		"error":                 {roost.Outcome{Stage: roost.StageDone, Status: 500}, tally{1, 0, 0, 1}},
-		"denied by the node":    {roost.Outcome{Stage: roost.StageDone, Status: 999}, tally{1, 0, 0, 0}},
-		"busy":                  {roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true}, tally{1, 0, 0, 0}},
-		"refused":               {roost.Outcome{Fault: roost.FaultRefused}, tally{1, 1, 0, 0}},
-		"broken":                {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset}, tally{1, 0, 1, 0}},
-		"nonsense":              {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultProtocol}, tally{1, 0, 1, 0}},
-		"silent":                {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTimeout, Reused: true}, tally{1, 0, 1, 0}},
-		"unheard":               {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}, tally{1, 1, 0, 0}},
-		"relay unheard":         {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultRelay, Sent: true}, tally{}},
-		"stale":                 {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Reused: true}, tally{}},
-		"client gone before":    {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultClientGone}, tally{}},
-		"client gone after":     {roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultClientGone}, tally{1, 0, 0, 0}},
-		"out of descriptors":    {roost.Outcome{Fault: roost.FaultLocal}, tally{}},
-		"broken off in a body":  {roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultReset}, tally{1, 0, 0, 0}},
-		"error and client gone": {roost.Outcome{Stage: roost.StageBody, Status: 502, Fault: roost.FaultClientGone}, tally{1, 0, 0, 1}},
+		"good":                  {core.Outcome{Stage: core.StageDone, Status: 200}, tally{1, 0, 0, 0}},
+		"not found":             {core.Outcome{Stage: core.StageDone, Status: 404}, tally{1, 0, 0, 0}},
+		"error":                 {core.Outcome{Stage: core.StageDone, Status: 500}, tally{1, 0, 0, 1}},
+		"denied by the node":    {core.Outcome{Stage: core.StageDone, Status: 999}, tally{1, 0, 0, 0}},
+		"busy":                  {core.Outcome{Stage: core.StageHead, Status: 503, Busy: true}, tally{1, 0, 0, 0}},
+		"refused":               {core.Outcome{Fault: core.FaultRefused}, tally{1, 1, 0, 0}},
+		"broken":                {core.Outcome{Stage: core.StageHead, Fault: core.FaultReset}, tally{1, 0, 1, 0}},
+		"nonsense":              {core.Outcome{Stage: core.StageHead, Fault: core.FaultProtocol}, tally{1, 0, 1, 0}},
+		"silent":                {core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout, Reused: true}, tally{1, 0, 1, 0}},
+		"unheard":               {core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}, tally{1, 1, 0, 0}},
+		"relay unheard":         {core.Outcome{Stage: core.StageHead, Fault: core.FaultRelay, Sent: true}, tally{}},
+		"stale":                 {core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true}, tally{}},
+		"client gone before":    {core.Outcome{Stage: core.StageHead, Fault: core.FaultClientGone}, tally{}},
+		"client gone after":     {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultClientGone}, tally{1, 0, 0, 0}},
+		"out of descriptors":    {core.Outcome{Fault: core.FaultLocal}, tally{}},
+		"broken off in a body":  {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultReset}, tally{1, 0, 0, 0}},
+		"error and client gone": {core.Outcome{Stage: core.StageBody, Status: 502, Fault: core.FaultClientGone}, tally{1, 0, 0, 1}},
 	} {
 		p := pool(t, shared, 1)
 		c.o.Nanos = 5
-		c.o.Load = roost.Load{Has: true, Pressure: 65535}
-		a, _ := pick.Begin(p, nil, &roost.Tried{}, 1, now)
-		pick.Finish(p, &a, &c.o, replays[post], &roost.Tried{}, now)
+		c.o.Load = core.Load{Has: true, Pressure: 65535}
+		a, _ := pick.Begin(p, nil, &core.Tried{}, 1, now)
+		pick.Finish(p, &a, &c.o, replays[post], &core.Tried{}, now)
 		l := a.Live
 		if got := (tally{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load()}); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
@@ -299,13 +299,13 @@ func TestOutcomesUpdateNodeCounters(t *testing.T) {
 }
 
 func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
-	way := &roost.Way{Member: "lb2"}
-	unheard := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}
-	type change = func(p *roost.PoolView, at, other roost.NodeRef)
+	way := &core.Way{Member: "lb2"}
+	unheard := core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}
+	type change = func(p *core.PoolView, at, other core.NodeRef)
 	for _, c := range []struct {
 		name    string
 		request int
-		policy  roost.Policy
+		policy  core.Policy
 		nodes   int
 		change  change
 		want    bool
@@ -314,21 +314,21 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		{"a post", post, shared, 2, nil, false},
 		{"its body is gone", upload, shared, 2, nil, false},
 		{"early data", early, shared, 2, nil, false},
-		{"one try", get, shared, 2, func(p *roost.PoolView, _, _ roost.NodeRef) { p.Settings.MaxTries = 1 }, false},
+		{"one try", get, shared, 2, func(p *core.PoolView, _, _ core.NodeRef) { p.Settings.MaxTries = 1 }, false},
 		{"one node", get, shared, 1, nil, false},
-		{"one node, and another way to it", get, shared, 1, func(p *roost.PoolView, at, _ roost.NodeRef) { p.Nodes[at].Via = way }, true},
-		{"another way to a node that it fills", get, shared, 1, func(p *roost.PoolView, at, _ roost.NodeRef) { p.Settings.MaxInFlight, p.Nodes[at].Via = 1, way }, true},
-		{"the other is out", get, shared, 2, func(p *roost.PoolView, _, other roost.NodeRef) { out(p, other) }, false},
-		{"the other is on hold", get, shared, 2, func(p *roost.PoolView, _, other roost.NodeRef) { p.Nodes[other].Live.HoldUntil.Store(now + 1) }, false},
-		{"the other is full", get, shared, 2, func(p *roost.PoolView, _, other roost.NodeRef) { p.Settings.MaxInFlight = 1; load(p, other, 1) }, false},
+		{"one node, and another way to it", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) { p.Nodes[at].Via = way }, true},
+		{"another way to a node that it fills", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) { p.Settings.MaxInFlight, p.Nodes[at].Via = 1, way }, true},
+		{"the other is out", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { out(p, other) }, false},
+		{"the other is on hold", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Nodes[other].Live.HoldUntil.Store(now + 1) }, false},
+		{"the other is full", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Settings.MaxInFlight = 1; load(p, other, 1) }, false},
 		{"it has an owner", get, owned, 2, nil, false},
-		{"its owner is agreed to be dead", get, owned, 2, func(p *roost.PoolView, at, _ roost.NodeRef) { kill(p, at) }, true},
-		{"all owners are agreed to be dead", get, owned, 2, func(p *roost.PoolView, at, other roost.NodeRef) { kill(p, at, other) }, false},
-		{"another way to its owner", get, owned, 2, func(p *roost.PoolView, at, _ roost.NodeRef) { p.Nodes[at].Via = way }, true},
+		{"its owner is agreed to be dead", get, owned, 2, func(p *core.PoolView, at, _ core.NodeRef) { kill(p, at) }, true},
+		{"all owners are agreed to be dead", get, owned, 2, func(p *core.PoolView, at, other core.NodeRef) { kill(p, at, other) }, false},
+		{"another way to its owner", get, owned, 2, func(p *core.PoolView, at, _ core.NodeRef) { p.Nodes[at].Via = way }, true},
 	} {
 		p := pool(t, c.policy, equal(c.nodes)...)
 		k := key("k")
-		var tried roost.Tried
+		var tried core.Tried
 		a, _ := pick.Begin(p, k, &tried, 1, now)
 		if c.change != nil {
 			c.change(p, a.Node, 1-a.Node)
@@ -339,7 +339,7 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		}
 		if got {
 			step := pick.Finish(p, &a, &unheard, replays[c.request], &tried, now)
-			if b, refusal := pick.Begin(p, k, &tried, 1, now); step != roost.StepRetry || refusal != roost.NotRefused || b.Node == a.Node && b.Via == a.Via {
+			if b, refusal := pick.Begin(p, k, &tried, 1, now); step != core.StepRetry || refusal != core.NotRefused || b.Node == a.Node && b.Via == a.Via {
 				t.Errorf("%s: then %v, %v, node %d after node %d", c.name, step, refusal, b.Node, a.Node)
 			}
 		}
@@ -351,14 +351,14 @@ func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	out(p, o[0], o[1])
-	p.Nodes[o[1]].Via = &roost.Way{Member: "lb2"}
-	var tried roost.Tried
-	a := begin(t, p, k, &tried, o[2], roost.WhyNextHome)
-	slow := roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultConnect}
-	if step := pick.Finish(p, &a, &slow, replays[get], &tried, now); step != roost.StepRetry {
+	p.Nodes[o[1]].Via = &core.Way{Member: "lb2"}
+	var tried core.Tried
+	a := begin(t, p, k, &tried, o[2], core.WhyNextHome)
+	slow := core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}
+	if step := pick.Finish(p, &a, &slow, replays[get], &tried, now); step != core.StepRetry {
 		t.Fatal(step)
 	}
-	if a := begin(t, p, k, &tried, o[1], roost.WhyRetry); a.Via == nil {
+	if a := begin(t, p, k, &tried, o[1], core.WhyRetry); a.Via == nil {
 		t.Error("it is dialled")
 	}
 }
@@ -367,19 +367,19 @@ func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
 func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	p.Settings.MaxTries = 3
-	unheard := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}
-	var tried roost.Tried
-	seen := map[roost.NodeRef]bool{}
+	unheard := core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}
+	var tried core.Tried
+	seen := map[core.NodeRef]bool{}
 	for range 10 {
 		a, refusal := pick.Begin(p, k, &tried, 1, now)
-		if refusal != roost.NotRefused || seen[a.Node] {
+		if refusal != core.NotRefused || seen[a.Node] {
 			t.Fatalf("after %d nodes: %v, node %d", len(seen), refusal, a.Node)
 		}
 		seen[a.Node] = true
 		if got, want := pick.HasAlternative(p, &a, k, true, replays[get], &tried, 1, now), len(seen) < 10; got != want {
 			t.Fatalf("after %d nodes: elsewhere %v", len(seen), got)
 		}
-		if step := pick.Finish(p, &a, &unheard, replays[get], &tried, now); step != roost.StepRetry {
+		if step := pick.Finish(p, &a, &unheard, replays[get], &tried, now); step != core.StepRetry {
 			t.Fatal(step)
 		}
 	}
@@ -388,16 +388,16 @@ func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		back int64
-		via  *roost.Way
+		via  *core.Way
 		want uint64
 	}{
 		"as a connection that failed": {0, nil, 1},
 		"not of one that is back":     {now + 1, nil, 0},
-		"not behind another balancer": {0, &roost.Way{Member: "lb2"}, 0},
+		"not behind another balancer": {0, &core.Way{Member: "lb2"}, 0},
 	} {
 		p := pool(t, shared, 1)
 		p.Nodes[0].Via = c.via
-		a, _ := pick.Begin(p, nil, &roost.Tried{}, 1, now)
+		a, _ := pick.Begin(p, nil, &core.Tried{}, 1, now)
 		a.Live.Back.Store(c.back)
 		pick.CountUnacked(p, &a, now, now+2)
 		if got := a.Live.ConnectFail.Load(); got != c.want || (a.Live.HoldUntil.Load() > now+2) != (got > 0) || a.Live.InFlight.Load() != 1 {
@@ -409,18 +409,18 @@ func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 // A stream of events that ends because its client left, or because nothing comes any more, is no word of its node.
 func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 	for name, c := range map[string]struct {
-		o     roost.Outcome
+		o     core.Outcome
 		heard bool
 	}{
-		"an answer":               {roost.Outcome{Stage: roost.StageDone, Status: 200}, true},
-		"a connection":            {roost.Outcome{Stage: roost.StageDone}, false}, // the kernel accepts it for a hung program
-		"busy":                    {roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true}, true},
-		"the client left":         {roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultClientGone, Answered: true}, false},
-		"nothing came any more":   {roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultTimeout, Answered: true}, false},
-		"nothing came at all":     {roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTimeout}, false},
-		"there was no connection": {roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultConnect}, false},
+		"an answer":               {core.Outcome{Stage: core.StageDone, Status: 200}, true},
+		"a connection":            {core.Outcome{Stage: core.StageDone}, false}, // the kernel accepts it for a hung program
+		"busy":                    {core.Outcome{Stage: core.StageHead, Status: 503, Busy: true}, true},
+		"the client left":         {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultClientGone, Answered: true}, false},
+		"nothing came any more":   {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultTimeout, Answered: true}, false},
+		"nothing came at all":     {core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout}, false},
+		"there was no connection": {core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, false},
 	} {
-		p, tried := pool(t, shared, 1), roost.Tried{}
+		p, tried := pool(t, shared, 1), core.Tried{}
 		a, _ := pick.Begin(p, nil, &tried, 1, now)
 		pick.Finish(p, &a, &c.o, replays[get], &tried, now)
 		if heard := a.Live.Heard.Load() != 0; heard != c.heard {
@@ -431,7 +431,7 @@ func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 
 func TestSteadyPathAllocatesNothing(t *testing.T) {
 	p := bench(t, 100)
-	k := &roost.Key{Bytes: []byte("/r/shop/checkout/confirm/order")}
+	k := &core.Key{Bytes: []byte("/r/shop/checkout/confirm/order")}
 	for name, request := range requests(p, k) {
 		if n := testing.AllocsPerRun(200, request); n != 0 {
 			t.Errorf("%s: %v allocations", name, n)
@@ -440,14 +440,14 @@ func TestSteadyPathAllocatesNothing(t *testing.T) {
 }
 
 // bench is a pool of nodes with a thousand exceptions.
-func bench(t testing.TB, nodes int) *roost.PoolView {
+func bench(t testing.TB, nodes int) *core.PoolView {
 	p := pool(t, shared, equal(nodes)...)
 	pages := slices.Clone(p.Table.Pages)
 	for i := range 1000 {
 		hash := p.Table.Hash.Sum([]byte{byte(i), byte(i >> 8)})
-		at := p.Table.SlotOf(hash) >> roost.PageBits
+		at := p.Table.SlotOf(hash) >> core.PageBits
 		page := *pages[at]
-		pin := roost.Exception{Key: hash, Cause: roost.Pin, Homes: []roost.NodeRef{1, 2, 3}}
+		pin := core.Exception{Key: hash, Cause: core.Pin, Homes: []core.NodeRef{1, 2, 3}}
 		page.SetExceptions(append(slices.Clone(page.Exceptions), pin))
 		pages[at] = &page
 	}
@@ -458,18 +458,18 @@ func bench(t testing.TB, nodes int) *roost.PoolView {
 }
 
 // requests are the whole of what pick does for one request, of each kind.
-func requests(p *roost.PoolView, k *roost.Key) map[string]func() {
-	ok := roost.Outcome{Stage: roost.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
-	one := func(k *roost.Key) {
-		var tried roost.Tried
+func requests(p *core.PoolView, k *core.Key) map[string]func() {
+	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
+	one := func(k *core.Key) {
+		var tried core.Tried
 		a, refusal := pick.Begin(p, k, &tried, 0x9e3779b97f4a7c15, now)
-		if refusal != roost.NotRefused || pick.Finish(p, &a, &ok, roost.Replay{}, &tried, now) != roost.StepDone {
+		if refusal != core.NotRefused || pick.Finish(p, &a, &ok, core.Replay{}, &tried, now) != core.StepDone {
 			panic("no attempt")
 		}
 	}
-	pinned, hot := &roost.Key{Bytes: []byte{7, 0}}, key("hot")
+	pinned, hot := &core.Key{Bytes: []byte{7, 0}}, key("hot")
 	for range 64 {
-		pick.Begin(p, hot, &roost.Tried{}, 1, now)
+		pick.Begin(p, hot, &core.Tried{}, 1, now)
 	}
 	return map[string]func(){
 		"keyed":    func() { k.Hash = 0; one(k) },
@@ -481,7 +481,7 @@ func requests(p *roost.PoolView, k *roost.Key) map[string]func() {
 
 func BenchmarkRequest(b *testing.B) {
 	p := bench(b, 1000)
-	k := &roost.Key{Bytes: []byte("/r/shop/checkout/confirm/order")}
+	k := &core.Key{Bytes: []byte("/r/shop/checkout/confirm/order")}
 	all := requests(p, k)
 	for _, name := range []string{"keyed", "pinned", "hot", "balanced"} {
 		request := all[name]
@@ -497,32 +497,32 @@ func BenchmarkRequest(b *testing.B) {
 // Many keys, so that rows and counters come from beyond the first caches.
 func BenchmarkRequestOfManyKeys(b *testing.B) {
 	p := bench(b, 1000)
-	ok := roost.Outcome{Stage: roost.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
+	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
 	bytes := []byte("/r/shop/checkout/confirm/order")
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
 		i++
 		bytes[0], bytes[1], bytes[2] = byte(i), byte(i>>8), byte(i>>16)
-		k := roost.Key{Bytes: bytes}
-		var tried roost.Tried
+		k := core.Key{Bytes: bytes}
+		var tried core.Tried
 		a, _ := pick.Begin(p, &k, &tried, 1, now)
-		pick.Finish(p, &a, &ok, roost.Replay{}, &tried, now)
+		pick.Finish(p, &a, &ok, core.Replay{}, &tried, now)
 	}
 }
 
 func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
-	for name, o := range map[string]roost.Outcome{
-		"silent":  {Stage: roost.StageHead, Fault: roost.FaultTimeout},
-		"refused": {Fault: roost.FaultRefused},
-		"error":   {Stage: roost.StageDone, Status: 500},
+	for name, o := range map[string]core.Outcome{
+		"silent":  {Stage: core.StageHead, Fault: core.FaultTimeout},
+		"refused": {Fault: core.FaultRefused},
+		"error":   {Stage: core.StageDone, Status: 500},
 	} {
 		for began, counts := range map[int64]bool{now - 2: false, now: true} {
 			p := pool(t, shared, 1)
-			a, _ := pick.Begin(p, nil, &roost.Tried{}, 1, began)
+			a, _ := pick.Begin(p, nil, &core.Tried{}, 1, began)
 			a.Live.Back.Store(now - 1)
 			o.Nanos = now + 5 - began
-			pick.Finish(p, &a, &o, replays[post], &roost.Tried{}, now+5)
+			pick.Finish(p, &a, &o, replays[post], &core.Tried{}, now+5)
 			if got := a.Live.ConnectFail.Load() + a.Live.Broken.Load() + a.Live.Errors.Load(); (got == 1) != counts {
 				t.Errorf("%s, begun %d ns after the return: counted %d times", name, began-now+1, got)
 			}
@@ -537,19 +537,19 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 func TestErrorsAreRecordedByKey(t *testing.T) {
 	p := pool(t, shared, 1)
 	l := p.Nodes[0].Live
-	ask := func(k *roost.Key, o roost.Outcome) {
-		var tried roost.Tried
+	ask := func(k *core.Key, o core.Outcome) {
+		var tried core.Tried
 		a, refusal := pick.Begin(p, k, &tried, 1, now)
-		if refusal != roost.NotRefused {
+		if refusal != core.NotRefused {
 			t.Fatal(refusal)
 		}
 		pick.Finish(p, &a, &o, replays[post], &tried, now)
 	}
-	well := roost.Outcome{Stage: roost.StageDone, Status: 404, Sent: true}
-	for _, bad := range []roost.Outcome{
-		{Stage: roost.StageDone, Status: 500, Sent: true},
-		{Stage: roost.StageHead, Fault: roost.FaultTimeout, Sent: true},
-		{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true},
+	well := core.Outcome{Stage: core.StageDone, Status: 404, Sent: true}
+	for _, bad := range []core.Outcome{
+		{Stage: core.StageDone, Status: 500, Sent: true},
+		{Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true},
+		{Stage: core.StageHead, Fault: core.FaultReset, Sent: true},
 	} {
 		l.Failing.Store(0)
 		l.Served.Store(0)
@@ -557,7 +557,7 @@ func TestErrorsAreRecordedByKey(t *testing.T) {
 			ask(key("one"), bad)
 			ask(key("another"), well)
 		}
-		failing, served := roost.KeySet(l.Failing.Load()), roost.KeySet(l.Served.Load())
+		failing, served := core.KeySet(l.Failing.Load()), core.KeySet(l.Served.Load())
 		if failing.Len() != 1 || served.Len() != 1 || failing == served {
 			t.Errorf("%v: failing %b, served %b", bad.Fault, failing, served)
 		}
@@ -565,7 +565,7 @@ func TestErrorsAreRecordedByKey(t *testing.T) {
 			ask(nil, bad)
 			ask(nil, well)
 		}
-		if got := roost.KeySet(l.Failing.Load()).Len(); got < 4 || roost.KeySet(l.Served.Load()) != served {
+		if got := core.KeySet(l.Failing.Load()).Len(); got < 4 || core.KeySet(l.Served.Load()) != served {
 			t.Errorf("%v: %d keys fail", bad.Fault, got)
 		}
 	}

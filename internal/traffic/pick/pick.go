@@ -8,8 +8,8 @@
 package pick
 
 import (
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 // Begin chooses a node for an attempt, increments the in-flight counts of the node and the pool,
@@ -19,7 +19,7 @@ import (
 //
 // The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed
 // them by one request each. Exactness would cost a compare-and-swap loop on the hottest cache lines.
-func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int64) (a roost.Attempt, _ roost.Refusal) {
+func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) (a core.Attempt, _ core.Refusal) {
 	s := search{pool: p, tried: t, now: now}
 	if k != nil {
 		a.Key = hashOf(p, k)
@@ -35,30 +35,30 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 		a.KeyCounter, s.key = keyload.Add(p.Live, a.Key)
 	}
 	c := s.choose(k, rnd)
-	for c.refusal == roost.NotRefused && !claim(p, c.node) {
+	for c.refusal == core.NotRefused && !claim(p, c.node) {
 		c = s.choose(k, rnd) // another thread took the node's last slot
 	}
-	if c.refusal != roost.NotRefused {
+	if c.refusal != core.NotRefused {
 		decrementInFlight(p.Live, &a)
-		return roost.Attempt{}, c.refusal
+		return core.Attempt{}, c.refusal
 	}
 	s.startAttempt(&a, c)
 	if p.Settings.Remember > 0 && s.bySlot {
 		remember(p, &a, k.Size, now)
 	}
-	return a, roost.NotRefused
+	return a, core.NotRefused
 }
 
 // startAttempt fills in a for the chosen node. Returning an Attempt instead would require a copy
 // that stalls the CPU.
-func (s *search) startAttempt(a *roost.Attempt, c choice) {
+func (s *search) startAttempt(a *core.Attempt, c choice) {
 	p, n := s.pool, &s.pool.Nodes[c.node]
 	fresh := s.tried.Forgave()
 	switch {
-	case c.why == roost.WhyPanic:
+	case c.why == core.WhyPanic:
 		p.Live.Panics.Add(1)
 	case s.tried.N > 0:
-		c.why = roost.WhyRetry
+		c.why = core.WhyRetry
 	}
 	if s.tried.N == 0 {
 		p.Live.Budget.Earn()
@@ -78,7 +78,7 @@ func (s *search) startAttempt(a *roost.Attempt, c choice) {
 //
 // A request that is refused because the pool is full must increment Waiting and then call Begin
 // again. Otherwise the last attempt could end in between without waking it.
-func Release(a *roost.Attempt) (wake bool) {
+func Release(a *core.Attempt) (wake bool) {
 	if a.Ended {
 		a.Live.DoubleEnds.Add(1)
 		return false
@@ -91,7 +91,7 @@ func Release(a *roost.Attempt) (wake bool) {
 }
 
 // decrementInFlight removes an attempt from the in-flight counts of its pool and its key.
-func decrementInFlight(p *roost.PoolLive, a *roost.Attempt) {
+func decrementInFlight(p *core.PoolLive, a *core.Attempt) {
 	p.InFlight.Add(-1)
 	if a.KeyCounter != nil {
 		keyload.Remove(a.KeyCounter, a.Key)

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 )
@@ -16,20 +16,20 @@ import (
 const now = 1_790_000_000_000_000_000
 
 // pool is a pool of nodes of the given weights in shares, all well and idle.
-func pool(t testing.TB, policy roost.Policy, weights ...int) *roost.PoolView {
+func pool(t testing.TB, policy core.Policy, weights ...int) *core.PoolView {
 	t.Helper()
 	in := place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: policy}
 	for i, w := range weights {
-		in.Nodes = append(in.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprintf("n%03d", i)), Weight: uint32(w) * roost.WeightOne})
+		in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%03d", i)), Weight: uint32(w) * core.WeightOne})
 	}
 	table, err := place.Build(nil, in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &roost.PoolView{ID: "p", Table: table, Liveness: &roost.Liveness{Dead: make([]uint64, len(weights)/64+1)},
-		Live: &roost.PoolLive{}, Settings: roost.PoolSettings{MaxTries: roost.MaxTries}}
+	p := &core.PoolView{ID: "p", Table: table, Liveness: &core.Liveness{Dead: make([]uint64, len(weights)/64+1)},
+		Live: &core.PoolLive{}, Settings: core.PoolSettings{MaxTries: core.MaxTries}}
 	for _, n := range table.Roster {
-		p.Nodes = append(p.Nodes, roost.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: n.Share, Live: &roost.Live{}})
+		p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: n.Share, Live: &core.Live{}})
 		p.Weight += uint64(n.Share)
 		p.Takers++
 	}
@@ -38,10 +38,10 @@ func pool(t testing.TB, policy roost.Policy, weights ...int) *roost.PoolView {
 
 func equal(n int) []int { return slices.Repeat([]int{1}, n) }
 
-var shared = roost.Policy{Homes: 3, WalkFloor: roost.DefaultWalkFloor}
+var shared = core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}
 
 // out takes a node out as control does for a verdict or a hold; the table stays.
-func out(p *roost.PoolView, refs ...roost.NodeRef) {
+func out(p *core.PoolView, refs ...core.NodeRef) {
 	for _, ref := range refs {
 		p.Weight -= uint64(p.Nodes[ref].Weight)
 		p.Takers--
@@ -49,24 +49,24 @@ func out(p *roost.PoolView, refs ...roost.NodeRef) {
 	}
 }
 
-func kill(p *roost.PoolView, refs ...roost.NodeRef) {
+func kill(p *core.PoolView, refs ...core.NodeRef) {
 	out(p, refs...)
 	for _, ref := range refs {
 		p.Liveness.Dead[ref>>6] |= 1 << (ref & 63)
 	}
 }
 
-func load(p *roost.PoolView, ref roost.NodeRef, n int64) {
+func load(p *core.PoolView, ref core.NodeRef, n int64) {
 	p.Nodes[ref].Live.InFlight.Add(n)
 	p.Live.InFlight.Add(n)
 }
 
-func key(s string) *roost.Key { return &roost.Key{Bytes: []byte(s)} }
+func key(s string) *core.Key { return &core.Key{Bytes: []byte(s)} }
 
 // order is every candidate of a key once.
-func order(p *roost.PoolView, k *roost.Key) (refs []roost.NodeRef) {
+func order(p *core.PoolView, k *core.Key) (refs []core.NodeRef) {
 	w := p.Table.Walk(p.Table.Hash.Sum(k.Bytes))
-	for ref, _ := w.Next(); ref != roost.NoNode; ref, _ = w.Next() {
+	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
 		if !slices.Contains(refs, ref) {
 			refs = append(refs, ref)
 		}
@@ -75,10 +75,10 @@ func order(p *roost.PoolView, k *roost.Key) (refs []roost.NodeRef) {
 }
 
 // begin fails the test unless the choice is as said.
-func begin(t *testing.T, p *roost.PoolView, k *roost.Key, tried *roost.Tried, node roost.NodeRef, why roost.Why) roost.Attempt {
+func begin(t *testing.T, p *core.PoolView, k *core.Key, tried *core.Tried, node core.NodeRef, why core.Why) core.Attempt {
 	t.Helper()
 	a, refusal := pick.Begin(p, k, tried, 1, now)
-	if refusal != roost.NotRefused {
+	if refusal != core.NotRefused {
 		t.Fatalf("refused: %v", refusal)
 	}
 	if a.Node != node || a.Why != why {
@@ -87,7 +87,7 @@ func begin(t *testing.T, p *roost.PoolView, k *roost.Key, tried *roost.Tried, no
 	return a
 }
 
-func refused(t *testing.T, p *roost.PoolView, k *roost.Key, tried *roost.Tried, want roost.Refusal) {
+func refused(t *testing.T, p *core.PoolView, k *core.Key, tried *core.Tried, want core.Refusal) {
 	t.Helper()
 	before := p.Live.InFlight.Load()
 	if a, refusal := pick.Begin(p, k, tried, 1, now); refusal != want {
@@ -106,14 +106,14 @@ func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
 			k := key(fmt.Sprintf("/r/app/fn-%d", fn))
 			home := order(p, k)[0]
 			for range 10 { // one after another
-				var tried roost.Tried
-				a := begin(t, p, k, &tried, home, roost.WhyHome)
+				var tried core.Tried
+				a := begin(t, p, k, &tried, home, core.WhyHome)
 				pick.Release(&a)
 			}
-			var together []roost.Attempt
-			for range roost.DefaultWalkFloor { // and at once, up to the floor
-				var tried roost.Tried
-				together = append(together, begin(t, p, k, &tried, home, roost.WhyHome))
+			var together []core.Attempt
+			for range core.DefaultWalkFloor { // and at once, up to the floor
+				var tried core.Tried
+				together = append(together, begin(t, p, k, &tried, home, core.WhyHome))
 			}
 			for i := range together {
 				pick.Release(&together[i])
@@ -128,11 +128,11 @@ func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
 func TestAttemptDescribesChosenNode(t *testing.T) {
 	p := pool(t, shared, equal(5)...)
 	stamped := *p.Table
-	stamped.Epoch = roost.Epoch{Term: 2, Seq: 9}
+	stamped.Epoch = core.Epoch{Term: 2, Seq: 9}
 	p.Table = &stamped
-	k, tried := key("k"), roost.Tried{}
+	k, tried := key("k"), core.Tried{}
 	home := order(p, k)[0]
-	a := begin(t, p, k, &tried, home, roost.WhyHome)
+	a := begin(t, p, k, &tried, home, core.WhyHome)
 	n := &p.Nodes[home]
 	if a.ID != n.ID || a.Addr != n.Addr || a.Live != n.Live || a.Pool != p.Live || a.Epoch != stamped.Epoch || a.Try != 0 || a.Ended {
 		t.Errorf("attempt %+v", a)
@@ -152,10 +152,10 @@ func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("busy")
 	p.Settings.NoSpread = true
 	o := order(p, k)
-	var whys []roost.Why
+	var whys []core.Why
 	deepest := 0
 	for i := range 200 {
-		a, _ := pick.Begin(p, k, &roost.Tried{}, 1, now)
+		a, _ := pick.Begin(p, k, &core.Tried{}, 1, now)
 		if !slices.Contains(whys, a.Why) {
 			whys = append(whys, a.Why)
 		}
@@ -165,7 +165,7 @@ func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 		}
 		deepest = max(deepest, at)
 	}
-	if want := []roost.Why{roost.WhyHome, roost.WhyNextHome, roost.WhySpill}; !slices.Equal(whys, want) {
+	if want := []core.Why{core.WhyHome, core.WhyNextHome, core.WhySpill}; !slices.Equal(whys, want) {
 		t.Errorf("because of %v, want %v", whys, want)
 	}
 	if deepest < 4 { // the limit is 43 at the end
@@ -179,7 +179,7 @@ func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 func TestNoNodeExceedsLimitWhileOthersAreBelow(t *testing.T) {
 	p := pool(t, shared, 1, 1, 2, 4)
 	for i := range 4000 {
-		var tried roost.Tried
+		var tried core.Tried
 		a, _ := pick.Begin(p, key("the only key"), &tried, 1, now)
 		n := &p.Nodes[a.Node]
 		n.Live.InFlight.Add(-1)
@@ -221,11 +221,11 @@ func TestLimitFollowsTheFormula(t *testing.T) {
 		{100, 0, 4, 1000, 16384, 2}, // 4*0.749996
 		{10, 9999, 4, 1000, 6554, 1349},
 	} {
-		p := pool(t, roost.Policy{Homes: 1, WalkFloor: c.floor}, equal(c.nodes)...)
+		p := pool(t, core.Policy{Homes: 1, WalkFloor: c.floor}, equal(c.nodes)...)
 		p.Live.InFlight.Store(int64(c.inFlight))
 		n := &p.Nodes[0]
 		n.Weight = c.weight
-		n.Live.Report(roost.Load{Has: true, Pressure: c.pressure}, now)
+		n.Live.Report(core.Load{Has: true, Pressure: c.pressure}, now)
 		if got := pick.Limit(p, n, now); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
@@ -235,9 +235,9 @@ func TestLimitFollowsTheFormula(t *testing.T) {
 func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	o := order(p, k)
-	p.Nodes[o[0]].Live.Report(roost.Load{Has: true, Pressure: 65535}, now)
-	at := func(seconds int64) roost.NodeRef {
-		a, _ := pick.Begin(p, k, &roost.Tried{}, 1, now+seconds*1e9)
+	p.Nodes[o[0]].Live.Report(core.Load{Has: true, Pressure: 65535}, now)
+	at := func(seconds int64) core.NodeRef {
+		a, _ := pick.Begin(p, k, &core.Tried{}, 1, now+seconds*1e9)
 		pick.Release(&a)
 		return a.Node
 	}
@@ -247,28 +247,28 @@ func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
 	if got := at(30); got != o[0] {
 		t.Errorf("three half-lives later: node %d, want the home %d", got, o[0])
 	}
-	p.Nodes[o[0]].Live.Report(roost.Load{Has: true}, now)
+	p.Nodes[o[0]].Live.Report(core.Load{Has: true}, now)
 	if got := at(0); got != o[0] {
 		t.Errorf("after the all-clear: node %d, want the home %d", got, o[0])
 	}
 	// When all are pressed to the full, requests still go somewhere.
 	for i := range p.Nodes {
-		p.Nodes[i].Live.Report(roost.Load{Has: true, Pressure: 65535}, now)
+		p.Nodes[i].Live.Report(core.Load{Has: true, Pressure: 65535}, now)
 	}
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyLeast)
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyLeast)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyLeast)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyLeast)
 }
 
 func TestDeadHomeIsReplacedByTheNextAndNothingElseMoves(t *testing.T) {
 	p := pool(t, shared, equal(10)...)
-	var before []roost.NodeRef
+	var before []core.NodeRef
 	for i := range 1000 {
 		before = append(before, order(p, key(fmt.Sprint(i)))[0])
 	}
 	kill(p, 3)
 	for i := range 1000 {
 		k := key(fmt.Sprint(i))
-		a, _ := pick.Begin(p, k, &roost.Tried{}, 1, now)
+		a, _ := pick.Begin(p, k, &core.Tried{}, 1, now)
 		pick.Release(&a)
 		want := before[i]
 		if want == 3 {
@@ -284,9 +284,9 @@ func TestFirstSuccessorServesWithoutHealthyHome(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	o := order(p, k)
 	kill(p, o[0], o[1])
-	begin(t, p, k, &roost.Tried{}, o[2], roost.WhyNextHome)
+	begin(t, p, k, &core.Tried{}, o[2], core.WhyNextHome)
 	out(p, o[2])
-	begin(t, p, k, &roost.Tried{}, o[3], roost.WhySuccessor)
+	begin(t, p, k, &core.Tried{}, o[3], core.WhySuccessor)
 	if got := p.Live.Spills.Load(); got != 0 {
 		t.Errorf("%d spills: nothing was crowded", got)
 	}
@@ -296,13 +296,13 @@ func TestNodeOnHoldIsSkipped(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Live.HoldUntil.Store(now + 1)
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyNextHome)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
 	p.Nodes[o[0]].Live.HoldUntil.Store(now)
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyHome)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
 	for i := range p.Nodes { // all on hold: tried before the request fails
 		p.Nodes[i].Live.HoldUntil.Store(now + 1)
 	}
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyPanic)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
 	if got := p.Live.Panics.Load(); got != 1 {
 		t.Errorf("%d panics", got)
 	}
@@ -323,24 +323,24 @@ func TestPanicModeTriesUnhealthyNodes(t *testing.T) {
 		closed.Roster = slices.Clone(p.Table.Roster)
 		closed.Roster[o[0]].Closed = true // draining is not death: it stays out
 		p.Table = &closed
-		var tried roost.Tried
+		var tried core.Tried
 		for i := range 4 {
-			begin(t, p, k, &tried, o[i+1], roost.WhyPanic)
+			begin(t, p, k, &tried, o[i+1], core.WhyPanic)
 		}
 		if got := p.Live.Panics.Load(); got != 4 {
 			t.Errorf("%d panics", got)
 		}
-		begin(t, p, nil, &roost.Tried{}, firstOpen(p, 1), roost.WhyPanic) // without a key, too
+		begin(t, p, nil, &core.Tried{}, firstOpen(p, 1), core.WhyPanic) // without a key, too
 		for i := range closed.Roster {
 			closed.Roster[i].Closed = true
 		}
-		refused(t, p, k, &roost.Tried{}, roost.RefusedEmpty)
+		refused(t, p, k, &core.Tried{}, core.RefusedEmpty)
 	}
 }
 
 // firstOpen is the first node of a random number's walk that is not closed.
-func firstOpen(p *roost.PoolView, rnd uint64) roost.NodeRef {
-	w := p.Table.Walk(roost.KeyHash(rnd))
+func firstOpen(p *core.PoolView, rnd uint64) core.NodeRef {
+	w := p.Table.Walk(core.KeyHash(rnd))
 	for {
 		if ref, _ := w.Next(); !p.Table.Roster[ref].Closed {
 			return ref
@@ -351,37 +351,37 @@ func firstOpen(p *roost.PoolView, rnd uint64) roost.NodeRef {
 func TestTriedNodesAreNotTriedAgain(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
-	var tried roost.Tried
+	var tried core.Tried
 	for i, ref := range o {
-		why := roost.WhyRetry
+		why := core.WhyRetry
 		if i == 0 {
-			why = roost.WhyHome
+			why = core.WhyHome
 		}
 		if a := begin(t, p, k, &tried, ref, why); int(a.Try) != i {
 			t.Errorf("try %d, want %d", a.Try, i)
 		}
 	}
-	refused(t, p, k, &tried, roost.RefusedTried)
-	refused(t, p, nil, &tried, roost.RefusedTried)
+	refused(t, p, k, &tried, core.RefusedTried)
+	refused(t, p, nil, &tried, core.RefusedTried)
 }
 
 func TestEmptyPoolRefuses(t *testing.T) {
-	for _, policy := range []roost.Policy{shared, {Homes: 1, Owner: roost.Available}} {
+	for _, policy := range []core.Policy{shared, {Homes: 1, Owner: core.Available}} {
 		p := pool(t, policy)
-		refused(t, p, key("k"), &roost.Tried{}, roost.RefusedEmpty)
-		refused(t, p, nil, &roost.Tried{}, roost.RefusedEmpty)
+		refused(t, p, key("k"), &core.Tried{}, core.RefusedEmpty)
+		refused(t, p, nil, &core.Tried{}, core.RefusedEmpty)
 	}
 }
 
 func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
-	for name, k := range map[string]*roost.Key{"keyed": key("k"), "balanced": nil} {
+	for name, k := range map[string]*core.Key{"keyed": key("k"), "balanced": nil} {
 		p := pool(t, shared, 1, 2, 3)
 		p.Settings.MaxInFlight = 2
 		p.Nodes[1].Weight, p.Weight = 1500, p.Weight-500 // ailing
-		var attempts []roost.Attempt
+		var attempts []core.Attempt
 		for range 2 + 3 + 6 {
-			a, refusal := pick.Begin(p, k, &roost.Tried{}, rand.Uint64(), now)
-			if refusal != roost.NotRefused {
+			a, refusal := pick.Begin(p, k, &core.Tried{}, rand.Uint64(), now)
+			if refusal != core.NotRefused {
 				t.Fatalf("%s: refused after %d: %v", name, len(attempts), refusal)
 			}
 			attempts = append(attempts, a)
@@ -391,12 +391,12 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 				t.Errorf("%s: node %d has %d in flight, want %d", name, i, got, want)
 			}
 		}
-		refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+		refused(t, p, k, &core.Tried{}, core.RefusedFull)
 		p.Live.Waiting.Add(1)
 		if !pick.Release(&attempts[0]) {
 			t.Errorf("%s: the end of an attempt woke nobody", name)
 		}
-		if a, _ := pick.Begin(p, k, &roost.Tried{}, 1, now); a.Node != attempts[0].Node {
+		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, now); a.Node != attempts[0].Node {
 			t.Errorf("%s: node %d, the one with room is %d", name, a.Node, attempts[0].Node)
 		}
 	}
@@ -407,9 +407,9 @@ func TestHardLimitHoldsInPanicToo(t *testing.T) {
 	p.Settings.MaxInFlight = 1
 	o := order(p, k)
 	kill(p, o...)
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyPanic)
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyPanic)
-	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyPanic)
+	refused(t, p, k, &core.Tried{}, core.RefusedFull)
 }
 
 func TestHardLimitHoldsForNodesOnHold(t *testing.T) {
@@ -419,15 +419,15 @@ func TestHardLimitHoldsForNodesOnHold(t *testing.T) {
 	for _, ref := range o {
 		p.Nodes[ref].Live.HoldUntil.Store(now + 1)
 	}
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyPanic)
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyPanic)
-	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhyPanic)
+	refused(t, p, k, &core.Tried{}, core.RefusedFull)
 }
 
 // All threads compete for the only slot of a node, as the loops do when a request ends while others
 // are queued. The thread that holds the slot also looks for an alternative, which must not free it.
 func TestHardLimitHoldsAcrossThreads(t *testing.T) {
-	for name, policy := range map[string]roost.Policy{"shared": shared, "owned": owned} {
+	for name, policy := range map[string]core.Policy{"shared": shared, "owned": owned} {
 		p := pool(t, policy, 1)
 		p.Settings.MaxInFlight = 1
 		var running, excess atomic.Int64
@@ -436,15 +436,15 @@ func TestHardLimitHoldsAcrossThreads(t *testing.T) {
 			wg.Go(func() {
 				k := key("k")
 				for range 50_000 {
-					var tried roost.Tried
+					var tried core.Tried
 					a, refusal := pick.Begin(p, k, &tried, 1, now)
-					if refusal != roost.NotRefused {
+					if refusal != core.NotRefused {
 						continue
 					}
 					if running.Add(1) > 1 {
 						excess.Add(1)
 					}
-					pick.HasAlternative(p, &a, k, false, roost.Replay{Replayable: true}, &tried, 1, now)
+					pick.HasAlternative(p, &a, k, false, core.Replay{Replayable: true}, &tried, 1, now)
 					running.Add(-1)
 					pick.Release(&a)
 				}
@@ -458,27 +458,27 @@ func TestHardLimitHoldsAcrossThreads(t *testing.T) {
 }
 
 // owned is a pool whose keys have an owner.
-var owned = roost.Policy{Homes: 1, Owner: roost.Available, WalkFloor: roost.DefaultWalkFloor}
+var owned = core.Policy{Homes: 1, Owner: core.Available, WalkFloor: core.DefaultWalkFloor}
 
 func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
 	p, k := pool(t, owned, equal(5)...), key("group")
 	o := order(p, k)
 	load(p, o[0], 100_000) // however loaded,
 	p.Nodes[o[0]].Live.HoldUntil.Store(now + 1e9)
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyHome)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
 	out(p, o[0]) // and whatever this balancer alone thinks of it
-	var tried roost.Tried
-	begin(t, p, k, &tried, o[0], roost.WhyHome)
-	refused(t, p, k, &tried, roost.RefusedOwner)
+	var tried core.Tried
+	begin(t, p, k, &tried, o[0], core.WhyHome)
+	refused(t, p, k, &tried, core.RefusedOwner)
 
 	p.Liveness.Dead[0] |= 1 << o[0] // until its death is agreed
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhySuccessor)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhySuccessor)
 	p.Settings.MaxInFlight = 1
-	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+	refused(t, p, k, &core.Tried{}, core.RefusedFull)
 	p.Settings.MaxInFlight = 0
 
 	kill(p, o[1:]...)
-	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyPanic)
+	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
 }
 
 func TestDrainingOwnerHandsOver(t *testing.T) {
@@ -488,36 +488,36 @@ func TestDrainingOwnerHandsOver(t *testing.T) {
 	closed.Roster = slices.Clone(p.Table.Roster)
 	closed.Roster[o[0]].Closed = true
 	p.Table = &closed
-	begin(t, p, k, &roost.Tried{}, o[1], roost.WhySuccessor)
+	begin(t, p, k, &core.Tried{}, o[1], core.WhySuccessor)
 }
 
 // with adds an exception for a key to a pool's table.
-func with(p *roost.PoolView, k *roost.Key, cause roost.Cause, homes ...roost.NodeRef) {
+func with(p *core.PoolView, k *core.Key, cause core.Cause, homes ...core.NodeRef) {
 	t := *place.Paged(p.Table)
 	t.Pages = slices.Clone(t.Pages)
 	hash := t.Hash.Sum(k.Bytes)
-	page := *t.Pages[t.SlotOf(hash)>>roost.PageBits]
-	page.SetExceptions([]roost.Exception{{Key: hash, Cause: cause, Homes: homes}})
-	t.Pages[t.SlotOf(hash)>>roost.PageBits] = &page
+	page := *t.Pages[t.SlotOf(hash)>>core.PageBits]
+	page.SetExceptions([]core.Exception{{Key: hash, Cause: cause, Homes: homes}})
+	t.Pages[t.SlotOf(hash)>>core.PageBits] = &page
 	p.Table = &t
 }
 
 func TestExceptionsOverrideTheSlot(t *testing.T) {
-	for cause, why := range map[roost.Cause]roost.Why{
-		roost.Pin:        roost.WhyPin,
-		roost.MovedGroup: roost.WhyMoved,
+	for cause, why := range map[core.Cause]core.Why{
+		core.Pin:        core.WhyPin,
+		core.MovedGroup: core.WhyMoved,
 	} {
 		p, k := pool(t, shared, equal(10)...), key("k")
 		o := order(p, k)
 		with(p, k, cause, o[7])
-		begin(t, p, k, &roost.Tried{}, o[7], why)
+		begin(t, p, k, &core.Tried{}, o[7], why)
 		kill(p, o[7])
-		begin(t, p, k, &roost.Tried{}, o[0], roost.WhySuccessor)
+		begin(t, p, k, &core.Tried{}, o[0], core.WhySuccessor)
 	}
 	p, k := pool(t, owned, equal(10)...), key("k")
 	o := order(p, k)
-	with(p, k, roost.MovedGroup, o[7])
-	begin(t, p, k, &roost.Tried{}, o[7], roost.WhyMoved)
+	with(p, k, core.MovedGroup, o[7])
+	begin(t, p, k, &core.Tried{}, o[7], core.WhyMoved)
 }
 
 func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
@@ -525,8 +525,8 @@ func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 3))
 	var got [3]float64
 	for range 60_000 { // idle
-		a, _ := pick.Begin(p, nil, &roost.Tried{}, rnd.Uint64(), now)
-		if a.Why != roost.WhyBalance {
+		a, _ := pick.Begin(p, nil, &core.Tried{}, rnd.Uint64(), now)
+		if a.Why != core.WhyBalance {
 			t.Fatalf("because of %v", a.Why)
 		}
 		got[a.Node]++
@@ -538,7 +538,7 @@ func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
 		}
 	}
 	for range 6000 { // and when nothing ends
-		pick.Begin(p, nil, &roost.Tried{}, rnd.Uint64(), now)
+		pick.Begin(p, nil, &core.Tried{}, rnd.Uint64(), now)
 	}
 	for i := range p.Nodes {
 		if n, want := p.Nodes[i].Live.InFlight.Load(), int64(1000*(i+1)); n < want-20 || n > want+20 {
@@ -548,17 +548,17 @@ func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
 }
 
 func TestRequestsWithoutAKeyPreferTheBetterOfTwo(t *testing.T) {
-	for name, worsen := range map[string]func(p *roost.PoolView){
-		"busy":    func(p *roost.PoolView) { load(p, 0, 1) },
-		"ailing":  func(p *roost.PoolView) { p.Nodes[0].Weight /= 2 },
-		"pressed": func(p *roost.PoolView) { p.Nodes[0].Live.Report(roost.Load{Has: true, Pressure: 20000}, now) },
-		"dead":    func(p *roost.PoolView) { kill(p, 0) },
-		"on hold": func(p *roost.PoolView) { p.Nodes[0].Live.HoldUntil.Store(now + 1) },
+	for name, worsen := range map[string]func(p *core.PoolView){
+		"busy":    func(p *core.PoolView) { load(p, 0, 1) },
+		"ailing":  func(p *core.PoolView) { p.Nodes[0].Weight /= 2 },
+		"pressed": func(p *core.PoolView) { p.Nodes[0].Live.Report(core.Load{Has: true, Pressure: 20000}, now) },
+		"dead":    func(p *core.PoolView) { kill(p, 0) },
+		"on hold": func(p *core.PoolView) { p.Nodes[0].Live.HoldUntil.Store(now + 1) },
 	} {
 		p := pool(t, shared, 1, 1)
 		worsen(p)
 		for rnd := range uint64(100) {
-			a, _ := pick.Begin(p, nil, &roost.Tried{}, rnd*0x9e3779b97f4a7c15, now)
+			a, _ := pick.Begin(p, nil, &core.Tried{}, rnd*0x9e3779b97f4a7c15, now)
 			if a.Node != 1 {
 				t.Fatalf("%s: the worse of two nodes", name)
 			}
@@ -569,7 +569,7 @@ func TestRequestsWithoutAKeyPreferTheBetterOfTwo(t *testing.T) {
 
 func TestSecondEndIsCountedAsABug(t *testing.T) {
 	p := pool(t, shared, 1)
-	a := begin(t, p, key("k"), &roost.Tried{}, 0, roost.WhyHome)
+	a := begin(t, p, key("k"), &core.Tried{}, 0, core.WhyHome)
 	pick.Release(&a)
 	pick.Release(&a)
 	if n := &p.Nodes[0]; n.Live.InFlight.Load() != 0 || p.Live.InFlight.Load() != 0 || n.Live.DoubleEnds.Load() != 1 {
@@ -581,33 +581,33 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 	const workers, calls, hard = 8, 3000, 3
 	p := pool(t, shared, 1, 1, 2)
 	p.Settings.MaxInFlight = hard
-	outcomes := []roost.Outcome{
-		{Stage: roost.StageDone, Status: 200, Nanos: 1000},
-		{Stage: roost.StageDone, Status: 500},
-		{Stage: roost.StageConnect, Fault: roost.FaultRefused},
-		{Stage: roost.StageHead, Fault: roost.FaultReset, Reused: true, Sent: true},
-		{Stage: roost.StageBody, Fault: roost.FaultClientGone, Status: 200, Answered: true},
+	outcomes := []core.Outcome{
+		{Stage: core.StageDone, Status: 200, Nanos: 1000},
+		{Stage: core.StageDone, Status: 500},
+		{Stage: core.StageConnect, Fault: core.FaultRefused},
+		{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true},
+		{Stage: core.StageBody, Fault: core.FaultClientGone, Status: 200, Answered: true},
 	}
 	var wg sync.WaitGroup
 	for w := range workers {
 		wg.Go(func() {
 			rnd := rand.New(rand.NewPCG(9, uint64(w)))
 			for i := range calls {
-				var k *roost.Key
+				var k *core.Key
 				if i%5 > 0 {
 					k = key(fmt.Sprint(rnd.IntN(50)))
 				}
-				var tried roost.Tried
-				for step := roost.StepRetry; step == roost.StepRetry; {
+				var tried core.Tried
+				for step := core.StepRetry; step == core.StepRetry; {
 					at := now + int64(i)*1e9
 					a, refusal := pick.Begin(p, k, &tried, rnd.Uint64(), at)
-					if refusal != roost.NotRefused {
+					if refusal != core.NotRefused {
 						break
 					}
-					if got := a.Live.InFlight.Load(); got > hard*int64(p.Nodes[a.Node].Weight)/roost.WeightOne {
+					if got := a.Live.InFlight.Load(); got > hard*int64(p.Nodes[a.Node].Weight)/core.WeightOne {
 						t.Errorf("%d in flight on a node", got)
 					}
-					step = pick.Finish(p, &a, &outcomes[rnd.IntN(len(outcomes))], roost.Replay{Idempotent: true, Replayable: true}, &tried, at)
+					step = pick.Finish(p, &a, &outcomes[rnd.IntN(len(outcomes))], core.Replay{Idempotent: true, Replayable: true}, &tried, at)
 				}
 			}
 		})

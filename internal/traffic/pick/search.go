@@ -3,15 +3,15 @@ package pick
 import (
 	"math/bits"
 
-	"roost"
-	"roost/internal/format/keyload"
+	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 // search holds the state for choosing the node of one attempt, including facts about the candidates
 // seen so far.
 type search struct {
-	pool  *roost.PoolView
-	tried *roost.Tried
+	pool  *core.PoolView
+	tried *core.Tried
 	now   int64
 
 	total  poolLoad
@@ -19,34 +19,34 @@ type search struct {
 	key    keyload.Load // zero if the key is not counted
 	limits limits       // computed on first use
 
-	ending *roost.Live // the node of an attempt that would end first and free its slot, or nil
+	ending *core.Live // the node of an attempt that would end first and free its slot, or nil
 
-	sawAvailable bool          // some candidate accepts new requests
-	sawFull      bool          // some such candidate is at its hard limit, and not on hold
-	sawFullHeld  bool          // some such candidate is at its hard limit, and on hold
-	onHold       roost.NodeRef // first such candidate that is on hold and below its hard limit
+	sawAvailable bool         // some candidate accepts new requests
+	sawFull      bool         // some such candidate is at its hard limit, and not on hold
+	sawFullHeld  bool         // some such candidate is at its hard limit, and on hold
+	onHold       core.NodeRef // first such candidate that is on hold and below its hard limit
 }
 
 // choice is either a node and the reason for choosing it, or a refusal.
 type choice struct {
-	node    roost.NodeRef
-	why     roost.Why
+	node    core.NodeRef
+	why     core.Why
 	spilled bool // overflowed past the homes because of load
-	refusal roost.Refusal
+	refusal core.Refusal
 }
 
-func (s *search) choose(k *roost.Key, rnd uint64) choice {
-	s.sawAvailable, s.sawFull, s.sawFullHeld, s.onHold = false, false, false, roost.NoNode
+func (s *search) choose(k *core.Key, rnd uint64) choice {
+	s.sawAvailable, s.sawFull, s.sawFullHeld, s.onHold = false, false, false, core.NoNode
 	if k == nil {
 		return s.chooseWithoutKey(rnd)
 	}
-	if s.pool.Table.Policy.Owner == roost.Shared {
+	if s.pool.Table.Policy.Owner == core.Shared {
 		return s.chooseHome(hashOf(s.pool, k), rnd)
 	}
 	return s.chooseOwner(hashOf(s.pool, k))
 }
 
-func hashOf(p *roost.PoolView, k *roost.Key) roost.KeyHash {
+func hashOf(p *core.PoolView, k *core.Key) core.KeyHash {
 	if k.Hash == 0 {
 		k.Hash = p.Table.Hash.Sum(k.Bytes)
 	}
@@ -55,13 +55,13 @@ func hashOf(p *roost.PoolView, k *roost.Key) roost.KeyHash {
 
 // wasTried reports whether a node has already been tried. The most recently tried node does not
 // count if there is now a different path to it.
-func (s *search) wasTried(ref roost.NodeRef) bool {
+func (s *search) wasTried(ref core.NodeRef) bool {
 	return s.tried.Has(ref) && (s.tried.Refs[s.tried.N-1] != ref || s.tried.Via == s.pool.Nodes[ref].Via)
 }
 
 // available reports whether a node can be chosen: it accepts requests, has not been tried, is not
 // on hold, and is below its hard limit.
-func (s *search) available(ref roost.NodeRef) bool {
+func (s *search) available(ref core.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
 	if !takesRequests(s.pool, ref) {
 		return false
@@ -79,7 +79,7 @@ func (s *search) available(ref roost.NodeRef) bool {
 		s.sawFull = true
 	case full:
 		s.sawFullHeld = true
-	case s.onHold == roost.NoNode:
+	case s.onHold == core.NoNode:
 		s.onHold = ref
 	}
 	return false
@@ -87,30 +87,30 @@ func (s *search) available(ref roost.NodeRef) bool {
 
 // chooseHome chooses one of a hot key's homes, or else a node by the pool's memory, or else the key's
 // first candidate that is below its limit, or else the least loaded candidate.
-func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
+func (s *search) chooseHome(k core.KeyHash, rnd uint64) choice {
 	p := s.pool
 	if s.bySlot {
 		o := orderOf(p.Table, k)
 		if homes := hotHomes(p, s.total, s.key); homes > 1 {
-			if ref := s.chooseHot(&o, homes, rnd); ref != roost.NoNode {
-				return choice{node: ref, why: roost.WhyHot}
+			if ref := s.chooseHot(&o, homes, rnd); ref != core.NoNode {
+				return choice{node: ref, why: core.WhyHot}
 			}
 		}
 		if p.Settings.Remember > 0 {
-			if c := s.chooseRemembered(&o, k); c.node != roost.NoNode {
+			if c := s.chooseRemembered(&o, k); c.node != core.NoNode {
 				return c
 			}
 		}
-		if ref := o.row[0]; ref != roost.NoNode && s.available(ref) && s.belowLimit(ref) {
-			return choice{node: ref, why: roost.WhyHome} // the usual case, without the cost of a walk
+		if ref := o.row[0]; ref != core.NoNode && s.available(ref) && s.belowLimit(ref) {
+			return choice{node: ref, why: core.WhyHome} // the usual case, without the cost of a walk
 		}
 	}
 	w := p.Table.Walk(k)
 	homeFull := false // a home is at a limit
-	leastBusy, leastLoad, leastHome := roost.NoNode, 0.0, false
+	leastBusy, leastLoad, leastHome := core.NoNode, 0.0, false
 	for i := 0; ; i++ {
 		ref, home := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if !s.available(ref) {
@@ -121,54 +121,54 @@ func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 			return choice{node: ref, why: why(&w, i, home, homeFull), spilled: homeFull && !home}
 		}
 		homeFull = homeFull || home
-		if load := load(p, ref, 0, s.now); leastBusy == roost.NoNode || load < leastLoad {
+		if load := load(p, ref, 0, s.now); leastBusy == core.NoNode || load < leastLoad {
 			leastBusy, leastLoad, leastHome = ref, load, home
 		}
 	}
-	if leastBusy != roost.NoNode {
-		return choice{node: leastBusy, why: roost.WhyLeast, spilled: !leastHome}
+	if leastBusy != core.NoNode {
+		return choice{node: leastBusy, why: core.WhyLeast, spilled: !leastHome}
 	}
 	return s.lastResort(k)
 }
 
 // why returns the reason for choosing the ith candidate of a walk.
-func why(w *roost.Walk, i int, home, homeFull bool) roost.Why {
+func why(w *core.Walk, i int, home, homeFull bool) core.Why {
 	switch {
 	case !home && homeFull:
-		return roost.WhySpill
+		return core.WhySpill
 	case !home:
-		return roost.WhySuccessor
-	case w.Cause == roost.Pin:
-		return roost.WhyPin
+		return core.WhySuccessor
+	case w.Cause == core.Pin:
+		return core.WhyPin
 	case w.Cause != 0:
-		return roost.WhyMoved
+		return core.WhyMoved
 	case i > 0:
-		return roost.WhyNextHome
+		return core.WhyNextHome
 	}
-	return roost.WhyHome
+	return core.WhyHome
 }
 
 // chooseWithoutKey chooses the less loaded of two random nodes for a request without a key (the
 // power of two choices: Mitzenmacher, 2001). The nodes are drawn as the homes of random slots,
 // which respects their weights and needs no separate list.
 func (s *search) chooseWithoutKey(rnd uint64) choice {
-	a := s.randomNode(rnd, roost.NoNode)
-	if a == roost.NoNode {
-		return s.lastResort(roost.KeyHash(rnd))
+	a := s.randomNode(rnd, core.NoNode)
+	if a == core.NoNode {
+		return s.lastResort(core.KeyHash(rnd))
 	}
 	b := s.randomNode(bits.RotateLeft64(rnd, 32), a)
-	if b != roost.NoNode && load(s.pool, b, 0, s.now) < load(s.pool, a, 0, s.now) {
+	if b != core.NoNode && load(s.pool, b, 0, s.now) < load(s.pool, a, 0, s.now) {
 		a = b
 	}
-	return choice{node: a, why: roost.WhyBalance}
+	return choice{node: a, why: core.WhyBalance}
 }
 
 // randomNode returns the first available candidate of a random slot, other than avoid.
-func (s *search) randomNode(rnd uint64, avoid roost.NodeRef) roost.NodeRef {
-	w := s.pool.Table.Walk(roost.KeyHash(rnd))
+func (s *search) randomNode(rnd uint64, avoid core.NodeRef) core.NodeRef {
+	w := s.pool.Table.Walk(core.KeyHash(rnd))
 	for {
 		ref, _ := w.Next()
-		if ref == roost.NoNode || ref != avoid && s.available(ref) {
+		if ref == core.NoNode || ref != avoid && s.available(ref) {
 			return ref
 		}
 	}
@@ -178,16 +178,16 @@ func (s *search) randomNode(rnd uint64, avoid roost.NodeRef) roost.NodeRef {
 // first successor. This balancer's local view of the node's health is ignored, because two owners
 // would be worse than none. After a failed attempt, the key waits until the balancers agree on a
 // successor or on an untried path to the owner.
-func (s *search) chooseOwner(k roost.KeyHash) choice {
+func (s *search) chooseOwner(k core.KeyHash) choice {
 	p := s.pool
 	if p.Minority {
-		return choice{refusal: roost.RefusedOwner}
+		return choice{refusal: core.RefusedOwner}
 	}
 	w := p.Table.Walk(k)
-	last, lastWhy := roost.NoNode, roost.WhyPanic // falls back to the first home if all nodes have failed
+	last, lastWhy := core.NoNode, core.WhyPanic // falls back to the first home if all nodes have failed
 	for i := 0; ; i++ {
 		ref, home := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			break
 		}
 		if n := &p.Table.Roster[ref]; n.Share == 0 || n.Closed {
@@ -197,34 +197,34 @@ func (s *search) chooseOwner(k roost.KeyHash) choice {
 			last, lastWhy = ref, why(&w, i, home, false)
 			break
 		}
-		if last == roost.NoNode {
+		if last == core.NoNode {
 			last = ref
 		}
 	}
-	if last == roost.NoNode || lastWhy == roost.WhyPanic && p.Settings.NoTry {
-		return choice{refusal: roost.RefusedEmpty}
+	if last == core.NoNode || lastWhy == core.WhyPanic && p.Settings.NoTry {
+		return choice{refusal: core.RefusedEmpty}
 	}
 	n := &p.Nodes[last]
 	tried := s.tried.Has(last) && s.tried.Via == n.Via
 	tried = tried || n.Barred // its keys wait for the next table
 	switch {
-	case lastWhy != roost.WhyPanic && p.Table.Policy.HoldFor > 0 && (tried || n.Via == nil && n.Live.HoldUntil.Load() > s.now):
-		return choice{refusal: roost.RefusedForNow}
+	case lastWhy != core.WhyPanic && p.Table.Policy.HoldFor > 0 && (tried || n.Via == nil && n.Live.HoldUntil.Load() > s.now):
+		return choice{refusal: core.RefusedForNow}
 	case tried:
-		return choice{refusal: roost.RefusedOwner}
+		return choice{refusal: core.RefusedOwner}
 	case s.full(n, p.Table.Roster[last].Share):
-		return choice{refusal: roost.RefusedFull}
+		return choice{refusal: core.RefusedFull}
 	}
 	return choice{node: last, why: lastWhy}
 }
 
 // firstRelayed returns the key's first candidate that is reachable only through a peer, or NoNode.
-func (s *search) firstRelayed(k roost.KeyHash) roost.NodeRef {
+func (s *search) firstRelayed(k core.KeyHash) core.NodeRef {
 	p := s.pool
 	w := p.Table.Walk(k)
 	for {
 		ref, _ := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			return ref
 		}
 		n, r := &p.Nodes[ref], &p.Table.Roster[ref]
@@ -238,41 +238,41 @@ func (s *search) firstRelayed(k roost.KeyHash) roost.NodeRef {
 // through a peer, and then a node on hold. If no node accepts requests at all, the health data may
 // be wrong about all of them (Envoy calls this panic mode). Unless the pool forbids it, the nodes
 // are then tried in the key's order, except for those that are draining or down.
-func (s *search) lastResort(k roost.KeyHash) choice {
+func (s *search) lastResort(k core.KeyHash) choice {
 	if s.sawFull {
-		return choice{refusal: roost.RefusedFull}
+		return choice{refusal: core.RefusedFull}
 	}
 	ref := s.firstRelayed(k)
 	switch {
-	case ref != roost.NoNode:
-		return choice{node: ref, why: roost.WhySuccessor}
-	case s.onHold != roost.NoNode:
-		return choice{node: s.onHold, why: roost.WhyPanic}
+	case ref != core.NoNode:
+		return choice{node: ref, why: core.WhySuccessor}
+	case s.onHold != core.NoNode:
+		return choice{node: s.onHold, why: core.WhyPanic}
 	case s.sawFullHeld:
-		return choice{refusal: roost.RefusedFull}
+		return choice{refusal: core.RefusedFull}
 	case s.sawAvailable:
-		return choice{refusal: roost.RefusedTried}
+		return choice{refusal: core.RefusedTried}
 	case s.pool.Settings.NoTry:
-		return choice{refusal: roost.RefusedEmpty}
+		return choice{refusal: core.RefusedEmpty}
 	}
-	p, end := s.pool, choice{refusal: roost.RefusedEmpty}
+	p, end := s.pool, choice{refusal: core.RefusedEmpty}
 	w := p.Table.Walk(k)
 	for {
 		ref, _ := w.Next()
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			return end
 		}
 		n := &p.Table.Roster[ref]
 		switch {
 		case n.Share == 0 || n.Closed || p.Nodes[ref].Barred:
 		case s.tried.Has(ref):
-			if end.refusal == roost.RefusedEmpty {
-				end.refusal = roost.RefusedTried
+			if end.refusal == core.RefusedEmpty {
+				end.refusal = core.RefusedTried
 			}
 		case s.full(&p.Nodes[ref], n.Share):
-			end.refusal = roost.RefusedFull
+			end.refusal = core.RefusedFull
 		default:
-			return choice{node: ref, why: roost.WhyPanic}
+			return choice{node: ref, why: core.WhyPanic}
 		}
 	}
 }

@@ -1,6 +1,6 @@
 package pick
 
-import "roost"
+import "roost/internal/core"
 
 // Urgency indicates how soon a long connection must leave its node.
 type Urgency uint8
@@ -14,9 +14,9 @@ const (
 
 // Stray returns the owner of key k, and how urgently a long connection on the node at must move
 // there.
-func Stray(p *roost.PoolView, k roost.KeyHash, at roost.NodeRef) (owner roost.NodeRef, u Urgency) {
+func Stray(p *core.PoolView, k core.KeyHash, at core.NodeRef) (owner core.NodeRef, u Urgency) {
 	owner = p.Table.Owner(p.Liveness, k)
-	if owner == at || owner == roost.NoNode {
+	if owner == at || owner == core.NoNode {
 		return at, AtHome
 	}
 	if p.Liveness.IsDead(at) {
@@ -30,12 +30,12 @@ func Stray(p *roost.PoolView, k roost.KeyHash, at roost.NodeRef) (owner roost.No
 
 // StrayWithoutKey returns the urgency for a node's long connections that have no key. They leave a
 // draining node if another node can accept them, unless the pool moves only idle keys.
-func StrayWithoutKey(p *roost.PoolView, at roost.NodeRef) Urgency {
+func StrayWithoutKey(p *core.PoolView, at core.NodeRef) Urgency {
 	if int(at) >= len(p.Nodes) || p.Settings.Moves.WhenIdle || !draining(p, at) {
 		return AtHome
 	}
 	for i := 0; i < len(p.Nodes) && !p.Pace.Paused; i++ {
-		ref := roost.NodeRef(i)
+		ref := core.NodeRef(i)
 		if p.Table.Roster[i].Share > 0 && !draining(p, ref) && !p.Liveness.IsDead(ref) && reachable(&p.Nodes[i]) {
 			return MovePaced
 		}
@@ -45,11 +45,11 @@ func StrayWithoutKey(p *roost.PoolView, at roost.NodeRef) Urgency {
 
 // draining reports whether a node is draining. It also checks the table, because a process replaced
 // by a binary upgrade receives no admin states.
-func draining(p *roost.PoolView, ref roost.NodeRef) bool {
+func draining(p *core.PoolView, ref core.NodeRef) bool {
 	listed := &p.Table.Roster[ref]
-	return p.Nodes[ref].Duty == roost.DutyDraining || listed.Closed && listed.Share > 0
+	return p.Nodes[ref].Duty == core.DutyDraining || listed.Closed && listed.Share > 0
 }
 
-func reachable(n *roost.NodeView) bool {
-	return n.Addr != "" && !n.Barred && (n.Verdict != roost.Dead || n.Via != nil)
+func reachable(n *core.NodeView) bool {
+	return n.Addr != "" && !n.Barred && (n.Verdict != core.Dead || n.Via != nil)
 }

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
@@ -18,10 +18,10 @@ type Peer struct {
 	To   netip.AddrPort // destination from the PROXY header; if invalid, the socket's own address applies
 	SNI  string
 	ALPN string // negotiated protocol, if TLS is terminated here
-	Cert *roost.CertNames
+	Cert *core.CertNames
 	TLVs string // TLVs of the PROXY header
 
-	Listener roost.ListenerID
+	Listener core.ListenerID
 	Port     uint16 // the client's port, from the same source as Addr
 	Version  uint16 // TLS version, as on the wire
 	TLS      bool
@@ -32,20 +32,20 @@ type Peer struct {
 // attempts holds the state that Exchange and TCPSession share: the client, the key, the pool, and
 // the attempts at the pool's nodes.
 type attempts struct {
-	Request roost.Request
-	Key     roost.Key
-	Pool    *roost.PoolView
-	Attempt roost.Attempt
-	Record  roost.Record
-	Lookup  *roost.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
-	Rates   *Rates        // set once by the engine
+	Request core.Request
+	Key     core.Key
+	Pool    *core.PoolView
+	Attempt core.Attempt
+	Record  core.Record
+	Lookup  *core.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
+	Rates   *Rates       // set once by the engine
 
-	listener *roost.ListenerView
+	listener *core.ListenerView
 	peer     *Peer
 	scratch  []byte
 	began    int64 // start time of the current attempt
-	tried    roost.Tried
-	fault    roost.Fault
+	tried    core.Tried
+	fault    core.Fault
 	keyed    bool
 	program  uint8  // see KeyRule.program
 	valueLen uint16 // see value
@@ -57,9 +57,9 @@ type attempts struct {
 }
 
 // begin initializes x, which must be zero. scratch is the previous use's buffer, or nil.
-func (x *attempts) begin(scratch []byte, s *roost.Snapshot, p *Peer, start int64) {
-	if cap(scratch) < roost.MaxKey {
-		scratch = make([]byte, 0, roost.MaxKey)
+func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start int64) {
+	if cap(scratch) < core.MaxKey {
+		scratch = make([]byte, 0, core.MaxKey)
 	}
 	x.scratch, x.listener, x.peer = scratch, s.Listener(p.Listener), p
 	x.Request.SNI, x.Request.Cert, x.Request.TLVs = p.SNI, p.Cert, p.TLVs
@@ -68,7 +68,7 @@ func (x *attempts) begin(scratch []byte, s *roost.Snapshot, p *Peer, start int64
 
 // useRoute checks that the client may use the matched route, which may be nil, and finds its pool.
 // On failure it returns the reply to send.
-func (x *attempts) useRoute(s *roost.Snapshot, rt *roost.Route) (reply LocalReply, ok bool) {
+func (x *attempts) useRoute(s *core.Snapshot, rt *core.Route) (reply LocalReply, ok bool) {
 	switch {
 	case x.listener.Retry != nil:
 		return LocalReply{503, "service_unavailable", "the service behind this address can't start now"}, false
@@ -101,7 +101,7 @@ func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
 			return reply, false
 		}
 	}
-	if !ok && rt.OnMissing == roost.MissingReject {
+	if !ok && rt.OnMissing == core.MissingReject {
 		return LocalReply{400, "key_missing", "the request lacks the key that its route requires"}, false
 	}
 	return LocalReply{}, true
@@ -122,7 +122,7 @@ func (x *attempts) useValue(value []byte, index int) {
 			key = append(value[len(value):], group...) // in scratch, after the value
 		}
 	}
-	x.Key, x.Record.Key, x.keyed = roost.Key{Bytes: key}, key, true
+	x.Key, x.Record.Key, x.keyed = core.Key{Bytes: key}, key, true
 }
 
 // value returns the key program's result before its look_up file was applied.
@@ -137,7 +137,7 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 		return LocalReply{503, "lookup_failed", "the group of this key can't be looked up now"}, false
 	}
 	if group != "" {
-		x.Key = roost.Key{Bytes: append(x.scratch[:0], group...)}
+		x.Key = core.Key{Bytes: append(x.scratch[:0], group...)}
 		x.Record.Key = x.Key.Bytes
 	}
 	if x.Record.Route.Rates != nil {
@@ -146,33 +146,33 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 	return LocalReply{}, true
 }
 
-func (x *attempts) choose(rnd uint64, now int64) roost.Refusal {
-	var k *roost.Key
+func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
+	var k *core.Key
 	if x.keyed {
 		k = &x.Key
 	}
 	a, refused := pick.Begin(x.Pool, k, &x.tried, rnd, now)
-	if refused != roost.NotRefused {
+	if refused != core.NotRefused {
 		return refused
 	}
 	a.Port = x.Record.Route.Port
 	if a.Port != "" {
 		a.Addr = x.Pool.Nodes[a.Node].AddrOf(a.Port)
 	}
-	x.Attempt, x.Sent, x.began, x.fault = a, false, now, roost.NoFault
+	x.Attempt, x.Sent, x.began, x.fault = a, false, now, core.NoFault
 	r := &x.Record
 	r.Node, r.Via, r.Why, r.Tries = a.ID, "", a.Why, x.tried.N
 	if a.Via != nil {
 		r.Via = a.Via.Member
 	}
-	r.Spilled = r.Spilled || a.Why == roost.WhySpill || a.Why == roost.WhyLeast
-	r.Panic = r.Panic || a.Why == roost.WhyPanic
-	return roost.NotRefused
+	r.Spilled = r.Spilled || a.Why == core.WhySpill || a.Why == core.WhyLeast
+	r.Panic = r.Panic || a.Why == core.WhyPanic
+	return core.NotRefused
 }
 
 // Refresh switches to a newer snapshot. It may be called before Choose. If s no longer has the
 // pool, the old pool view stays in use.
-func (x *attempts) Refresh(s *roost.Snapshot) {
+func (x *attempts) Refresh(s *core.Snapshot) {
 	for i := range s.Pools {
 		if p := &s.Pools[i]; p.ID == x.Pool.ID {
 			translateTried(&x.tried, x.Pool, p)
@@ -185,28 +185,28 @@ func (x *attempts) Refresh(s *roost.Snapshot) {
 
 // translateTried rewrites the node references in t from one pool view to another. Nodes are matched
 // by their Live pointers.
-func translateTried(t *roost.Tried, from, to *roost.PoolView) {
+func translateTried(t *core.Tried, from, to *core.PoolView) {
 	if from.Table == to.Table {
 		return
 	}
 	for i, ref := range t.Refs[:t.N] {
-		if ref == roost.NoNode {
+		if ref == core.NoNode {
 			continue
 		}
-		t.Refs[i] = roost.NodeRef(len(to.Nodes)) // out of range, for a node that is gone now or was already gone
+		t.Refs[i] = core.NodeRef(len(to.Nodes)) // out of range, for a node that is gone now or was already gone
 		if int(ref) >= len(from.Nodes) {
 			continue
 		}
 		live := from.Nodes[ref].Live
-		if at := slices.IndexFunc(to.Nodes, func(n roost.NodeView) bool { return n.Live == live }); at >= 0 {
-			t.Refs[i] = roost.NodeRef(at)
+		if at := slices.IndexFunc(to.Nodes, func(n core.NodeView) bool { return n.Live == live }); at >= 0 {
+			t.Refs[i] = core.NodeRef(at)
 		}
 	}
 }
 
 // OutOfResources returns the reply for when this balancer lacks the resources for an attempt.
 func (x *attempts) OutOfResources() LocalReply {
-	x.fault, x.Record.Fault = roost.FaultLocal, roost.FaultLocal
+	x.fault, x.Record.Fault = core.FaultLocal, core.FaultLocal
 	return faultReply(x.fault)
 }
 
@@ -251,40 +251,40 @@ func (x *attempts) AppendProxy(dst []byte, local netip.AddrPort) []byte {
 }
 
 // refusalReply returns the reply for when no node may be tried.
-func refusalReply(r roost.Refusal) LocalReply {
+func refusalReply(r core.Refusal) LocalReply {
 	switch r {
-	case roost.RefusedFull:
+	case core.RefusedFull:
 		return LocalReply{503, "pool_full", "every node is at its limit of requests"}
-	case roost.RefusedOwner, roost.RefusedForNow:
+	case core.RefusedOwner, core.RefusedForNow:
 		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is unreachable"}
 	}
 	return LocalReply{503, "pool_empty", "no node can take this request"}
 }
 
 // faultReply returns the reply for a failure of a node or of this balancer.
-func faultReply(f roost.Fault) LocalReply {
+func faultReply(f core.Fault) LocalReply {
 	switch f {
-	case roost.FaultRefused:
+	case core.FaultRefused:
 		return LocalReply{502, "node_refused", "the node refused the connection"}
-	case roost.FaultConnect:
+	case core.FaultConnect:
 		return LocalReply{502, "node_unreachable", "the node could not be reached"}
-	case roost.FaultResolve:
+	case core.FaultResolve:
 		return LocalReply{502, "node_unresolved", "the node's name did not resolve"}
-	case roost.FaultForbidden:
+	case core.FaultForbidden:
 		return LocalReply{502, "node_forbidden", "connections to the node's address are not allowed"}
-	case roost.FaultTLS:
+	case core.FaultTLS:
 		return LocalReply{502, "node_tls", "TLS handshake with the node failed"}
-	case roost.FaultRelay:
+	case core.FaultRelay:
 		return LocalReply{502, "relay_unreachable", "the node is unreachable, both directly and through another balancer"}
-	case roost.FaultReset:
+	case core.FaultReset:
 		return LocalReply{502, "node_reset", "the node closed or reset the connection before it responded"}
-	case roost.FaultTimeout:
+	case core.FaultTimeout:
 		return LocalReply{504, "node_timeout", "the node did not respond in time"}
-	case roost.FaultProtocol:
+	case core.FaultProtocol:
 		return LocalReply{502, "node_protocol", "the node's response is not valid HTTP"}
-	case roost.FaultTooLarge:
+	case core.FaultTooLarge:
 		return LocalReply{502, "node_head_too_large", "the node's response head is too large"}
-	case roost.FaultLocal:
+	case core.FaultLocal:
 		return LocalReply{503, "out_of_resources", "this balancer is out of resources"}
 	}
 	return LocalReply{}
@@ -292,8 +292,8 @@ func faultReply(f roost.Fault) LocalReply {
 
 // reportDialError passes Record.Cause on to health tracking if the attempt failed to connect or to
 // complete its TLS handshake. Without health checks, nothing else would report the cause.
-func (x *attempts) reportDialError(fault roost.Fault) {
-	if fault < roost.FaultRefused || fault > roost.FaultTLS || x.Attempt.Live == nil {
+func (x *attempts) reportDialError(fault core.Fault) {
+	if fault < core.FaultRefused || fault > core.FaultTLS || x.Attempt.Live == nil {
 		return
 	}
 	if last := x.Attempt.Live.DialError.Load(); last == nil || *last != x.Record.Cause {

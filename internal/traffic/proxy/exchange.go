@@ -3,7 +3,7 @@ package proxy
 import (
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -47,17 +47,17 @@ type Exchange struct {
 
 	Env *Env // set once by the engine
 
-	Trace      *roost.Trace // nil unless the exchange is sampled; see BeginTrace
-	spareTrace *roost.Trace // reused for later requests
+	Trace      *core.Trace // nil unless the exchange is sampled; see BeginTrace
+	spareTrace *core.Trace // reused for later requests
 
 	head     *h1.Head
 	text     string
 	report   report
-	pool     roost.PoolView // target of Pool once the response is being forwarded
-	headAt   int64          // arrival time of the response head; 0 until then
-	step     roost.Step     // result of the last attempt
-	reason   h1.Reason      // the parse error, for FaultClientFrames
-	status   uint16         // status of the node's response
+	pool     core.PoolView // target of Pool once the response is being forwarded
+	headAt   int64         // arrival time of the response head; 0 until then
+	step     core.Step     // result of the last attempt
+	reason   h1.Reason     // the parse error, for FaultClientFrames
+	status   uint16        // status of the node's response
 	interims uint8
 	flags    flags
 }
@@ -96,7 +96,7 @@ const MaxInterim = 16
 // Accept starts an exchange with a request head that was parsed from text. start is the arrival
 // time of the first byte; start and now are in Unix nanoseconds. If ok is true, the exchange has a
 // pool and a key. Otherwise reply is the response to send.
-func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
 	x.flags.grpc = isGRPC(h, text)
@@ -138,7 +138,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	if reply, ok := x.answerChallenge(); ok {
 		return reply, false
 	}
-	var rt *roost.Route
+	var rt *core.Route
 	mustRedirect := set.RedirectPort != 0 && !x.cameByHTTPS()
 	if mustRedirect {
 		rt = route.MatchBeforeRedirect(x.listener, r)
@@ -186,7 +186,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 
 // RejectHead starts and ends an exchange whose head is invalid. h holds the part that could be
 // parsed, or is nil.
-func (x *Exchange) RejectHead(s *roost.Snapshot, p *Peer, h *h1.Head, why h1.Reason, start int64) LocalReply {
+func (x *Exchange) RejectHead(s *core.Snapshot, p *Peer, h *h1.Head, why h1.Reason, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	x.flags.noBody = h != nil && h.Method == h1.HEAD
@@ -195,7 +195,7 @@ func (x *Exchange) RejectHead(s *roost.Snapshot, p *Peer, h *h1.Head, why h1.Rea
 
 // RejectTLS returns the reply for a client that sends TLS to a cleartext listener. The client
 // cannot parse the reply, but its raw bytes and the log show the problem.
-func (x *Exchange) RejectTLS(s *roost.Snapshot, p *Peer, start int64) LocalReply {
+func (x *Exchange) RejectTLS(s *core.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return LocalReply{400, "tls_on_clear_text", "the client sent TLS to a clear-text listener"}
@@ -204,7 +204,7 @@ func (x *Exchange) RejectTLS(s *roost.Snapshot, p *Peer, start int64) LocalReply
 // RejectClearText returns the reply for a client that sends cleartext to a TLS listener. first
 // holds the bytes received so far. The reply is also in cleartext, for users who type http://
 // instead of https://.
-func (x *Exchange) RejectClearText(s *roost.Snapshot, p *Peer, first string, start int64) LocalReply {
+func (x *Exchange) RejectClearText(s *core.Snapshot, p *Peer, first string, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	x.flags.noBody = strings.HasPrefix(first, "HEAD ")
@@ -212,14 +212,14 @@ func (x *Exchange) RejectClearText(s *roost.Snapshot, p *Peer, first string, sta
 }
 
 // RejectLate returns the reply for a request head that timed out.
-func (x *Exchange) RejectLate(s *roost.Snapshot, p *Peer, start int64) LocalReply {
+func (x *Exchange) RejectLate(s *core.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return LocalReply{408, "head_timeout", "timed out reading the request head"}
 }
 
 // RejectOverLimit returns the reply for a connection over the listener's limit.
-func (x *Exchange) RejectOverLimit(s *roost.Snapshot, p *Peer, start int64) LocalReply {
+func (x *Exchange) RejectOverLimit(s *core.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return overLimitReply()
@@ -229,7 +229,7 @@ func overLimitReply() LocalReply {
 	return LocalReply{503, "too_many_connections", "the listener is at its limit of connections"}
 }
 
-func (x *Exchange) reset(s *roost.Snapshot, p *Peer, start int64) {
+func (x *Exchange) reset(s *core.Snapshot, p *Peer, start int64) {
 	scratch, trace, env, rates := x.scratch, x.spareTrace, x.Env, x.Rates
 	*x = Exchange{Replayable: true} // drop all references to the previous exchange
 	x.spareTrace, x.Env, x.Rates = trace, env, rates
@@ -306,10 +306,10 @@ func (x *Exchange) mayUpgrade(token string) bool {
 }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
+func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
 	x.pool.Settings, x.Key.Size = x.Pool.Settings, max(x.head.Length, 0)
 	refused := x.choose(rnd, now)
-	if refused == roost.NotRefused {
+	if refused == core.NotRefused {
 		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false
 		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
 		if x.Trace != nil {
@@ -320,12 +320,12 @@ func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
 }
 
 // Settings returns the current attempt's copy of the pool settings. The engine may modify it.
-func (x *Exchange) Settings() *roost.PoolSettings { return &x.pool.Settings }
+func (x *Exchange) Settings() *core.PoolSettings { return &x.pool.Settings }
 
 // Refused returns the reply for when Choose starts no attempt. If an earlier attempt failed, the
 // reply describes that failure.
-func (x *Exchange) Refused(r roost.Refusal) LocalReply {
-	if x.fault != roost.NoFault {
+func (x *Exchange) Refused(r core.Refusal) LocalReply {
+	if x.fault != core.NoFault {
 		return x.Failed()
 	}
 	return refusalReply(r)
@@ -345,9 +345,9 @@ func (x *Exchange) HTTP2() bool {
 	switch set := &x.Pool.Settings; {
 	case set.SendProxy != 0:
 		return false // a PROXY header is for one client, but HTTP/2 connections are shared
-	case set.Protocol == roost.ProtocolH2C:
+	case set.Protocol == core.ProtocolH2C:
 		return !x.flags.upgrade // HTTP/2 has no Upgrade
-	case set.Protocol == roost.ProtocolHTTP1:
+	case set.Protocol == core.ProtocolHTTP1:
 		return false
 	}
 	return x.GRPC()

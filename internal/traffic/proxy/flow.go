@@ -3,7 +3,7 @@ package proxy
 import (
 	"errors"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/redirect"
 )
@@ -19,10 +19,10 @@ type Flow struct {
 	Chunked  bool            // the output uses chunked encoding
 	Stopping bool            // Next stops forwarding at the next message boundary
 
-	status   roost.GRPCStatus // from the grpc-status field of a gRPC response
-	trailers bool             // the last chunk was written; trailer fields may follow
-	metadata bool             // the trailers are gRPC metadata, whose names have no HTTP meaning
-	report   *report          // receives load reports from trailers; if nil, they are ordinary fields
+	status   core.GRPCStatus // from the grpc-status field of a gRPC response
+	trailers bool            // the last chunk was written; trailer fields may follow
+	metadata bool            // the trailers are gRPC metadata, whose names have no HTTP meaning
+	report   *report         // receives load reports from trailers; if nil, they are ordinary fields
 }
 
 // ErrTooLarge is returned by Next when the body exceeds the limit.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -16,12 +16,12 @@ import (
 
 func (x *Exchange) writesX() bool {
 	s := x.listener.Settings.Forwarded
-	return s == roost.ForwardX || s == roost.ForwardBoth
+	return s == core.ForwardX || s == core.ForwardBoth
 }
 
 func (x *Exchange) writesForwarded() bool {
 	s := x.listener.Settings.Forwarded
-	return s == roost.ForwardRFC || s == roost.ForwardBoth
+	return s == core.ForwardRFC || s == core.ForwardBoth
 }
 
 // untrusted returns the forwarding fields that are not copied: all of them if the peer is
@@ -61,7 +61,7 @@ func (x *Exchange) findClient() netip.Addr {
 		return peer
 	}
 	id := h1.XForwardedFor
-	if s := x.listener.Settings.Forwarded; s == roost.ForwardRFC || s == roost.ForwardBoth && x.head.Seen.Has(h1.Forwarded) {
+	if s := x.listener.Settings.Forwarded; s == core.ForwardRFC || s == core.ForwardBoth && x.head.Seen.Has(h1.Forwarded) {
 		id = h1.Forwarded
 	}
 	best := peer

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -17,7 +17,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, head []byte) {
 		w := newWorld(t)
 		w.set().Via = ""
-		w.set().Forwarded = roost.ForwardOff
+		w.set().Forwarded = core.ForwardOff
 		var p h1.Parser
 		if done, err := p.Parse(head, &w.req); !done || err != nil {
 			return
@@ -50,7 +50,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		pick := w.x.Attempt
 		w2 := newWorld(t)
-		w2.set().Via, w2.set().Forwarded = "", roost.ForwardOff
+		w2.set().Via, w2.set().Forwarded = "", core.ForwardOff
 		if _, ok := w2.x.Accept(w2.snap, &w2.peer, &again, out, noon, noon); !ok {
 			return // Max-Forwards has come to its end
 		}

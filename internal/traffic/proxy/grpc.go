@@ -4,21 +4,21 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
 const (
 	grpcStatusField = "grpc-status"
 
-	grpcUnknown     roost.GRPCStatus = 2 + 1
-	grpcUnavailable roost.GRPCStatus = 14 + 1
-	grpcLastCode                     = 16
+	grpcUnknown     core.GRPCStatus = 2 + 1
+	grpcUnavailable core.GRPCStatus = 14 + 1
+	grpcLastCode                    = 16
 )
 
 // parseGRPCStatus parses the value of a grpc-status field. As in gRPC clients, an invalid value
 // means UNKNOWN. An empty value yields no status.
-func parseGRPCStatus[T string | []byte](value T) roost.GRPCStatus {
+func parseGRPCStatus[T string | []byte](value T) core.GRPCStatus {
 	if len(value) == 0 {
 		return 0
 	}
@@ -30,7 +30,7 @@ func parseGRPCStatus[T string | []byte](value T) roost.GRPCStatus {
 			return grpcUnknown
 		}
 	}
-	return roost.GRPCStatus(code + 1)
+	return core.GRPCStatus(code + 1)
 }
 
 // GRPC reports whether the request is a gRPC call.

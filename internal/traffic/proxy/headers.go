@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -62,7 +62,7 @@ func (x *Exchange) editRequest(dst []byte, start int) []byte {
 
 // mayReplace reports whether one of the rules may replace a field of a forwarded head: one of h, or
 // one that this proxy adds. That is rare, and much cheaper to rule out here than in the text.
-func mayReplace(rules []roost.HeaderRule, h *h1.Head, text string) bool {
+func mayReplace(rules []core.HeaderRule, h *h1.Head, text string) bool {
 	if rules == nil {
 		return false
 	}
@@ -102,7 +102,7 @@ func isOwnField(name string) bool {
 // editResponse applies the response header rules to the field lines in dst[start:]. h is the node's
 // head, or nil for a local reply.
 func (x *Exchange) editResponse(dst []byte, start int, h *h1.Head, text string) []byte {
-	var ofRoute []roost.HeaderRule
+	var ofRoute []core.HeaderRule
 	if x.Record.Route != nil {
 		ofRoute = x.Record.Route.Headers.Response
 	}
@@ -116,7 +116,7 @@ func (x *Exchange) editResponse(dst []byte, start int, h *h1.Head, text string) 
 	return x.edit(dst, start, ofListener, ofRoute)
 }
 
-func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []roost.HeaderRule) []byte {
+func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []core.HeaderRule) []byte {
 	f := route.Facts{Request: &x.Request, ID: &x.Record.RequestID, Scheme: x.scheme(), Now: x.Record.Start / 1e9}
 	if ofListener != nil {
 		dst = route.EditFields(dst, start, ofListener, &f)
@@ -130,7 +130,7 @@ func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []roost.Heade
 // findKey extends attempts.findKey by on_missing_key: set_cookie.
 func (x *Exchange) findKey(now int64) (reply LocalReply, ok bool) {
 	reply, ok = x.attempts.findKey(now)
-	if ok && !x.keyed && x.Record.Route.OnMissing == roost.MissingSetCookie && !x.Switched {
+	if ok && !x.keyed && x.Record.Route.OnMissing == core.MissingSetCookie && !x.Switched {
 		random := x.randomBytes()
 		x.useValue(hex.AppendEncode(x.scratch[:0], random[:]), -1)
 		x.flags.setsCookie = true
@@ -150,7 +150,7 @@ func (x *Exchange) appendCookie(dst []byte, start int) []byte {
 	}
 	dst = append(dst, "\r\n"...)
 	// CDNs prefer these fields to Cache-Control (RFC 9213).
-	shared := [...]roost.HeaderRule{{Name: "cache-control"}, {Name: "cdn-cache-control"}, {Name: "cloudflare-cdn-cache-control"}, {Name: "surrogate-control"}}
+	shared := [...]core.HeaderRule{{Name: "cache-control"}, {Name: "cdn-cache-control"}, {Name: "cloudflare-cdn-cache-control"}, {Name: "surrogate-control"}}
 	dst = append(route.RemoveFields(dst[:end], start, shared[:]), dst[end:]...)
 
 	dst = append(append(append(dst, "Set-Cookie: "...), route.StickyCookie(x.Record.Route)...), '=')

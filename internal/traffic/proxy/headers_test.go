@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
 
-func (w *world) route() *roost.Route { return w.snap.Listeners[0].Routes[0] }
+func (w *world) route() *core.Route { return w.snap.Listeners[0].Routes[0] }
 
 // rules compiles alternating names and values.
-func (w *world) rules(pairs ...string) (all []roost.HeaderRule) {
+func (w *world) rules(pairs ...string) (all []core.HeaderRule) {
 	for i := 0; i < len(pairs); i += 2 {
 		rule, err := route.ParseHeaderRule(pairs[i])
 		value, valueErr := route.ParseValue(pairs[i+1], route.Scope{})
@@ -22,7 +22,7 @@ func (w *world) rules(pairs ...string) (all []roost.HeaderRule) {
 			w.t.Fatal(err, valueErr)
 		}
 		if pairs[i+1] != "" {
-			rule.Values = []roost.Template{value}
+			rule.Values = []core.Template{value}
 		}
 		all = append(all, rule)
 	}
@@ -51,8 +51,8 @@ func wantLines(t *testing.T, got string, want ...string) {
 
 func TestRouteHeadersApplyAfterThoseOfTheListener(t *testing.T) {
 	w := newWorld(t)
-	w.set().Headers = roost.HeaderRules{Request: w.rules("A", "listener", "B", "listener", "X-Forwarded-Proto", "https"), Response: w.rules("Server", "", "C", "listener")}
-	w.route().Headers = roost.HeaderRules{Request: w.rules("A", "route", "+B", "route"), Response: w.rules("C", "")}
+	w.set().Headers = core.HeaderRules{Request: w.rules("A", "listener", "B", "listener", "X-Forwarded-Proto", "https"), Response: w.rules("Server", "", "C", "listener")}
+	w.route().Headers = core.HeaderRules{Request: w.rules("A", "route", "+B", "route"), Response: w.rules("C", "")}
 	wantLines(t, w.request(lines("GET / HTTP/1.1", "Host: h", "Connection: A")),
 		"A: route\r\n", "!A: listener", "B: listener\r\n", "B: route\r\n", "X-Forwarded-Proto: https\r\n", "!X-Forwarded-Proto: http\r\n")
 	_, got := w.respond(lines("HTTP/1.1 200 OK", "Server: x", "C: node", "Content-Length: 0"))
@@ -62,7 +62,7 @@ func TestRouteHeadersApplyAfterThoseOfTheListener(t *testing.T) {
 
 func TestRulesReplaceTheProxysOwnFields(t *testing.T) {
 	w := newWorld(t)
-	w.set().Forwarded, w.set().DebugHeader, w.set().Trace, w.set().TraceSample = roost.ForwardBoth, true, true, 1
+	w.set().Forwarded, w.set().DebugHeader, w.set().Trace, w.set().TraceSample = core.ForwardBoth, true, true, 1
 	exchange := func() string {
 		text := lines("GET / HTTP/1.0")
 		parse(t, h1.Request, text, &w.req)
@@ -75,7 +75,7 @@ func TestRulesReplaceTheProxysOwnFields(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`\n([\w-]+): `).FindAllStringSubmatch(exchange(), -1) {
 		if name := m[1]; name != "Connection" {
-			w.set().Headers = roost.HeaderRules{Request: w.rules(name, "new"), Response: w.rules(name, "new")}
+			w.set().Headers = core.HeaderRules{Request: w.rules(name, "new"), Response: w.rules(name, "new")}
 			if got := exchange(); strings.Count(got, "\n"+name+": ") != 2 {
 				t.Errorf("%s is not replaced:\n%s", name, got)
 			}
@@ -113,11 +113,11 @@ func TestErrorPageIsEscapedAndOnlyForBrowsers(t *testing.T) {
 func TestRouteRepliesAreFramed(t *testing.T) {
 	w := newWorld(t)
 	w.snap.Pools = nil
-	w.route().Reply = &roost.Reply{Status: 503, Type: "text/plain", Body: "later"}
+	w.route().Reply = &core.Reply{Status: 503, Type: "text/plain", Body: "later"}
 	w.route().Headers.Response = w.rules("Content-Type", "text/x")
 	wantLines(t, w.reply(lines("GET / HTTP/1.1", "Host: h")), "!text/plain", "!Retry-After", "Content-Type: text/x\r\nContent-Length: 5\r\n\r\nlater")
 	wantLines(t, w.reply(lines("HEAD / HTTP/1.1", "Host: h")), "Content-Length: 5\r\n", "!later")
-	w.route().Reply = &roost.Reply{Status: 204}
+	w.route().Reply = &core.Reply{Status: 204}
 	wantLines(t, w.reply(lines("GET / HTTP/1.1", "Host: h")), "204 No Content", "!Content-Length")
 	if w.x.Record.Reason != "" {
 		t.Errorf("counted as the refusal %q", w.x.Record.Reason)
@@ -127,12 +127,12 @@ func TestRouteRepliesAreFramed(t *testing.T) {
 func TestCookieIsMadeOnceAndMakesTheResponsePrivate(t *testing.T) {
 	w := newWorld(t)
 	w.peer.TLS, w.snap.Listeners[0].Want = true, []string{"cookie"}
-	w.route().Keys, w.route().OnMissing = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCookie, Name: "lb"}}}}, roost.MissingSetCookie
+	w.route().Keys, w.route().OnMissing = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "lb"}}}}, core.MissingSetCookie
 	w.route().Headers.Response = w.rules("+Cache-Control", "public, s-maxage=9")
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	key := string(w.x.Key.Bytes)
-	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
-	w.x.tried = roost.Tried{} // there is only one node
+	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
+	w.x.tried = core.Tried{} // there is only one node
 	w.x.Choose(2, noon)
 	answer := lines("HTTP/1.1 200 OK", `Cache-Control: Public, max-age=60, private="a, b"`, "CDN-Cache-Control: max-age=60", "Set-Cookie: app=1", "Content-Length: 0")
 	_, got := w.respond(answer)
@@ -153,7 +153,7 @@ func TestTunnelKeepsTheFieldsForTheLog(t *testing.T) {
 	id := string(w.x.Record.RequestID.AppendTo(nil))
 	w.respond(lines("HTTP/1.1 101 Switching", "Connection: upgrade", "Upgrade: websocket"))
 	var tunnel Tunnel
-	var r roost.Record
+	var r core.Record
 	w.x.StartTunnel(&tunnel)
 	if tunnel.Finish(&r, 0, 0, noon); r.Target != "/ws" || r.UserAgent != "app/1" || r.Referer != "" || r.RequestID.Given != id {
 		t.Errorf("%+v", r)
@@ -169,7 +169,7 @@ func changingWorld(t testing.TB) *world {
 		t.Fatal(err)
 	}
 	w.set().RequestIDs = true
-	w.set().Headers = roost.HeaderRules{Request: w.rules("X-Real-IP", "{client_ip}", "X-Request-ID", "{request_id}"),
+	w.set().Headers = core.HeaderRules{Request: w.rules("X-Real-IP", "{client_ip}", "X-Request-ID", "{request_id}"),
 		Response: w.rules("Strict-Transport-Security", "max-age=31536000")}
 	parse(t, h1.Request, aRequest, &w.req)
 	parse(t, h1.Response, anAnswer, &w.res)
@@ -179,10 +179,10 @@ func changingWorld(t testing.TB) *world {
 func TestChangingARequestAllocatesNothing(t *testing.T) {
 	w, buf := changingWorld(t), make([]byte, 0, 8192)
 	w.set().Logged, w.set().Restricted = true, true
-	w.route().Keys, w.route().OnMissing = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCookie, Name: "lb"}}}}, roost.MissingSetCookie
-	closed := &roost.Route{Reply: &roost.Reply{Status: 403}}
+	w.route().Keys, w.route().OnMissing = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "lb"}}}}, core.MissingSetCookie
+	closed := &core.Route{Reply: &core.Reply{Status: 403}}
 	route.AddPattern(&closed.Match, "/(admin|metrics)/*")
-	w.snap.Listeners[0].Routes = []*roost.Route{closed, w.route()}
+	w.snap.Listeners[0].Routes = []*core.Route{closed, w.route()}
 	if n := testing.AllocsPerRun(200, func() { w.keepAlive(aRequest, anAnswer, buf) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

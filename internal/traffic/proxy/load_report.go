@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -28,14 +28,14 @@ const loadFields h1.FieldSet = 1<<h1.EndpointLoadMetrics | 1<<h1.LoadMetricsBin 
 
 // report is the load that a node reported in one response.
 type report struct {
-	load roost.Load
+	load core.Load
 	wait time.Duration
 }
 
 // add merges one field into the report. Invalid values are ignored, and the higher of two loads
 // wins.
 func (r *report) add(id h1.FieldID, value string) {
-	var load roost.Load
+	var load core.Load
 	switch id {
 	case h1.FXLBWait:
 		d, ok := parseWait(value)
@@ -47,7 +47,7 @@ func (r *report) add(id h1.FieldID, value string) {
 	default:
 		load = parseORCA(id, value)
 	}
-	r.load = roost.Load{Has: r.load.Has || load.Has, Pressure: max(r.load.Pressure, load.Pressure)}
+	r.load = core.Load{Has: r.load.Has || load.Has, Pressure: max(r.load.Pressure, load.Pressure)}
 }
 
 // parseWait parses a duration in Go's format, such as "1.5s" or "730ms".
@@ -63,7 +63,7 @@ func parseWait(value string) (d time.Duration, ok bool) {
 // cpu_utilization=0.3, mem_utilization=0.8", the same without "TEXT" or with colons, "JSON {...}",
 // or the protobuf message in base64, either after "BIN " or in a field of its own. Application
 // utilization, if reported, replaces CPU utilization.
-func parseORCA(id h1.FieldID, value string) roost.Load {
+func parseORCA(id h1.FieldID, value string) core.Load {
 	var u utilization
 	text, isText := strings.CutPrefix(value, "TEXT ")
 	json, isJSON := strings.CutPrefix(value, "JSON ")
@@ -72,7 +72,7 @@ func parseORCA(id h1.FieldID, value string) roost.Load {
 	case isBin || id == h1.LoadMetricsBin:
 		first, _ := cutList(bin)
 		if !u.readMessage(base64Reader{text: strings.TrimRight(first, "=")}) {
-			return roost.Load{}
+			return core.Load{}
 		}
 	case isJSON || id == h1.LoadMetricsJSON:
 		u.readJSON(trim(json))
@@ -82,7 +82,7 @@ func parseORCA(id h1.FieldID, value string) roost.Load {
 		u.readText(value)
 	}
 	if !u.found {
-		return roost.Load{}
+		return core.Load{}
 	}
 	if u.app > 0 {
 		u.cpu = u.app
@@ -256,6 +256,6 @@ func (r *base64Reader) varint() (v uint64) {
 }
 
 // pressure converts a relative position in a range to a load. part is clamped to [0, 1].
-func pressure(part float64) roost.Load {
-	return roost.Load{Has: true, Pressure: uint16(min(max(part, 0), 1) * maxPressure * 65535)}
+func pressure(part float64) core.Load {
+	return core.Load{Has: true, Pressure: uint16(min(max(part, 0), 1) * maxPressure * 65535)}
 }

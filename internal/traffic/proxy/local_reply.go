@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -21,9 +21,9 @@ type LocalReply struct {
 // Failed returns the reply to a request whose last attempt failed.
 func (x *Exchange) Failed() LocalReply {
 	switch {
-	case x.fault == roost.FaultClientSlow:
+	case x.fault == core.FaultClientSlow:
 		return lateBodyReply(x.flags.slow)
-	case x.fault == roost.FaultClientFrames:
+	case x.fault == core.FaultClientFrames:
 		return badBodyReply(x.reason)
 	case x.flags.declined:
 		return x.declinedReply()

@@ -1,7 +1,7 @@
 package proxy
 
 import (
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -19,13 +19,13 @@ type Peek struct {
 }
 
 // maxHeld limits the buffered bytes of a message, including its framing and any pings.
-const maxHeld = 2 * roost.MaxMessage
+const maxHeld = 2 * core.MaxMessage
 
 // SearchCost counts the bytes that were searched for one client's key. Each search restarts at the
 // first byte, so without a limit a long message sent in tiny pieces would take seconds.
 type SearchCost int32
 
-// maxSearchCost allows 4 KiB sent byte by byte, or roost.MaxMessage sent in pieces of 256 bytes.
+// maxSearchCost allows 4 KiB sent byte by byte, or core.MaxMessage sent in pieces of 256 bytes.
 const maxSearchCost = 8 << 20
 
 // Add counts an unsuccessful search of n bytes. If the total exceeds the limit, it returns the
@@ -47,7 +47,7 @@ func (x *Exchange) needsMessage(now int64) bool {
 
 // StartPeek resets p for this exchange.
 func (x *Exchange) StartPeek(p *Peek) {
-	*p = Peek{frames: frameReader{mqtt: x.Record.Route.Reads(roost.FromMQTT)}}
+	*p = Peek{frames: frameReader{mqtt: x.Record.Route.Reads(core.FromMQTT)}}
 }
 
 func (p *Peek) fail(reply LocalReply) { p.failed, p.reply = true, reply }

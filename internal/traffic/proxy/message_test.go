@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -40,7 +40,7 @@ func TestKeySearchCostIsBounded(t *testing.T) {
 	for _, c := range []struct {
 		size, piece int
 		want        bool
-	}{{4096, 1, true}, {roost.MaxMessage, 256, true}, {5000, 1, false}} {
+	}{{4096, 1, true}, {core.MaxMessage, 256, true}, {5000, 1, false}} {
 		cost, ok := SearchCost(0), true
 		for n := 0; n < c.size && ok; n += c.piece {
 			_, ok = cost.Add(n)
@@ -53,7 +53,7 @@ func TestKeySearchCostIsBounded(t *testing.T) {
 
 func TestKeyFromFirstMessageAllocatesNothing(t *testing.T) {
 	w := newWorld(t)
-	w.snap.Listeners[0].Routes[0].Keys[0].Ops[0] = roost.KeyOp{From: roost.FromJSON, Name: "a"}
+	w.snap.Listeners[0].Routes[0].Keys[0].Ops[0] = core.KeyOp{From: core.FromJSON, Name: "a"}
 	head := lines("GET / HTTP/1.1", "Host: h", "Connection: upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13",
 		"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==", "Sec-WebSocket-Protocol: bearer, token", "Sec-WebSocket-Protocol: wamp.2.json")
 	parse(t, h1.Request, head, &w.req)

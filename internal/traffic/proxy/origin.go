@@ -3,7 +3,7 @@ package proxy
 import (
 	"net/netip"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -16,7 +16,7 @@ type Origin struct {
 
 // FindOrigin returns the Origin that an Exchange would find for a parsed request head. It is for
 // explaining requests, and is not used on the data path.
-func FindOrigin(lv *roost.ListenerView, p *Peer, h *h1.Head, text string) Origin {
+func FindOrigin(lv *core.ListenerView, p *Peer, h *h1.Head, text string) Origin {
 	x := &Exchange{head: h, text: text, Env: &Env{Random: func() uint64 { return 0 }}}
 	x.listener, x.peer = lv, p
 	client := x.findClient()

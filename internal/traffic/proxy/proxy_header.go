@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 )
 
@@ -24,7 +24,7 @@ const MaxProxyHeader = proxyproto.MaxHeader
 // It stores the header's contents in p and returns its size as n. Only the listener's trusted
 // networks may send a header; other peers are rejected before they send anything. final reports
 // that no more bytes will arrive.
-func (p *Peer) ReadProxyHeader(set *roost.ListenerSettings, text string, final bool) (n int, o PeekResult, r LocalReply) {
+func (p *Peer) ReadProxyHeader(set *core.ListenerSettings, text string, final bool) (n int, o PeekResult, r LocalReply) {
 	if !set.ProxyProtocol {
 		return 0, Ready, LocalReply{}
 	}
@@ -54,7 +54,7 @@ func (p *Peer) ReadProxyHeader(set *roost.ListenerSettings, text string, final b
 	return h.Size, Ready, LocalReply{}
 }
 
-func trusts(set *roost.ListenerSettings, a netip.Addr) bool {
+func trusts(set *core.ListenerSettings, a netip.Addr) bool {
 	for _, p := range set.Trust {
 		if p.Contains(a) {
 			return true

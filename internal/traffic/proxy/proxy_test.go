@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
 // world is a snapshot with one route and one node, and what a test sends through it.
 type world struct {
 	t    testing.TB
-	snap *roost.Snapshot
+	snap *core.Snapshot
 	peer Peer
 	x    Exchange
 	req  h1.Head
@@ -25,26 +25,26 @@ type world struct {
 }
 
 func newWorld(t testing.TB) *world {
-	table := &roost.Table{Pool: "p", Hash: roost.Hash{Algo: roost.SipHash13}, Policy: roost.Policy{Homes: 1, WalkFloor: 100},
-		SlotBits: roost.MinSlotBits, Stride: []uint32{1}, Roster: []roost.RosterNode{{ID: "n1", Share: roost.WeightOne}}}
-	page := &roost.Page{}
+	table := &core.Table{Pool: "p", Hash: core.Hash{Algo: core.SipHash13}, Policy: core.Policy{Homes: 1, WalkFloor: 100},
+		SlotBits: core.MinSlotBits, Stride: []uint32{1}, Roster: []core.RosterNode{{ID: "n1", Share: core.WeightOne}}}
+	page := &core.Page{}
 	for s := range page.Rows {
-		page.Rows[s] = roost.Row{0, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode}
+		page.Rows[s] = core.Row{0, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
 	}
-	for range table.Slots() / roost.PageSlots {
+	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
-	pool := roost.PoolView{ID: "p", Table: table, Live: &roost.PoolLive{}, Weight: roost.WeightOne, Takers: 1,
-		Settings: roost.PoolSettings{MaxTries: 3, ReplayBody: 1 << 16},
-		Nodes:    []roost.NodeView{{ID: "n1", Addr: "10.0.0.1:80", Weight: roost.WeightOne, Verdict: roost.Well, Live: &roost.Live{}}}}
-	rt := &roost.Route{Name: "r", PoolID: "p", Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromPath}}}}}
-	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &roost.Snapshot{
-		Listeners: []roost.ListenerView{{Name: "main", Routes: []*roost.Route{rt}, Want: []string{"x-tenant"},
-			Settings: roost.ListenerSettings{Via: "roost", Upgrades: []string{"websocket"}}}},
-		Pools: []roost.PoolView{pool}}}
+	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{}, Weight: core.WeightOne, Takers: 1,
+		Settings: core.PoolSettings{MaxTries: 3, ReplayBody: 1 << 16},
+		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}}}
+	rt := &core.Route{Name: "r", PoolID: "p", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}}}}
+	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &core.Snapshot{
+		Listeners: []core.ListenerView{{Name: "main", Routes: []*core.Route{rt}, Want: []string{"x-tenant"},
+			Settings: core.ListenerSettings{Via: "roost", Upgrades: []string{"websocket"}}}},
+		Pools: []core.PoolView{pool}}}
 }
 
-func (w *world) set() *roost.ListenerSettings { return &w.snap.Listeners[0].Settings }
+func (w *world) set() *core.ListenerSettings { return &w.snap.Listeners[0].Settings }
 
 const noon = int64(1_700_000_000_000_000_000)
 
@@ -66,7 +66,7 @@ func (w *world) request(text string) string {
 	if r, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 		w.t.Fatalf("%q: refused with %+v", text, r)
 	}
-	if r := w.x.Choose(1, noon); r != roost.NotRefused {
+	if r := w.x.Choose(1, noon); r != core.NotRefused {
 		w.t.Fatalf("%q: %v", text, r)
 	}
 	return string(w.x.AppendRequest(nil))
@@ -90,18 +90,18 @@ func TestForwardingFieldsByStyleAndTrust(t *testing.T) {
 	f := "Forwarded: for=192.0.2.7;host=\"h:8080\";proto=http\r\n"
 	for _, c := range []struct {
 		name    string
-		style   roost.Forwarding
+		style   core.Forwarding
 		trusted bool
 		want    string
 	}{
-		{"X, untrusted", roost.ForwardX, false, x},
-		{"Forwarded, untrusted", roost.ForwardRFC, false, f},
-		{"both, untrusted", roost.ForwardBoth, false, x + f},
-		{"off, untrusted", roost.ForwardOff, false, ""},
-		{"X, trusted", roost.ForwardX, true, "X-Forwarded-Proto: https\r\nX-Real-IP: 203.0.113.9\r\n" + inbound[4] + "\r\n" +
+		{"X, untrusted", core.ForwardX, false, x},
+		{"Forwarded, untrusted", core.ForwardRFC, false, f},
+		{"both, untrusted", core.ForwardBoth, false, x + f},
+		{"off, untrusted", core.ForwardOff, false, ""},
+		{"X, trusted", core.ForwardX, true, "X-Forwarded-Proto: https\r\nX-Real-IP: 203.0.113.9\r\n" + inbound[4] + "\r\n" +
 			"X-Forwarded-For: 203.0.113.9, 10.1.1.1, 10.1.1.2, 192.0.2.7\r\nX-Forwarded-Host: h:8080\r\n"},
-		{"Forwarded, trusted", roost.ForwardRFC, true, strings.Join(inbound[:4], "\r\n") + "\r\n" + inbound[4] + ", " + f[len("Forwarded: "):]},
-		{"off, trusted", roost.ForwardOff, true, strings.Join(inbound, "\r\n") + "\r\n"},
+		{"Forwarded, trusted", core.ForwardRFC, true, strings.Join(inbound[:4], "\r\n") + "\r\n" + inbound[4] + ", " + f[len("Forwarded: "):]},
+		{"off, trusted", core.ForwardOff, true, strings.Join(inbound, "\r\n") + "\r\n"},
 	} {
 		w := newWorld(t)
 		w.set().Via, w.set().Forwarded = "", c.style
@@ -118,29 +118,29 @@ func TestForwardingFieldsByStyleAndTrust(t *testing.T) {
 func TestTheClientIsTheLastAddressThatIsNotTrusted(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		style roost.Forwarding
+		style core.Forwarding
 		peer  string
 		field string
 		want  string
 	}{
-		{"untrusted peer", roost.ForwardX, "203.0.113.1", "X-Forwarded-For: 1.1.1.1", "203.0.113.1"},
-		{"one hop", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1", "1.1.1.1"},
-		{"a spoofed element before", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 6.6.6.6, 1.1.1.1", "1.1.1.1"},
-		{"several trusted hops", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1, 10.0.0.3, 10.0.0.2", "1.1.1.1"},
-		{"over several fields", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1\r\nX-Forwarded-For: 10.0.0.2", "1.1.1.1"},
-		{"all trusted", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 10.0.0.9, 10.0.0.2", "10.0.0.9"},
-		{"nonsense ends the walk", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1, unknown, 10.0.0.2", "10.0.0.2"},
-		{"with a port", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1:99", "1.1.1.1"},
-		{"IPv6 with a port", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: [2001:db8::1]:99", "2001:db8::1"},
-		{"bare IPv6", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: 2001:db8::1", "2001:db8::1"},
-		{"a zone", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: fe80::1%eth0", "10.0.0.1"},
-		{"IPv4 in IPv6", roost.ForwardX, "10.0.0.1", "X-Forwarded-For: ::ffff:1.1.1.1", "1.1.1.1"},
-		{"no field", roost.ForwardX, "10.0.0.1", "X: y", "10.0.0.1"},
-		{"Forwarded", roost.ForwardRFC, "10.0.0.1", `Forwarded: proto=http;for="[2001:db8::1]:99"`, "2001:db8::1"},
-		{"Forwarded, obfuscated", roost.ForwardRFC, "10.0.0.1", "Forwarded: for=1.1.1.1, for=_hidden", "10.0.0.1"},
-		{"Forwarded is not asked", roost.ForwardX, "10.0.0.1", "Forwarded: for=1.1.1.1", "10.0.0.1"},
-		{"both: Forwarded first", roost.ForwardBoth, "10.0.0.1", "Forwarded: for=1.1.1.1\r\nX-Forwarded-For: 2.2.2.2", "1.1.1.1"},
-		{"both: else X", roost.ForwardBoth, "10.0.0.1", "X-Forwarded-For: 2.2.2.2", "2.2.2.2"},
+		{"untrusted peer", core.ForwardX, "203.0.113.1", "X-Forwarded-For: 1.1.1.1", "203.0.113.1"},
+		{"one hop", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1", "1.1.1.1"},
+		{"a spoofed element before", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 6.6.6.6, 1.1.1.1", "1.1.1.1"},
+		{"several trusted hops", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1, 10.0.0.3, 10.0.0.2", "1.1.1.1"},
+		{"over several fields", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1\r\nX-Forwarded-For: 10.0.0.2", "1.1.1.1"},
+		{"all trusted", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 10.0.0.9, 10.0.0.2", "10.0.0.9"},
+		{"nonsense ends the walk", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1, unknown, 10.0.0.2", "10.0.0.2"},
+		{"with a port", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 1.1.1.1:99", "1.1.1.1"},
+		{"IPv6 with a port", core.ForwardX, "10.0.0.1", "X-Forwarded-For: [2001:db8::1]:99", "2001:db8::1"},
+		{"bare IPv6", core.ForwardX, "10.0.0.1", "X-Forwarded-For: 2001:db8::1", "2001:db8::1"},
+		{"a zone", core.ForwardX, "10.0.0.1", "X-Forwarded-For: fe80::1%eth0", "10.0.0.1"},
+		{"IPv4 in IPv6", core.ForwardX, "10.0.0.1", "X-Forwarded-For: ::ffff:1.1.1.1", "1.1.1.1"},
+		{"no field", core.ForwardX, "10.0.0.1", "X: y", "10.0.0.1"},
+		{"Forwarded", core.ForwardRFC, "10.0.0.1", `Forwarded: proto=http;for="[2001:db8::1]:99"`, "2001:db8::1"},
+		{"Forwarded, obfuscated", core.ForwardRFC, "10.0.0.1", "Forwarded: for=1.1.1.1, for=_hidden", "10.0.0.1"},
+		{"Forwarded is not asked", core.ForwardX, "10.0.0.1", "Forwarded: for=1.1.1.1", "10.0.0.1"},
+		{"both: Forwarded first", core.ForwardBoth, "10.0.0.1", "Forwarded: for=1.1.1.1\r\nX-Forwarded-For: 2.2.2.2", "1.1.1.1"},
+		{"both: else X", core.ForwardBoth, "10.0.0.1", "X-Forwarded-For: 2.2.2.2", "2.2.2.2"},
 	} {
 		w := newWorld(t)
 		w.peer.Addr = netip.MustParseAddr(c.peer)
@@ -176,7 +176,7 @@ func TestProxyOnlyFieldsAreStrippedFromResponses(t *testing.T) {
 	if turn != Forward || got != want {
 		t.Errorf("%v, got %q, want %q", turn, got, want)
 	}
-	w.x.End(roost.StageDone, roost.NoFault, nil, noon)
+	w.x.End(core.StageDone, core.NoFault, nil, noon)
 	if load := w.snap.Pools[0].Nodes[0].Live.Load.Load(); load == 0 {
 		t.Error("the report was lost")
 	}
@@ -226,12 +226,12 @@ func TestEveryReplyIsWellFormed(t *testing.T) {
 	w := newWorld(t)
 	var replies []LocalReply
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
-	for f := roost.NoFault; f <= roost.FaultLocal; f++ {
+	for f := core.NoFault; f <= core.FaultLocal; f++ {
 		w.x.fault = f
 		replies = append(replies, w.x.Failed())
 	}
-	w.x.fault = roost.NoFault
-	for _, r := range []roost.Refusal{roost.RefusedEmpty, roost.RefusedFull, roost.RefusedOwner} {
+	w.x.fault = core.NoFault
+	for _, r := range []core.Refusal{core.RefusedEmpty, core.RefusedFull, core.RefusedOwner} {
 		replies = append(replies, w.x.Refused(r))
 	}
 	for r := h1.ErrEmptyLines; r <= h1.ErrTruncated; r++ {
@@ -346,7 +346,7 @@ func TestLoadReportInTrailerIsRead(t *testing.T) {
 		w.request(lines("GET / "+version, "Host: h"))
 		w.respond(lines("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"))
 		out, _, err := w.x.ResBody.Next(nil, []byte("1\r\na\r\n0\r\nendpoint-load-metrics-bin: "+message(1, 0.9)+"\r\ngrpc-status: 0\r\n\r\n"))
-		w.x.End(roost.StageDone, roost.NoFault, nil, noon)
+		w.x.End(core.StageDone, core.NoFault, nil, noon)
 		if load := w.snap.Pools[0].Nodes[0].Live.Load.Load(); err != nil || load == 0 || strings.Contains(string(out), "load") {
 			t.Errorf("%s: load %d, the client gets %q, %v", version, load, out, err)
 		}
@@ -358,7 +358,7 @@ func (w *world) keepAlive(text, answer string, dst []byte) []byte {
 	if _, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 		w.t.Fatal("refused")
 	}
-	if w.x.Choose(1, noon) != roost.NotRefused {
+	if w.x.Choose(1, noon) != core.NotRefused {
 		w.t.Fatal("no node")
 	}
 	dst = w.x.AppendRequest(dst[:0])
@@ -367,7 +367,7 @@ func (w *world) keepAlive(text, answer string, dst []byte) []byte {
 	}
 	dst = w.x.AppendResponse(dst[:0], &w.res, answer, noon)
 	dst, _, _ = w.x.ResBody.Next(dst, hello)
-	if w.x.End(roost.StageDone, roost.NoFault, nil, noon) != roost.StepDone {
+	if w.x.End(core.StageDone, core.NoFault, nil, noon) != core.StepDone {
 		w.t.Fatal("not done")
 	}
 	w.x.Finish(noon)

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
@@ -18,7 +18,7 @@ type Rates struct {
 const (
 	codeTooManyRequests = "too_many_requests"
 
-	grpcResourceExhausted roost.GRPCStatus = 8 + 1
+	grpcResourceExhausted core.GRPCStatus = 8 + 1
 )
 
 // limitClient applies the route's limits by client. The route must have limits.

@@ -7,20 +7,20 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/rate"
 )
 
-func perMinute(n int, byKey bool) roost.Rate {
-	return roost.Rate{Count: n, Per: time.Minute, Burst: n, ByKey: byKey}
+func perMinute(n int, byKey bool) core.Rate {
+	return core.Rate{Count: n, Per: time.Minute, Burst: n, ByKey: byKey}
 }
 
 // limit gives the world's route rate limits, and the query parameter org as its key.
-func (w *world) limit(rates ...roost.Rate) *roost.Route {
+func (w *world) limit(rates ...core.Rate) *core.Route {
 	rt := w.snap.Listeners[0].Routes[0]
-	rt.Rates, rt.Keys = rates, []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromQuery, Name: "org"}}}}
-	rate.Compile([]*roost.Route{rt})
+	rt.Rates, rt.Keys = rates, []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromQuery, Name: "org"}}}}
+	rate.Compile([]*core.Route{rt})
 	w.x.Rates = &Rates{Limiter: rate.New([2]uint64{1, 0x9e3779b97f4a7c15}), Now: new(int64)}
 	w.x.Rates.Limiter.Enable()
 	return rt
@@ -53,8 +53,8 @@ func TestRequestRefusedByKeyKeepsItsClientsTokens(t *testing.T) {
 }
 
 func TestRequestWithoutAKeyCountsByClient(t *testing.T) {
-	for missing, want := range map[roost.OnMissing]string{roost.MissingBalance: "[0 429 0]", roost.MissingClientIP: "[0 429 0]",
-		roost.MissingSetCookie: "[0 429 0]", roost.MissingReject: "[400 429 400]"} {
+	for missing, want := range map[core.OnMissing]string{core.MissingBalance: "[0 429 0]", core.MissingClientIP: "[0 429 0]",
+		core.MissingSetCookie: "[0 429 0]", core.MissingReject: "[400 429 400]"} {
 		w := newWorld(t)
 		w.limit(perMinute(1, true)).OnMissing = missing
 		if got := w.statuses("2001:db8::1 /", "2001:db8::2 /", "2001:db8:1::1 /"); got != want {
@@ -66,7 +66,7 @@ func TestRequestWithoutAKeyCountsByClient(t *testing.T) {
 func TestRateComesAfterAllowAndBeforeRespond(t *testing.T) {
 	w := newWorld(t)
 	rt := w.limit(perMinute(1, false))
-	rt.Allow, rt.Reply = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, &roost.Reply{Status: 204}
+	rt.Allow, rt.Reply = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, &core.Reply{Status: 204}
 	if got, want := w.statuses("192.0.2.1 /", "192.0.2.1 /", "10.0.0.1 /", "10.0.0.1 /"), "[403 403 204 429]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -74,7 +74,7 @@ func TestRateComesAfterAllowAndBeforeRespond(t *testing.T) {
 
 func TestLookedUpKeysCountByGroup(t *testing.T) {
 	w := newWorld(t)
-	w.limit(perMinute(1, true)).Keys[0].Lookup = &roost.Lookup{URL: "http://groups.test/{key}"}
+	w.limit(perMinute(1, true)).Keys[0].Lookup = &core.Lookup{URL: "http://groups.test/{key}"}
 	for _, c := range []struct {
 		device, group string
 		want          uint16
@@ -90,7 +90,7 @@ func TestLookedUpKeysCountByGroup(t *testing.T) {
 
 func TestKeyInMessageIsCountedOnce(t *testing.T) {
 	w := newWorld(t)
-	w.limit(perMinute(2, true)).Keys[0].Ops[0] = roost.KeyOp{From: roost.FromJSON, Name: "org"}
+	w.limit(perMinute(2, true)).Keys[0].Ops[0] = core.KeyOp{From: core.FromJSON, Name: "org"}
 	for i, want := range []PeekResult{Ready, Ready, Reject} {
 		w.accept(lines("POST / HTTP/1.1", "Host: h", "Content-Length: 11"))
 		var p BodyPeek
@@ -104,7 +104,7 @@ func TestKeyInMessageIsCountedOnce(t *testing.T) {
 
 func TestConnectionIsCountedOnceWhileItsKeyArrives(t *testing.T) {
 	w := newWorld(t)
-	w.limit(perMinute(2, false)).Keys[0].Ops[0] = roost.KeyOp{From: roost.FromBytes, End: 4}
+	w.limit(perMinute(2, false)).Keys[0].Ops[0] = core.KeyOp{From: core.FromBytes, End: 4}
 	x := TCPSession{attempts{Rates: w.x.Rates}}
 	for i, want := range []string{"", "", "too_many_requests"} {
 		for _, first := range []string{"", "ab", "abcd"} {
@@ -125,7 +125,7 @@ func TestResponsesOverTheLimit(t *testing.T) {
 	} {
 		w := newWorld(t)
 		w.set().ErrorPage = "<p>{status} {code}"
-		w.limit(perMinute(1, false)).Headers.Response = []roost.HeaderRule{{Name: "X-Site", Values: []roost.Template{{Ops: []roost.KeyOp{{Name: "shop"}}}}}}
+		w.limit(perMinute(1, false)).Headers.Response = []core.HeaderRule{{Name: "X-Site", Values: []core.Template{{Ops: []core.KeyOp{{Name: "shop"}}}}}}
 		text := lines("POST / HTTP/1.1", "Host: h", fields)
 		w.accept(text)
 		got := string(w.x.AppendReply(nil, w.accept(text), noon))

@@ -5,21 +5,21 @@ import (
 	"reflect"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // KeyRule identifies the key program that produced the key of a long connection, possibly under an
 // earlier configuration.
 type KeyRule struct {
-	route    *roost.Route
-	listener roost.ListenerID
+	route    *core.Route
+	listener core.ListenerID
 	program  uint8 // 1 + the index in route.Keys; 0 if the key cannot be looked up again
 }
 
 // Current returns the program in s whose look_up file applies to the rule's values. If that program
 // has no file, each value is its own key. Current returns nil if the rule is gone or now uses a URL
 // lookup; connections then keep their keys.
-func (k KeyRule) Current(s *roost.Snapshot) *roost.KeyProgram {
+func (k KeyRule) Current(s *core.Snapshot) *core.KeyProgram {
 	if k.program == 0 {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (k KeyRule) Current(s *roost.Snapshot) *roost.KeyProgram {
 
 // currentRoute returns was if it is still in s, otherwise the route that replaced it, or nil. It
 // does not compare names, because they may be derived from a route's position.
-func currentRoute(s *roost.Snapshot, listener roost.ListenerID, was *roost.Route) *roost.Route {
+func currentRoute(s *core.Snapshot, listener core.ListenerID, was *core.Route) *core.Route {
 	routes := s.Listener(listener).Routes
 	if slices.Contains(routes, was) {
 		return was
@@ -66,7 +66,7 @@ func (x *Exchange) KeySource() (KeyRule, string) {
 // SetKey replaces the key of an exchange whose response is being forwarded.
 func (x *Exchange) SetKey(key string) {
 	x.Record.Key = []byte(key)
-	x.Key = roost.Key{Bytes: x.Record.Key}
+	x.Key = core.Key{Bytes: x.Record.Key}
 }
 
 // KeySource returns the rule that produced the key, and the value that the rule looked up.

@@ -4,13 +4,13 @@ import (
 	"net/netip"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
 	w := newWorld(t)
 	w.peer.Port = 4711
-	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &roost.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
+	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &core.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
 	w.request(lines("GET /m1 HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))
 	w.respond(lines("HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: websocket"))
 	var tunnel Tunnel
@@ -24,7 +24,7 @@ func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
 			t.Errorf("after SetKey(%q): key %q, value %q", key, tunnel.Key(), value)
 		}
 	}
-	var r roost.Record
+	var r core.Record
 	tunnel.Finish(&r, 0, 0, noon)
 	if string(r.Key) != "b" || r.Host != "h" || r.Method != "GET" || r.Target != "/m1" || r.ClientPort != 4711 {
 		t.Errorf("%+v", r)
@@ -32,12 +32,12 @@ func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
 }
 
 func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
-	file, other, url := &roost.Lookup{File: "a.csv"}, &roost.Lookup{File: "b.csv"}, &roost.Lookup{URL: "http://registry.test/"}
-	route := func(host, key string, lookup *roost.Lookup) *roost.Route {
-		return &roost.Route{Match: roost.Match{Host: host}, Keys: []roost.KeyProgram{{Text: key, Lookup: lookup}}}
+	file, other, url := &core.Lookup{File: "a.csv"}, &core.Lookup{File: "b.csv"}, &core.Lookup{URL: "http://registry.test/"}
+	route := func(host, key string, lookup *core.Lookup) *core.Route {
+		return &core.Route{Match: core.Match{Host: host}, Keys: []core.KeyProgram{{Text: key, Lookup: lookup}}}
 	}
 	for name, c := range map[string]struct {
-		was, is *roost.Route
+		was, is *core.Route
 		found   bool
 	}{
 		"same file":          {route("h", "path", file), route("h", "path", file), true},
@@ -48,7 +48,7 @@ func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
 		"replaced by a URL":  {route("h", "path", file), route("h", "path", url), false},
 		"key and file other": {route("h", "path", file), route("h", "host", other), false},
 	} {
-		s := &roost.Snapshot{Listeners: []roost.ListenerView{{Routes: []*roost.Route{c.is}}}}
+		s := &core.Snapshot{Listeners: []core.ListenerView{{Routes: []*core.Route{c.is}}}}
 		if got := (KeyRule{route: c.was, program: 1}).Current(s); (got == &c.is.Keys[0]) != c.found || (got != nil) != c.found {
 			t.Errorf("%s: got %+v", name, got)
 		}
@@ -57,7 +57,7 @@ func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
 
 func TestLookupInAFileAllocatesNothing(t *testing.T) {
 	w := newWorld(t)
-	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &roost.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
+	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &core.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
 	text := lines("GET /m1 HTTP/1.1", "Host: h")
 	w.request(text)
 	if n := testing.AllocsPerRun(100, func() { w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon) }); n > 0 || string(w.x.Key.Bytes) != "acme" {

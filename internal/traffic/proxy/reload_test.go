@@ -5,29 +5,29 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
 // next is a later snapshot: another pool comes first, and the pool's table is another, with another hash key and the nodes in
 // another order behind a new one.
-func (w *world) next() *roost.Snapshot {
+func (w *world) next() *core.Snapshot {
 	old := &w.snap.Pools[0]
 	table := *old.Table
 	table.Hash.Key[0] = 1
-	table.Roster = append([]roost.RosterNode{{ID: "new", Share: roost.WeightOne}}, table.Roster...)
-	page := &roost.Page{}
+	table.Roster = append([]core.RosterNode{{ID: "new", Share: core.WeightOne}}, table.Roster...)
+	page := &core.Page{}
 	for s := range page.Rows {
-		page.Rows[s] = roost.Row{1, 0, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode}
+		page.Rows[s] = core.Row{1, 0, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
 	}
 	table.Pages = nil
-	for range table.Slots() / roost.PageSlots {
+	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
 	pool := *old
-	pool.Table, pool.Takers, pool.Weight = &table, 2, 2*roost.WeightOne
-	pool.Nodes = append([]roost.NodeView{{ID: "new", Addr: "10.0.0.9:80", Weight: roost.WeightOne, Verdict: roost.Well, Live: &roost.Live{}}}, old.Nodes...)
-	return &roost.Snapshot{Listeners: w.snap.Listeners, Pools: []roost.PoolView{{ID: "other"}, pool}}
+	pool.Table, pool.Takers, pool.Weight = &table, 2, 2*core.WeightOne
+	pool.Nodes = append([]core.NodeView{{ID: "new", Addr: "10.0.0.9:80", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}}, old.Nodes...)
+	return &core.Snapshot{Listeners: w.snap.Listeners, Pools: []core.PoolView{{ID: "other"}, pool}}
 }
 
 func TestARefreshedExchangeHashesItsKeyAgain(t *testing.T) {
@@ -37,10 +37,10 @@ func TestARefreshedExchangeHashesItsKeyAgain(t *testing.T) {
 	if before == 0 {
 		t.Fatal("the key was not hashed")
 	}
-	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
+	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
 	next := w.next()
 	w.x.Refresh(next)
-	if r := w.x.Choose(1, noon); r != roost.NotRefused {
+	if r := w.x.Choose(1, noon); r != core.NotRefused {
 		t.Fatal(r)
 	}
 	if want := next.Pools[1].Table.Hash.Sum([]byte("/a")); w.x.Key.Hash != want || want == before {
@@ -51,9 +51,9 @@ func TestARefreshedExchangeHashesItsKeyAgain(t *testing.T) {
 func TestTriedNodeIsTranslatedToNewRoster(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
-	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
+	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
 	w.x.Refresh(w.next()) // where the same node is the first home, by another number
-	if r := w.x.Choose(1, noon); r != roost.NotRefused || w.x.Attempt.ID != "new" {
+	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "new" {
 		t.Errorf("%v, %+v: want the other node", r, w.x.Attempt)
 	}
 }
@@ -61,14 +61,14 @@ func TestTriedNodeIsTranslatedToNewRoster(t *testing.T) {
 func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
-	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
+	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
 	for range 2 { // and in the one after that
 		next := w.next()
 		p := &next.Pools[1]
-		p.Nodes[1] = roost.NodeView{ID: "n2", Addr: "10.0.0.2:80", Weight: roost.WeightOne, Verdict: roost.Well, Live: &roost.Live{}}
+		p.Nodes[1] = core.NodeView{ID: "n2", Addr: "10.0.0.2:80", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}
 		w.x.Refresh(next)
 	}
-	if r := w.x.Choose(1, noon); r != roost.NotRefused || w.x.Attempt.ID != "n2" {
+	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n2" {
 		t.Errorf("%v, %+v", r, w.x.Attempt)
 	}
 	if w.x.tried.Forgave() {
@@ -80,11 +80,11 @@ func TestStaleConnectionIsStillRetriedAfterRefresh(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	w.x.Reused, w.x.Sent = true, true
-	if step := w.x.End(roost.StageHead, roost.FaultReset, nil, noon); step != roost.StepRetry {
+	if step := w.x.End(core.StageHead, core.FaultReset, nil, noon); step != core.StepRetry {
 		t.Fatal(step)
 	}
 	w.x.Refresh(w.next())
-	if r := w.x.Choose(1, noon); r != roost.NotRefused || w.x.Attempt.ID != "n1" || !w.x.Attempt.Fresh {
+	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n1" || !w.x.Attempt.Fresh {
 		t.Errorf("%v, %+v: want the same node, dialled", r, w.x.Attempt)
 	}
 }
@@ -96,8 +96,8 @@ func TestExchangeKeepsUsingRemovedPool(t *testing.T) {
 	if r, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 		t.Fatal(r)
 	}
-	w.x.Refresh(&roost.Snapshot{Pools: []roost.PoolView{{ID: "other"}}})
-	if r := w.x.Choose(1, noon); r != roost.NotRefused || w.x.Attempt.ID != "n1" {
+	w.x.Refresh(&core.Snapshot{Pools: []core.PoolView{{ID: "other"}}})
+	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n1" {
 		t.Errorf("%v, %+v", r, w.x.Attempt)
 	}
 }
@@ -110,7 +110,7 @@ func TestRemovedListenerRepliesAndCloses(t *testing.T) {
 		t.Error("the connection goes on")
 	}
 	w.x.Abandon()
-	for name, listeners := range map[string][]roost.ListenerView{"zero": {{}}, "absent": nil} {
+	for name, listeners := range map[string][]core.ListenerView{"zero": {{}}, "absent": nil} {
 		w.snap.Listeners = listeners
 		text := lines("GET / HTTP/1.1", "Host: h")
 		parse(t, h1.Request, text, &w.req)
@@ -142,7 +142,7 @@ func TestNodeWaitIsRecordedAndNotForwarded(t *testing.T) {
 		if strings.Contains(strings.ToLower(got), "fxlb") {
 			t.Errorf("%s: the client gets %q", name, got)
 		}
-		w.x.End(roost.StageDone, roost.NoFault, nil, noon)
+		w.x.End(core.StageDone, core.NoFault, nil, noon)
 		if r := w.x.Finish(noon); time.Duration(r.Wait) != c.want {
 			t.Errorf("%s: %v, want %v", name, time.Duration(r.Wait), c.want)
 		}
@@ -151,17 +151,17 @@ func TestNodeWaitIsRecordedAndNotForwarded(t *testing.T) {
 
 func TestNodeWaitIsResetBetweenAttempts(t *testing.T) {
 	w := newWorld(t)
-	w.snap.Pools[0].Settings.RetryOn503 = roost.RetryAll
+	w.snap.Pools[0].Settings.RetryOn503 = core.RetryAll
 	next := w.next()
-	next.Pools[1].Settings.RetryOn503 = roost.RetryAll
-	w.snap = &roost.Snapshot{Listeners: w.snap.Listeners, Pools: next.Pools[1:]}
+	next.Pools[1].Settings.RetryOn503 = core.RetryAll
+	w.snap = &core.Snapshot{Listeners: w.snap.Listeners, Pools: next.Pools[1:]}
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	if turn, _ := w.respond(lines("HTTP/1.1 503 Busy", "Retry-After: 1", "Xxx-Fxlb-Wait: 9s", "Content-Length: 0")); turn != Retry {
 		t.Fatal(turn)
 	}
 	w.x.Choose(1, noon)
 	w.respond(lines("HTTP/1.1 200 OK", "Content-Length: 0"))
-	w.x.End(roost.StageDone, roost.NoFault, nil, noon)
+	w.x.End(core.StageDone, core.NoFault, nil, noon)
 	if got := w.x.Finish(noon).Wait; got != 0 {
 		t.Errorf("%v", time.Duration(got))
 	}
@@ -170,17 +170,17 @@ func TestNodeWaitIsResetBetweenAttempts(t *testing.T) {
 func TestNodeStreamResetCountsAsResponse(t *testing.T) {
 	for name, c := range map[string]struct {
 		status         uint16
-		step           roost.Step
+		step           core.Step
 		broken, errors uint64
 	}{
-		"the connection broke":      {0, roost.StepRetry, 1, 0},
-		"the request was malformed": {400, roost.StepFail, 0, 0},
-		"the answer failed":         {502, roost.StepRetry, 0, 1},
+		"the connection broke":      {0, core.StepRetry, 1, 0},
+		"the request was malformed": {400, core.StepFail, 0, 0},
+		"the answer failed":         {502, core.StepRetry, 0, 1},
 	} {
 		w := newWorld(t)
 		w.request(lines("GET / HTTP/1.1", "Host: h"))
 		w.x.Sent, w.x.ResetStatus = true, c.status
-		step := w.x.End(roost.StageHead, roost.FaultReset, nil, noon)
+		step := w.x.End(core.StageHead, core.FaultReset, nil, noon)
 		l := w.snap.Pools[0].Nodes[0].Live
 		if step != c.step || l.Requests.Load() != 1 || l.Broken.Load() != c.broken || l.Errors.Load() != c.errors {
 			t.Errorf("%s: %v; %d requests, %d broken, %d errors", name, step, l.Requests.Load(), l.Broken.Load(), l.Errors.Load())
@@ -198,7 +198,7 @@ func TestStreamingResponseRetainsNoTable(t *testing.T) {
 	if w.x.Pool.Table != nil || w.x.Pool.Nodes != nil || w.x.Pool.ID != "p" || w.x.Pool.Live == nil {
 		t.Errorf("%+v", w.x.Pool)
 	}
-	if step := w.x.End(roost.StageBody, roost.FaultReset, nil, noon); step != roost.StepFail {
+	if step := w.x.End(core.StageBody, core.FaultReset, nil, noon); step != core.StepFail {
 		t.Error(step)
 	}
 }

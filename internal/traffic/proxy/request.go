@@ -3,7 +3,7 @@ package proxy
 import (
 	"strconv"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -69,13 +69,13 @@ func (x *Exchange) appendTarget(dst []byte) []byte {
 	return append(dst, origin...)
 }
 
-func (x *Exchange) appendTemplate(dst []byte, t *roost.Template) (_ []byte, ok bool) {
+func (x *Exchange) appendTemplate(dst []byte, t *core.Template) (_ []byte, ok bool) {
 	return route.AppendTarget(dst, t, &x.Record.Route.Match, &x.Request, x.scheme())
 }
 
 // hasSafeTarget reports whether t yields a target for this request. It must be called before the
 // key is extracted, because it uses the key's buffer.
-func (x *Exchange) hasSafeTarget(t *roost.Template) (ok bool) {
+func (x *Exchange) hasSafeTarget(t *core.Template) (ok bool) {
 	x.scratch, ok = x.appendTemplate(x.scratch[:0], t)
 	x.scratch = x.scratch[:0]
 	return ok
@@ -184,6 +184,6 @@ func (x *Exchange) appendUpgrade(dst []byte) []byte {
 }
 
 // replay returns the facts that decide whether the request may be sent again.
-func (x *Exchange) replay() roost.Replay {
-	return roost.Replay{Idempotent: x.Idempotent(), Replayable: x.Replayable, EarlyData: x.flags.earlyData}
+func (x *Exchange) replay() core.Replay {
+	return core.Replay{Idempotent: x.Idempotent(), Replayable: x.Replayable, EarlyData: x.flags.earlyData}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
 )
@@ -54,7 +54,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 			x.status = 0   // do not count this as a response
 			return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
 		}
-		x.end(roost.StageDone, roost.NoFault, now)
+		x.end(core.StageDone, core.NoFault, now)
 		x.Record.Upgraded = true
 		x.Close = true
 		x.dropSnapshot()
@@ -73,7 +73,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 // retryBusy ends the attempt if the node is busy and the pool retries busy responses. It reports
 // whether another attempt follows.
 func (x *Exchange) retryBusy(now int64) bool {
-	return x.flags.busy && x.Pool.Settings.RetryOn503 != roost.RetryNone && x.end(roost.StageHead, roost.NoFault, now) == roost.StepRetry
+	return x.flags.busy && x.Pool.Settings.RetryOn503 != core.RetryNone && x.end(core.StageHead, core.NoFault, now) == core.StepRetry
 }
 
 // dropSnapshot releases the reference to the pool's table once no further attempt is possible. A
@@ -242,38 +242,38 @@ func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
 // StepFail, Failed returns the reply, provided that nothing was sent to the client. cause is logged
 // for operators and may be nil. If HandleResponse has already ended the attempt, End only records
 // the fault.
-func (x *Exchange) End(stage roost.Stage, fault roost.Fault, cause error, now int64) roost.Step {
+func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int64) core.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
 		if !x.Excused {
 			x.reportDialError(fault)
 		}
 		x.flags.slow = cause == ErrTooSlow
-		if r, ok := cause.(h1.Reason); ok && fault == roost.FaultClientFrames {
+		if r, ok := cause.(h1.Reason); ok && fault == core.FaultClientFrames {
 			x.reason = r
 		}
 	}
 	x.fault, x.Record.Fault = fault, fault
 	if x.Attempt.Ended {
-		if fault != roost.NoFault {
-			return roost.StepFail
+		if fault != core.NoFault {
+			return core.StepFail
 		}
 		return x.step
 	}
 	return x.end(stage, fault, now)
 }
 
-func (x *Exchange) end(stage roost.Stage, fault roost.Fault, now int64) roost.Step {
+func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step {
 	until := x.headAt
 	if until == 0 {
 		until = now
 	}
-	o := roost.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
+	o := core.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
 		Answered: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load}
 	if o.Status == 0 && x.ResetStatus != 0 {
 		o.Status = x.ResetStatus
 		if x.ResetStatus < 500 {
-			o.Stage = roost.StageBody // counts as a response to this request, so do not retry
+			o.Stage = core.StageBody // counts as a response to this request, so do not retry
 		}
 	}
 	x.Record.NodeNanos, x.Record.Wait = o.Nanos, int64(x.report.wait)
@@ -293,9 +293,9 @@ func (x *Exchange) end(stage roost.Stage, fault roost.Fault, now int64) roost.St
 // the engine should End the attempt with fault. The engine must then make sure that the data
 // already sent is never delivered, or an old PUT could overwrite a newer one. If retry is false,
 // the attempt continues, and the engine should call RetryUnacked again soon.
-func (x *Exchange) RetryUnacked(s *roost.Snapshot, rnd uint64, now int64) (fault roost.Fault, retry bool) {
-	if fault = roost.FaultConnect; x.Attempt.Via != nil {
-		fault = roost.FaultRelay
+func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault core.Fault, retry bool) {
+	if fault = core.FaultConnect; x.Attempt.Via != nil {
+		fault = core.FaultRelay
 	}
 	replay := x.replay()
 	if x.HTTP2() && x.head.Method != h1.GET && x.head.Method != h1.HEAD {
@@ -305,7 +305,7 @@ func (x *Exchange) RetryUnacked(s *roost.Snapshot, rnd uint64, now int64) (fault
 		// The node has recovered since the attempt began, so only this connection is dead. A
 		// firewall may have dropped its state.
 		x.Reused = true
-		return roost.FaultReset, !x.Answered && replay.Idempotent && replay.Replayable && !replay.EarlyData
+		return core.FaultReset, !x.Answered && replay.Idempotent && replay.Replayable && !replay.EarlyData
 	}
 	retry = !x.Answered && x.hasAlternative(s, replay, rnd, now)
 	if !retry && x.Sent && !x.flags.unacked { // for a retry, End counts the failure
@@ -317,7 +317,7 @@ func (x *Exchange) RetryUnacked(s *roost.Snapshot, rnd uint64, now int64) (fault
 
 // hasAlternative reports whether the snapshot has another node, or another path to the node, for
 // the request.
-func (x *Exchange) hasAlternative(s *roost.Snapshot, replay roost.Replay, rnd uint64, now int64) bool {
+func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint64, now int64) bool {
 	if limit := int64(x.Pool.Settings.HeadTimeout); limit > 0 && now-x.Record.Start > limit {
 		return false // the time for retries is used up
 	}
@@ -325,9 +325,9 @@ func (x *Exchange) hasAlternative(s *roost.Snapshot, replay roost.Replay, rnd ui
 		if p := &s.Pools[i]; p.ID == x.Pool.ID {
 			tried := x.tried
 			translateTried(&tried, x.Pool, p)
-			var k *roost.Key
+			var k *core.Key
 			if x.keyed {
-				k = &roost.Key{Bytes: x.Key.Bytes}
+				k = &core.Key{Bytes: x.Key.Bytes}
 			}
 			return pick.HasAlternative(p, &x.Attempt, k, x.Sent, replay, &tried, rnd, now)
 		}
@@ -361,7 +361,7 @@ func NodeIdle(h *h1.Head, text string) time.Duration {
 }
 
 // Finish completes the record. Its strings point into the request's bytes.
-func (x *Exchange) Finish(now int64) *roost.Record {
+func (x *Exchange) Finish(now int64) *core.Record {
 	r := &x.Record
 	r.Nanos = now - r.Start
 	if !r.Upgraded { // a Tunnel counts its own bytes

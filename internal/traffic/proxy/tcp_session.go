@@ -1,7 +1,7 @@
 package proxy
 
 import (
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 	"roost/internal/traffic/sniff"
@@ -22,7 +22,7 @@ type TCPSession struct {
 }
 
 // MaxPeek is the maximum number of bytes that Accept needs.
-const MaxPeek = max(sniff.MaxHello, roost.MaxFirst, roost.MaxMessage)
+const MaxPeek = max(sniff.MaxHello, core.MaxFirst, core.MaxMessage)
 
 // Accept starts a session. first holds the bytes that the client has sent so far, and must not
 // change until StartTunnel or Finish. final reports that no more bytes will arrive. start is the
@@ -30,7 +30,7 @@ const MaxPeek = max(sniff.MaxHello, roost.MaxFirst, roost.MaxMessage)
 //
 // If no route uses the first bytes, Accept returns Ready without waiting for any, because in many
 // protocols the server sends first.
-func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool, start, now int64) (PeekResult, LocalReply) {
+func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool, start, now int64) (PeekResult, LocalReply) {
 	x.reset(s, p, start)
 	r := &x.Request
 	r.First, r.Client = first, p.Addr
@@ -65,38 +65,38 @@ func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool
 }
 
 // RejectProxyHeader starts a session that ReadProxyHeader has rejected.
-func (x *TCPSession) RejectProxyHeader(s *roost.Snapshot, p *Peer, start int64) { x.reset(s, p, start) }
+func (x *TCPSession) RejectProxyHeader(s *core.Snapshot, p *Peer, start int64) { x.reset(s, p, start) }
 
 // RejectLate starts a session whose first bytes timed out, and returns the reason for the record.
-func (x *TCPSession) RejectLate(s *roost.Snapshot, p *Peer, start int64) LocalReply {
+func (x *TCPSession) RejectLate(s *core.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	return LocalReply{408, "peek_timeout", "timed out waiting for the first bytes of the connection"}
 }
 
 // RejectOverLimit starts a session that is over the listener's limit, and returns the reason for
 // the record.
-func (x *TCPSession) RejectOverLimit(s *roost.Snapshot, p *Peer, start int64) LocalReply {
+func (x *TCPSession) RejectOverLimit(s *core.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	return overLimitReply()
 }
 
-func (x *TCPSession) reset(s *roost.Snapshot, p *Peer, start int64) {
+func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start int64) {
 	scratch := x.scratch
 	*x = TCPSession{attempts{Rates: x.Rates}}
 	x.begin(scratch, s, p, start)
-	x.Record.Proto = roost.ProtoTCP
+	x.Record.Proto = core.ProtoTCP
 }
 
 // Reset clears a session that is kept for reuse, so that it retains no references.
 func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rates: x.Rates}} }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *TCPSession) Choose(rnd uint64, now int64) roost.Refusal { return x.choose(rnd, now) }
+func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal { return x.choose(rnd, now) }
 
 // Refused returns the reason to record when Choose starts no attempt. If an earlier attempt failed,
 // the reason describes that failure.
-func (x *TCPSession) Refused(r roost.Refusal) LocalReply {
-	if x.fault != roost.NoFault {
+func (x *TCPSession) Refused(r core.Refusal) LocalReply {
+	if x.fault != core.NoFault {
 		return x.Failed()
 	}
 	return refusalReply(r)
@@ -108,20 +108,20 @@ func (x *TCPSession) Failed() LocalReply { return faultReply(x.fault) }
 // End ends the attempt. Pass StageDone if the node is connected and the client's bytes so far were
 // written to it; otherwise pass the stage and fault of the failure. cause is logged for operators.
 // End returns StepDone (call StartTunnel), StepRetry (call Choose again) or StepFail.
-func (x *TCPSession) End(stage roost.Stage, fault roost.Fault, cause error, now int64) roost.Step {
+func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now int64) core.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
 		x.reportDialError(fault)
 	}
 	x.fault, x.Record.Fault = fault, fault
-	o := roost.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: now - x.began}
+	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: now - x.began}
 	x.Record.NodeNanos = o.Nanos
-	return pick.Finish(x.Pool, &x.Attempt, &o, roost.Replay{Replayable: true}, &x.tried, now)
+	return pick.Finish(x.Pool, &x.Attempt, &o, core.Replay{Replayable: true}, &x.tried, now)
 }
 
 // Finish completes the record of a session that got no node connection. The record's strings point
 // into the client's bytes. The reply is not sent, because the client's protocol is unknown.
-func (x *TCPSession) Finish(why LocalReply, now int64) *roost.Record {
+func (x *TCPSession) Finish(why LocalReply, now int64) *core.Record {
 	r := &x.Record
 	r.Reason, r.Aborted, r.Nanos = why.Code, true, now-r.Start
 	if why.Status == 0 {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"unsafe"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/route"
 )
@@ -20,7 +20,7 @@ const clientHello = "\x16\x03\x01\x00\x41\x01\x00\x00\x3d\x03\x03" + "rrrrrrrrrr
 // raw makes the world's route one of raw connections.
 func (w *world) raw(host string, keys ...string) *world {
 	w.t.Helper()
-	rt := &roost.Route{Name: "r", PoolID: "p", Match: roost.Match{Host: host}, OnMissing: roost.MissingReject}
+	rt := &core.Route{Name: "r", PoolID: "p", Match: core.Match{Host: host}, OnMissing: core.MissingReject}
 	for _, text := range keys {
 		k, err := route.ParseKey(text, route.Scope{})
 		if err != nil {
@@ -29,7 +29,7 @@ func (w *world) raw(host string, keys ...string) *world {
 		rt.Keys = append(rt.Keys, k)
 	}
 	l := &w.snap.Listeners[0]
-	l.Settings.Protocol, l.Routes, l.Hello = roost.ServesTCP, []*roost.Route{rt}, route.NeedsHello(rt)
+	l.Settings.Protocol, l.Routes, l.Hello = core.ServesTCP, []*core.Route{rt}, route.NeedsHello(rt)
 	return w
 }
 
@@ -62,7 +62,7 @@ func TestTCPSessionWaitsOnlyForBytesItsRouteNeeds(t *testing.T) {
 		{"", []string{"sni"}, "\x16\x03\x01\x00\x00", 5, "", "tls_hello_invalid"},
 		{"", []string{"bytes[2:4]"}, "abcdef", 4, "cd", ""},
 		{"", []string{"bytes_until:;"}, "ab;cd", 3, "ab", ""},
-		{"", []string{"bytes_until:;", "client_ip"}, strings.Repeat("x", 5000), roost.MaxFirst, "192.0.2.7", ""},
+		{"", []string{"bytes_until:;", "client_ip"}, strings.Repeat("x", 5000), core.MaxFirst, "192.0.2.7", ""},
 		{"", []string{"client_ip", "bytes[0:4]"}, "abcdef", 0, "192.0.2.7", ""},
 		{"", []string{"proxy_tlv:authority", "bytes[0:4]"}, "abcdef", 4, "abcd", ""},
 		{"", []string{"sni", "bytes[0:4]"}, clientHello, len(clientHello), "a.example", ""},
@@ -97,23 +97,23 @@ func TestTCPSessionWaitsOnlyForBytesItsRouteNeeds(t *testing.T) {
 
 func TestTCPSessionIsRetriedOnlyIfNothingWasSent(t *testing.T) {
 	for _, c := range []struct {
-		stage roost.Stage
-		fault roost.Fault
+		stage core.Stage
+		fault core.Fault
 		sent  bool
-		want  roost.Step
+		want  core.Step
 		code  string
 	}{
-		{roost.StageDone, roost.NoFault, true, roost.StepDone, ""},
-		{roost.StageConnect, roost.FaultRefused, false, roost.StepRetry, ""},
-		{roost.StageConnect, roost.FaultConnect, false, roost.StepRetry, ""},
-		{roost.StageSend, roost.FaultReset, false, roost.StepRetry, ""},
-		{roost.StageSend, roost.FaultReset, true, roost.StepFail, "node_reset"},
-		{roost.StageConnect, roost.FaultLocal, false, roost.StepFail, "out_of_resources"},
-		{roost.StageConnect, roost.FaultClientGone, false, roost.StepFail, "client_gone"},
+		{core.StageDone, core.NoFault, true, core.StepDone, ""},
+		{core.StageConnect, core.FaultRefused, false, core.StepRetry, ""},
+		{core.StageConnect, core.FaultConnect, false, core.StepRetry, ""},
+		{core.StageSend, core.FaultReset, false, core.StepRetry, ""},
+		{core.StageSend, core.FaultReset, true, core.StepFail, "node_reset"},
+		{core.StageConnect, core.FaultLocal, false, core.StepFail, "out_of_resources"},
+		{core.StageConnect, core.FaultClientGone, false, core.StepFail, "client_gone"},
 	} {
 		w := newWorld(t).raw("", "client_ip")
 		x := w.stream("")
-		if r := x.Choose(1, noon); r != roost.NotRefused {
+		if r := x.Choose(1, noon); r != core.NotRefused {
 			t.Fatal(r)
 		}
 		x.Sent = c.sent
@@ -121,15 +121,15 @@ func TestTCPSessionIsRetriedOnlyIfNothingWasSent(t *testing.T) {
 			t.Errorf("%+v: %v", c, got)
 		}
 		live := w.snap.Pools[0].Nodes[0].Live
-		if live.InFlight.Load() != 0 || c.fault == roost.NoFault && (live.Requests.Load() != 1 || live.Nanos.Load() != 5 || live.Broken.Load() != 0) {
+		if live.InFlight.Load() != 0 || c.fault == core.NoFault && (live.Requests.Load() != 1 || live.Nanos.Load() != 5 || live.Broken.Load() != 0) {
 			t.Errorf("%+v: %d in flight, %d tallied", c, live.InFlight.Load(), live.Requests.Load())
 		}
-		if c.want == roost.StepFail {
+		if c.want == core.StepFail {
 			if r := x.Finish(x.Failed(), noon+9); r.Reason != c.code || !r.Aborted || r.Nanos != 9 || r.Cause != "why" || r.Proto != "TCP" {
 				t.Errorf("%+v: %+v", c, r)
 			}
 		}
-		if c.want == roost.StepRetry { // there is no other node: what went wrong is told, not that none is left
+		if c.want == core.StepRetry { // there is no other node: what went wrong is told, not that none is left
 			if r := x.Refused(x.Choose(1, noon)); r != faultReply(c.fault) {
 				t.Errorf("%+v: %+v", c, r)
 			}
@@ -144,7 +144,7 @@ func TestTunnelIsSmallAndKeepsTCPSessionRecord(t *testing.T) {
 	w := newWorld(t).raw("", "sni")
 	x := w.stream(clientHello)
 	x.Choose(1, noon)
-	x.End(roost.StageDone, roost.NoFault, nil, noon+3_000)
+	x.End(core.StageDone, core.NoFault, nil, noon+3_000)
 	want := x.Record
 	want.BytesIn, want.BytesOut, want.Nanos = 10, 20, 50_000
 	var relay Tunnel
@@ -154,7 +154,7 @@ func TestTunnelIsSmallAndKeepsTCPSessionRecord(t *testing.T) {
 		t.Errorf("connections %d, in flight %d", live.Conns.Load(), live.InFlight.Load())
 	}
 	x.Accept(w.snap, &w.peer, "", true, noon, noon) // its views are gone
-	var got roost.Record
+	var got core.Record
 	relay.Finish(&got, 10, 20, noon+50_000)
 	if !reflect.DeepEqual(got, want) || live.Conns.Load() != 0 || relay != (Tunnel{}) {
 		t.Errorf("%+v\nwant %+v", got, want)
@@ -171,7 +171,7 @@ func TestATunnelOfAnUpgradeHasTheRecordOfItsExchange(t *testing.T) {
 	w.x.StartTunnel(&relay)
 	want := *w.x.Finish(noon + 50_000)
 	want.BytesIn, want.BytesOut = 10, 20
-	var got roost.Record
+	var got core.Record
 	relay.Finish(&got, 10, 20, noon+50_000)
 	if !reflect.DeepEqual(got, want) || !got.Upgraded || got.Status != 101 || got.Method != "GET" || got.Target != "/chat" {
 		t.Errorf("%+v\nwant %+v", got, want)
@@ -182,7 +182,7 @@ func TestTCPSessionAllocatesOnlyRecordStrings(t *testing.T) {
 	w := newWorld(t).raw("", "sni")
 	var x TCPSession
 	var relay Tunnel
-	var rec roost.Record
+	var rec core.Record
 	buf := make([]byte, 0, 256)
 	w.snap.Pools[0].Settings.SendProxy = 1
 	x.Accept(w.snap, &w.peer, clientHello, false, noon, noon)
@@ -190,7 +190,7 @@ func TestTCPSessionAllocatesOnlyRecordStrings(t *testing.T) {
 		x.Accept(w.snap, &w.peer, clientHello, false, noon, noon)
 		x.Choose(1, noon)
 		buf = x.AppendProxy(buf[:0], netip.AddrPort{})
-		x.End(roost.StageDone, roost.NoFault, nil, noon)
+		x.End(core.StageDone, core.NoFault, nil, noon)
 		x.StartTunnel(&relay)
 		relay.Finish(&rec, 1, 1, noon)
 	}); n > 2 { // the words, and the key of the record at its end
@@ -200,13 +200,13 @@ func TestTCPSessionAllocatesOnlyRecordStrings(t *testing.T) {
 
 func TestPROXYHeaderParsingIgnoresInputSplits(t *testing.T) {
 	in := proxyproto.Header{Src: netip.MustParseAddrPort("198.51.100.9:4242"), Dst: netip.MustParseAddrPort("203.0.113.1:443"), TLVs: "\x05\x00\x02id"}
-	trusted := &roost.ListenerSettings{ProxyProtocol: true, Trust: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
+	trusted := &core.ListenerSettings{ProxyProtocol: true, Trust: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
 	from := Peer{Addr: netip.MustParseAddr("192.0.2.7"), Port: 99}
 	told := Peer{Addr: in.Src.Addr(), Port: 4242, To: in.Dst, TLVs: string(in.TLVs)}
 	v1, v2 := told, told
 	v1.TLVs = ""
 	for _, c := range []struct {
-		set  *roost.ListenerSettings
+		set  *core.ListenerSettings
 		from Peer
 		b    string
 		want Peer
@@ -219,7 +219,7 @@ func TestPROXYHeaderParsingIgnoresInputSplits(t *testing.T) {
 		{trusted, Peer{}, string(proxyproto.AppendV1(nil, &in)), v1, ""}, // by a unix socket
 		{trusted, from, "GET / HTTP/1.1\r\n", from, "proxy_invalid"},
 		{trusted, Peer{Addr: in.Src.Addr()}, string(proxyproto.AppendV1(nil, &in)), Peer{Addr: in.Src.Addr()}, "proxy_untrusted"},
-		{&roost.ListenerSettings{}, from, "GET / HTTP/1.1\r\n", from, ""},
+		{&core.ListenerSettings{}, from, "GET / HTTP/1.1\r\n", from, ""},
 	} {
 		for n := range len(c.b) + 1 {
 			p := c.from
@@ -259,7 +259,7 @@ func TestNodeReceivesClientTLSDetails(t *testing.T) {
 	if _, ssl := h.TLVs.Find(proxyproto.TypeSSL); name != "a.example" || ssl || h.Src.String() != "192.0.2.7:4242" || h.Dst != local {
 		t.Errorf("passed through: %+v", h)
 	}
-	w.peer.TLS, w.peer.SNI, w.peer.ALPN, w.peer.Version, w.peer.Cert = true, "b.example", "mqtt", 0x0304, &roost.CertNames{CommonName: "device-7"}
+	w.peer.TLS, w.peer.SNI, w.peer.ALPN, w.peer.Version, w.peer.Cert = true, "b.example", "mqtt", 0x0304, &core.CertNames{CommonName: "device-7"}
 	w.peer.To = netip.MustParseAddrPort("198.51.100.1:8883")
 	h = tell("")
 	name, _ = h.TLVs.Find(proxyproto.TypeAuthority)
@@ -268,7 +268,7 @@ func TestNodeReceivesClientTLSDetails(t *testing.T) {
 	if name != "b.example" || alpn != "mqtt" || cn != "device-7" || h.Dst != w.peer.To {
 		t.Errorf("ended here: %+v", h)
 	}
-	w.peer.Cert = &roost.CertNames{DNS: []string{"device-7.example"}}
+	w.peer.Cert = &core.CertNames{DNS: []string{"device-7.example"}}
 	h = tell("")
 	if ssl, _ := h.TLVs.Find(proxyproto.TypeSSL); ssl != "\x07\x00\x00\x00\x00\x21\x00\x07TLSv1.3" {
 		t.Errorf("a certificate without a common name: %q", ssl)
@@ -279,12 +279,12 @@ func BenchmarkStream(b *testing.B) {
 	w := newWorld(b).raw("*.example", "sni")
 	var x TCPSession
 	var relay Tunnel
-	var rec roost.Record
+	var rec core.Record
 	b.ReportAllocs()
 	for b.Loop() {
 		x.Accept(w.snap, &w.peer, clientHello, false, noon, noon)
 		x.Choose(1, noon)
-		x.End(roost.StageDone, roost.NoFault, nil, noon)
+		x.End(core.StageDone, core.NoFault, nil, noon)
 		x.StartTunnel(&relay)
 		relay.Finish(&rec, 1, 1, noon)
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -37,16 +37,16 @@ func (x *Exchange) BeginTrace(random func() uint64) {
 	}
 	x.dropFields("traceparent")
 	if x.spareTrace == nil {
-		x.spareTrace = new(roost.Trace)
+		x.spareTrace = new(core.Trace)
 	}
 	x.Trace = x.spareTrace
-	*x.Trace = roost.Trace{Parent: parent.span, Span: newSpanID(random), Flags: parent.flags & (flagSampled | flagRandomID)}
+	*x.Trace = core.Trace{Parent: parent.span, Span: newSpanID(random), Flags: parent.flags & (flagSampled | flagRandomID)}
 	for i := range x.Trace.Attempts {
 		x.Trace.Attempts[i].Span = newSpanID(random)
 	}
 }
 
-func newSpanID(random func() uint64) (id roost.SpanID) {
+func newSpanID(random func() uint64) (id core.SpanID) {
 	binary.BigEndian.PutUint64(id[:], max(random(), 1))
 	return id
 }
@@ -75,17 +75,17 @@ func (x *Exchange) dropFields(name string) {
 }
 
 // attemptSpan returns the span of the current attempt.
-func (x *Exchange) attemptSpan() *roost.AttemptSpan {
-	return &x.Trace.Attempts[min(x.Attempt.Try, roost.MaxTries-1)]
+func (x *Exchange) attemptSpan() *core.AttemptSpan {
+	return &x.Trace.Attempts[min(x.Attempt.Try, core.MaxTries-1)]
 }
 
 func (x *Exchange) beginAttemptSpan(now int64) {
 	a, span := &x.Attempt, x.attemptSpan()
-	*span = roost.AttemptSpan{Span: span.Span, Node: a.ID, Addr: a.Addr, Why: a.Why, Start: now}
+	*span = core.AttemptSpan{Span: span.Span, Node: a.ID, Addr: a.Addr, Why: a.Why, Start: now}
 	x.Trace.Key = a.Key
 }
 
-func (x *Exchange) endAttemptSpan(fault roost.Fault, now int64) {
+func (x *Exchange) endAttemptSpan(fault core.Fault, now int64) {
 	span := x.attemptSpan()
 	span.End, span.Status, span.Fault = now, x.status, fault
 	if x.status != 0 { // otherwise ResBody may belong to an earlier attempt
@@ -100,8 +100,8 @@ func (x *Exchange) appendTraceparent(dst []byte) []byte {
 }
 
 type traceparent struct {
-	trace roost.TraceID
-	span  roost.SpanID
+	trace core.TraceID
+	span  core.SpanID
 	flags byte
 }
 
@@ -113,7 +113,7 @@ func parseTraceparent(s string) (p traceparent, ok bool) {
 	ok = len(s) >= length && s[2] == '-' && s[35] == '-' && s[52] == '-' &&
 		lowerHex(version[:], s) && lowerHex(p.trace[:], s[3:]) && lowerHex(p.span[:], s[36:]) && lowerHex(flags[:], s[53:]) &&
 		version[0] != 0xff && (len(s) == length || version[0] > 0 && s[length] == '-') &&
-		p.trace != roost.TraceID{} && p.span != roost.SpanID{}
+		p.trace != core.TraceID{} && p.span != core.SpanID{}
 	p.flags = flags[0]
 	return p, ok
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -87,7 +87,7 @@ func TestASampledExchangeAllocatesNothing(t *testing.T) {
 		w.x.BeginTrace(random.Uint64)
 		w.x.Choose(1, noon)
 		w.x.AppendRequest(buf)
-		w.x.End(roost.StageDone, roost.NoFault, nil, noon+1)
+		w.x.End(core.StageDone, core.NoFault, nil, noon+1)
 	}); n != 0 || w.x.Trace.Attempts[0].End != noon+1 {
 		t.Errorf("%v allocations for %+v", n, w.x.Trace)
 	}
@@ -112,7 +112,7 @@ func TestGRPCStatusIsRecordedInTrace(t *testing.T) {
 	const ok, chunked = "HTTP/1.1 200 OK", "Transfer-Encoding: chunked"
 	for _, c := range []struct {
 		head, body string
-		want       roost.GRPCStatus
+		want       core.GRPCStatus
 	}{
 		{lines(ok, chunked), "0\r\ngrpc-status: 0\r\n\r\n", 0 + 1},
 		{lines(ok, chunked), "1\r\na\r\n0\r\nGrpc-Status: 13\r\n\r\n", 13 + 1},
@@ -129,7 +129,7 @@ func TestGRPCStatusIsRecordedInTrace(t *testing.T) {
 			w.x.ResBody = flow
 			w.x.ResBody.Next(buf, body)
 		})
-		w.x.End(roost.StageDone, roost.NoFault, nil, noon)
+		w.x.End(core.StageDone, core.NoFault, nil, noon)
 		if got := w.x.Trace.Attempts[0].GRPC; got != c.want || allocs != 0 {
 			t.Errorf("%q: status %d with %v allocations, want %d", c.head+c.body, got, allocs, c.want)
 		}

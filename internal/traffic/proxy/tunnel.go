@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Tunnel is the state kept for a connection whose bytes are copied in both directions without
@@ -16,23 +16,23 @@ import (
 // A tunnel counts in its node's Conns but not in InFlight, because idle connections must not make a
 // node look full.
 type Tunnel struct {
-	Live *roost.Live // the node's counters; nil if unused or finished
+	Live *core.Live // the node's counters; nil if unused or finished
 
-	route         *roost.Route
+	route         *core.Route
 	packedStrings string // concatenation of key, looked-up value (if different), host, method, target and relaying peer
-	node          roost.NodeID
+	node          core.NodeID
 	start         int64
 	client        [16]byte // as netip.Addr.As16, which is a third smaller than a netip.Addr
 	hostEnd       uint32   // end of the host in packedStrings
 	nodeTime      micros
 	queued        micros
 	wait          micros
-	keyEnd        uint16 // at most roost.MaxKey
+	keyEnd        uint16 // at most core.MaxKey
 	valueEnd      uint16
 	port          uint16 // the client's port
-	listener      roost.ListenerID
+	listener      core.ListenerID
 	status        uint16
-	why           roost.Why
+	why           core.Why
 	tries         uint8
 	methodLen     uint8 // length of the method in packedStrings
 	viaLen        uint8
@@ -88,7 +88,7 @@ func (x *attempts) startTunnel(to *Tunnel) {
 		to.client, to.flags = r.Client.As16(), to.flags|tunnelAddressed
 	}
 	var trace []byte
-	if r.TraceID != (roost.TraceID{}) {
+	if r.TraceID != (core.TraceID{}) {
 		trace, to.flags = r.TraceID[:], to.flags|tunnelTraced
 	}
 	forLog := ""
@@ -109,7 +109,7 @@ func (x *attempts) startTunnel(to *Tunnel) {
 
 // packForLog returns the fields that only the access log needs, each after a line break, which none
 // of them can contain. They are truncated to a little more than the log shows.
-func packForLog(r *roost.Record) string {
+func packForLog(r *core.Record) string {
 	const most = 520
 	return "\n" + string(r.RequestID.AppendTo(nil)) + "\n" + r.UserAgent[:min(len(r.UserAgent), most)] + "\n" + r.Referer[:min(len(r.Referer), most)]
 }
@@ -125,14 +125,14 @@ func (r *Tunnel) cutLine() (line string) {
 func (r *Tunnel) Key() string { return r.packedStrings[:r.keyEnd] }
 
 // Route returns the matched route, which may belong to an earlier configuration.
-func (r *Tunnel) Route() *roost.Route { return r.route }
+func (r *Tunnel) Route() *core.Route { return r.route }
 
 // Node returns the node that the tunnel leads to.
-func (r *Tunnel) Node() roost.NodeID { return r.node }
+func (r *Tunnel) Node() core.NodeID { return r.node }
 
 // Redirect returns the redirect settings of the tunnel's route in s, or the original settings if
 // the route is gone. A tunnel may outlive many reloads.
-func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
+func (r *Tunnel) Redirect(s *core.Snapshot) *core.Redirect {
 	if rt := currentRoute(s, r.listener, r.route); rt != nil {
 		return rt.Redirect
 	}
@@ -141,12 +141,12 @@ func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
 
 // Finish removes the tunnel from its node's count and fills in rec. in and out are the byte counts
 // from and to the client. The engine then adds how the tunnel ended.
-func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
+func (r *Tunnel) Finish(rec *core.Record, in, out, now int64) {
 	var id, agent, referer string
 	if r.flags.has(tunnelLogged) {
 		referer, agent, id = r.cutLine(), r.cutLine(), r.cutLine()
 	}
-	var trace roost.TraceID
+	var trace core.TraceID
 	if r.flags.has(tunnelTraced) {
 		end := len(r.packedStrings) - len(trace)
 		copy(trace[:], r.packedStrings[end:])
@@ -154,13 +154,13 @@ func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 	}
 	methodEnd := r.hostEnd + uint32(r.methodLen)
 	target, upgraded := len(r.packedStrings)-int(r.viaLen), r.methodLen > 0 // a raw connection has no method
-	*rec = roost.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
-		Node: r.node, Via: roost.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
+	*rec = core.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
+		Node: r.node, Via: core.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
-		RequestID: roost.RequestID{Given: id}, UserAgent: agent, Referer: referer,
+		RequestID: core.RequestID{Given: id}, UserAgent: agent, Referer: referer,
 		Host: r.packedStrings[r.valueEnd:r.hostEnd], Method: r.packedStrings[r.hostEnd:methodEnd], Target: r.packedStrings[methodEnd:target],
 		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
-	rec.Proto = roost.ProtoTCP
+	rec.Proto = core.ProtoTCP
 	if upgraded && r.status == 200 {
 		rec.Proto = "HTTP/2.0"
 	} else if upgraded {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 )
 
@@ -61,7 +61,7 @@ func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
 // chooseSubprotocol returns the first offered subprotocol whose name suggests the format that the
 // route reads, such as mqttv3.1 or wamp.2.json. If there is none, it returns the first one offered.
 func (x *Exchange) chooseSubprotocol() (first string) {
-	readsMQTT, readsJSON := x.Record.Route.Reads(roost.FromMQTT), x.Record.Route.Reads(roost.FromJSON)
+	readsMQTT, readsJSON := x.Record.Route.Reads(core.FromMQTT), x.Record.Route.Reads(core.FromJSON)
 	for i := range x.head.Fields {
 		f := &x.head.Fields[i]
 		if !equalFold(f.Name.In(x.text), protocolField) {
@@ -106,12 +106,12 @@ func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now int64) Action 
 		return Retry
 	}
 	if !x.Attempt.Ended {
-		x.end(roost.StageDone, roost.NoFault, now)
+		x.end(core.StageDone, core.NoFault, now)
 	}
 	if upgraded && !x.flags.oneSubprotocol && x.Subprotocol != "" {
-		x.flags.oneSubprotocol, x.tried, x.step = true, roost.Tried{}, roost.StepRetry
+		x.flags.oneSubprotocol, x.tried, x.step = true, core.Tried{}, core.StepRetry
 	} else {
-		x.flags.declined, x.step = true, roost.StepFail
+		x.flags.declined, x.step = true, core.StepFail
 	}
 	return Drop
 }

@@ -1,6 +1,6 @@
 package proxy
 
-import "roost"
+import "roost/internal/core"
 
 // Withdraw cancels an attempt that has not started to connect. The attempt does not count as a try,
 // and its node may be chosen again.
@@ -9,7 +9,7 @@ func (x *attempts) Withdraw() {
 	x.tried.N, x.Record.Tries = x.Attempt.Try, x.Attempt.Try
 	for i, ref := range x.tried.Refs[:x.tried.N] {
 		if ref == x.Attempt.Node { // an earlier attempt at this node failed over another path
-			x.tried.Refs[i] = roost.NoNode
+			x.tried.Refs[i] = core.NoNode
 		}
 	}
 }

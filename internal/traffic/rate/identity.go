@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A bucket's ID combines the ID of its limit with the client's network, or with the key's hash from
@@ -17,7 +17,7 @@ import (
 // Subject is the client or key that a request is counted for. It is small enough to stay in registers.
 type Subject struct {
 	id  uint64
-	key *roost.Key // nil for a client
+	key *core.Key // nil for a client
 }
 
 // ipv4Mark turns an IPv4 address into a /64 of the reserved network ::/8.
@@ -57,15 +57,15 @@ func (s Subject) Network() netip.Prefix {
 
 // Key returns the subject for a key, which must have its hash. The subject refers to key without
 // copying it.
-func Key(key *roost.Key) Subject { return Subject{uint64(key.Hash), key} }
+func Key(key *core.Key) Subject { return Subject{uint64(key.Hash), key} }
 
 // bucket returns the ID of the subject's bucket for a limit. It is never 0, which marks unused slots.
-func (s Subject) bucket(r *roost.Rate) uint64 { return max(s.id^r.ID, 1) }
+func (s Subject) bucket(r *core.Rate) uint64 { return max(s.id^r.ID, 1) }
 
 // Compile sets the Cost and ID of the routes' limits. An ID does not depend on the route's name or
 // position, because both can change when another route is added.
-func Compile(routes []*roost.Route) {
-	var h roost.Hash
+func Compile(routes []*core.Route) {
+	var h core.Hash
 	seen := map[string]uint64{} // routes on different listeners may have the same match and limit
 	for _, rt := range routes {
 		for i := range rt.Rates {
@@ -78,7 +78,7 @@ func Compile(routes []*roost.Route) {
 	}
 }
 
-func matchText(m *roost.Match) string {
+func matchText(m *core.Match) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%q %q %q", m.Host, m.Hosts, m.Methods)
 	for i := range m.PathCount() {

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxSkew is how early a request may take a token. Each event loop caches the time, so without it
@@ -49,7 +49,7 @@ func (l *Limiter) Busy() <-chan struct{} { return l.busy }
 // Take counts a request against those limits of the route whose ByKey equals byKey. If one of them
 // refuses the request, Take counts it against none, and returns the time until all would admit it.
 // Otherwise it returns 0.
-func (l *Limiter) Take(rt *roost.Route, byKey bool, who Subject, now int64) (wait time.Duration) {
+func (l *Limiter) Take(rt *core.Route, byKey bool, who Subject, now int64) (wait time.Duration) {
 	t := l.table.Load()
 	if t == nil {
 		return 0
@@ -81,19 +81,19 @@ func (l *Limiter) Take(rt *roost.Route, byKey bool, who Subject, now int64) (wai
 }
 
 // Refund undoes a successful call of Take, for a request that another limit has refused.
-func (l *Limiter) Refund(rt *roost.Route, byKey bool, who Subject, now int64) {
+func (l *Limiter) Refund(rt *core.Route, byKey bool, who Subject, now int64) {
 	if t := l.table.Load(); t != nil {
 		l.refund(t, rt.Rates, byKey, who, now)
 	}
 }
 
 // costOf returns the cost of one request, and the size of the limit's buckets.
-func costOf(r *roost.Rate) (cost, size int64) {
+func costOf(r *core.Rate) (cost, size int64) {
 	cost = int64(r.Cost)
 	return cost, cost*int64(r.Burst) + min(cost/2, maxSkew)
 }
 
-func (l *Limiter) refund(t *table, rates []roost.Rate, byKey bool, who Subject, now int64) {
+func (l *Limiter) refund(t *table, rates []core.Rate, byKey bool, who Subject, now int64) {
 	for i := range rates {
 		if b := t.find(who.bucket(&rates[i])); rates[i].ByKey == byKey && b.slot != nil {
 			cost, _ := costOf(&rates[i])
@@ -105,7 +105,7 @@ func (l *Limiter) refund(t *table, rates []roost.Rate, byKey bool, who Subject, 
 	}
 }
 
-func (t *table) longestWait(rates []roost.Rate, byKey bool, who Subject, now int64) (wait int64) {
+func (t *table) longestWait(rates []core.Rate, byKey bool, who Subject, now int64) (wait int64) {
 	for i := range rates {
 		if b := t.find(who.bucket(&rates[i])); rates[i].ByKey == byKey && b.slot != nil {
 			cost, most := costOf(&rates[i])
@@ -117,11 +117,11 @@ func (t *table) longestWait(rates []roost.Rate, byKey bool, who Subject, now int
 
 // Status returns the limiter's counters, or nil if it is not enabled. start is the time at which the
 // limiter's clock was zero.
-func (l *Limiter) Status(start time.Time) *roost.RateStatus {
+func (l *Limiter) Status(start time.Time) *core.RateStatus {
 	if !l.Enabled() {
 		return nil
 	}
-	s := &roost.RateStatus{Uncounted: l.uncounted.Load(), Unshared: l.unshared.Load()}
+	s := &core.RateStatus{Uncounted: l.uncounted.Load(), Unshared: l.unshared.Load()}
 	if s.Uncounted > 0 {
 		s.LastFull = new(start.Add(time.Duration(l.lastFull.Load())))
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -20,13 +20,13 @@ const (
 	second = int64(time.Second)
 )
 
-func perSecond(n int) roost.Rate { return roost.Rate{Count: n, Per: time.Second, Burst: n} }
+func perSecond(n int) core.Rate { return core.Rate{Count: n, Per: time.Second, Burst: n} }
 
-func perMinute(n int) roost.Rate { return roost.Rate{Count: n, Per: time.Minute, Burst: n} }
+func perMinute(n int) core.Rate { return core.Rate{Count: n, Per: time.Minute, Burst: n} }
 
-func routeWith(rates ...roost.Rate) *roost.Route {
-	rt := &roost.Route{Name: "r", Rates: rates}
-	Compile([]*roost.Route{rt})
+func routeWith(rates ...core.Rate) *core.Route {
+	rt := &core.Route{Name: "r", Rates: rates}
+	Compile([]*core.Route{rt})
 	return rt
 }
 
@@ -40,8 +40,8 @@ func enabled(seed uint64) *Limiter {
 func clientAt(text string) Subject { return Client(netip.MustParseAddr(text)) }
 
 func keyOf(text string) Subject {
-	var h roost.Hash
-	return Key(&roost.Key{Hash: h.Sum([]byte(text)), Bytes: []byte(text)})
+	var h core.Hash
+	return Key(&core.Key{Hash: h.Sum([]byte(text)), Bytes: []byte(text)})
 }
 
 func numbered(i int) Subject {
@@ -51,7 +51,7 @@ func numbered(i int) Subject {
 }
 
 // admitted sends n requests at once, and returns how many pass.
-func admitted(l *Limiter, rt *roost.Route, who Subject, n int, now int64) (passed int) {
+func admitted(l *Limiter, rt *core.Route, who Subject, n int, now int64) (passed int) {
 	for range n {
 		if l.Take(rt, false, who, now) == 0 {
 			passed++
@@ -61,7 +61,7 @@ func admitted(l *Limiter, rt *roost.Route, who Subject, n int, now int64) (passe
 }
 
 func TestBurstPassesAndWaitIsExact(t *testing.T) {
-	l, rt, who := enabled(1), routeWith(roost.Rate{Count: 2, Per: time.Second, Burst: 5}), clientAt("192.0.2.1")
+	l, rt, who := enabled(1), routeWith(core.Rate{Count: 2, Per: time.Second, Burst: 5}), clientAt("192.0.2.1")
 	if n := admitted(l, rt, who, 20, second); n != 5 {
 		t.Errorf("%d requests passed, want the burst of 5", n)
 	}
@@ -77,7 +77,7 @@ func TestBurstPassesAndWaitIsExact(t *testing.T) {
 func TestNoWindowExceedsBurstPlusRate(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 2))
-		limit := roost.Rate{Count: 1 + r.IntN(100), Per: time.Duration(1+r.IntN(5)) * time.Second, Burst: 1 + r.IntN(50)}
+		limit := core.Rate{Count: 1 + r.IntN(100), Per: time.Duration(1+r.IntN(5)) * time.Second, Burst: 1 + r.IntN(50)}
 		l, rt, who := enabled(seed), routeWith(limit), clientAt("192.0.2.1")
 		cost := int64(limit.Per) / int64(limit.Count)
 		var times []int64
@@ -97,7 +97,7 @@ func TestNoWindowExceedsBurstPlusRate(t *testing.T) {
 }
 
 func TestRefusedRequestUsesNoLimit(t *testing.T) {
-	for _, rt := range []*roost.Route{routeWith(perSecond(2), perMinute(5)), routeWith(perMinute(5), perSecond(2))} {
+	for _, rt := range []*core.Route{routeWith(perSecond(2), perMinute(5)), routeWith(perMinute(5), perSecond(2))} {
 		l, who := enabled(1), clientAt("192.0.2.1")
 		for i, want := range []int{2, 2, 1, 0} {
 			if n := admitted(l, rt, who, 100, int64(i)*second); n != want {
@@ -142,11 +142,11 @@ func TestBucketIDsAreStable(t *testing.T) {
 }
 
 func TestIDDependsOnMatchAndLimitOnly(t *testing.T) {
-	route := func(name, host string, r roost.Rate) *roost.Route {
-		return &roost.Route{Name: name, Match: roost.Match{Host: host}, Rates: []roost.Rate{r}}
+	route := func(name, host string, r core.Rate) *core.Route {
+		return &core.Route{Name: name, Match: core.Match{Host: host}, Rates: []core.Rate{r}}
 	}
-	before := []*roost.Route{route("p", "a", perSecond(1))}
-	after := []*roost.Route{route("p", "b", perSecond(1)), route("p-2", "a", perSecond(2)), route("p-3", "a", perSecond(1)), route("p-4", "a", perSecond(1))}
+	before := []*core.Route{route("p", "a", perSecond(1))}
+	after := []*core.Route{route("p", "b", perSecond(1)), route("p-2", "a", perSecond(2)), route("p-3", "a", perSecond(1)), route("p-4", "a", perSecond(1))}
 	Compile(before)
 	Compile(after)
 	for i, rt := range after {
@@ -221,7 +221,7 @@ func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
 				t.Fatalf("%d packets in one tick", len(reports))
 			}
 			for _, r := range reports {
-				receiver.Receive(roost.Incarnation{1}, r, now)
+				receiver.Receive(core.Incarnation{1}, r, now)
 			}
 			receiver.Tick(now)
 		}
@@ -241,7 +241,7 @@ func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
 }
 
 func TestRefusalsAndRefundsDoNotAllocate(t *testing.T) {
-	l, rt, tenant := enabled(1), routeWith(perMinute(9), roost.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true}), keyOf("acme")
+	l, rt, tenant := enabled(1), routeWith(perMinute(9), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true}), keyOf("acme")
 	l.SetPeers(2)
 	if n := testing.AllocsPerRun(100, func() {
 		client := numbered(1)
@@ -278,14 +278,14 @@ func TestConcurrentRequestsShareOneBucket(t *testing.T) {
 func TestDisabledLimiterHasNoTable(t *testing.T) {
 	l := New([2]uint64{})
 	s := NewSharer(l)
-	s.Receive(roost.Incarnation{1}, Report{second, []Total{{1, second, second}}}, 0)
+	s.Receive(core.Incarnation{1}, Report{second, []Total{{1, second, second}}}, 0)
 	if admitted(l, routeWith(perSecond(1)), clientAt("192.0.2.1"), 5, 0) != 5 || l.Status(time.Time{}) != nil || !s.Idle() || s.Tick(0) != nil {
 		t.Error("a limiter that is not enabled must do nothing")
 	}
 }
 
 func TestRefusalsNameTheirSubjects(t *testing.T) {
-	l, rt := enabled(1), routeWith(perMinute(1), roost.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true})
+	l, rt := enabled(1), routeWith(perMinute(1), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true})
 	long := strings.Repeat("k", 100)
 	admitted(l, rt, clientAt("2001:db8::1"), 4, 0)
 	for range 3 {
@@ -317,9 +317,9 @@ func BenchmarkTake(b *testing.B) {
 		{"a million clients", 1_000_000, 0, milli / 100, false},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			l, rt := enabled(1), routeWith(roost.Rate{Count: 100, Per: time.Second, Burst: 100, ByKey: c.byKey})
+			l, rt := enabled(1), routeWith(core.Rate{Count: 100, Per: time.Second, Burst: 100, ByKey: c.byKey})
 			l.SetPeers(c.peers)
-			keys, addrs := make([]*roost.Key, c.clients), make([]netip.Addr, c.clients)
+			keys, addrs := make([]*core.Key, c.clients), make([]netip.Addr, c.clients)
 			for i := range c.clients {
 				addrs[i] = numbered(i + 1).Network().Addr()
 				if c.byKey {

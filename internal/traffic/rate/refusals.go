@@ -3,7 +3,7 @@ package rate
 import (
 	"net/netip"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -17,29 +17,29 @@ const (
 // Refusal describes a client or key that a limit has refused.
 type Refusal struct {
 	Bucket uint64 // identifies the combination of limit and subject
-	Route  *roost.Route
-	Rate   roost.Rate
+	Route  *core.Route
+	Rate   core.Rate
 	Count  int
 
 	IsKey  bool
 	Client netip.Prefix // invalid for a key, and for clients without an address
 	Key    string
-	Cut    bool          // Key is truncated
-	Hash   roost.KeyHash // of the whole key
+	Cut    bool         // Key is truncated
+	Hash   core.KeyHash // of the whole key
 }
 
 // refusalNote is queued at the first refusal of a bucket since it was last reported.
 type refusalNote struct {
 	bucket
-	route   *roost.Route
-	rate    *roost.Rate
+	route   *core.Route
+	rate    *core.Rate
 	subject uint64
 	isKey   bool
 	keyLen  int
 	name    [maxName]byte
 }
 
-func (t *table) noteRefusal(b bucket, rt *roost.Route, r *roost.Rate, who Subject) {
+func (t *table) noteRefusal(b bucket, rt *core.Route, r *core.Rate, who Subject) {
 	if b.refused.Load() == 0 && t.refused.Len() >= maxRefusals || b.refused.Add(1) > 1 {
 		return
 	}
@@ -66,7 +66,7 @@ func (l *Limiter) Refusals(report func(Refusal)) {
 	}
 	t.refused.Drain(func(n *refusalNote) {
 		r := Refusal{Bucket: n.id, Route: n.route, Rate: *n.rate, Count: 1, IsKey: n.isKey,
-			Key: string(n.name[:min(n.keyLen, maxName)]), Cut: n.keyLen > maxName, Hash: roost.KeyHash(n.subject)}
+			Key: string(n.name[:min(n.keyLen, maxName)]), Cut: n.keyLen > maxName, Hash: core.KeyHash(n.subject)}
 		if n.owner.Load() == n.id {
 			r.Count = max(int(n.refused.Swap(0)), 1)
 		}

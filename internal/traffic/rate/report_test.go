@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestReportFormat(t *testing.T) {
@@ -36,7 +36,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		s := NewSharer(l)
 		for from := range byte(3) {
-			s.Receive(roost.Incarnation{from}, r, second)
+			s.Receive(core.Incarnation{from}, r, second)
 		}
 		for _, b := range s.tracked {
 			if used := b.fullAt.Load() - second; used < 0 || used > maxUsed {

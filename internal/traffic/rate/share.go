@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Interval is the time between two calls of [Sharer.Tick].
@@ -55,7 +55,7 @@ type tracked struct {
 
 // peerTotal is the last total that a peer has reported for a bucket.
 type peerTotal struct {
-	from        roost.Incarnation // differs after a restart or an upgrade
+	from        core.Incarnation // differs after a restart or an upgrade
 	since, cost int64
 	sent        int64 // on the peer's clock
 	received    int64
@@ -155,7 +155,7 @@ func (s *Sharer) add(b *tracked, cost, now int64) {
 }
 
 // Receive subtracts a peer's totals from the buckets. Reports may be lost, repeated or reordered.
-func (s *Sharer) Receive(from roost.Incarnation, r Report, now int64) {
+func (s *Sharer) Receive(from core.Incarnation, r Report, now int64) {
 	t := s.limiter.table.Load()
 	if t == nil {
 		return
@@ -195,7 +195,7 @@ func (s *Sharer) lookUp(t *table, id uint64, now int64) *tracked {
 }
 
 // update stores a peer's total. It returns the cost that is new, and the time that this cost covers.
-func (b *tracked) update(from roost.Incarnation, t Total, sent, now int64) (cost, span int64) {
+func (b *tracked) update(from core.Incarnation, t Total, sent, now int64) (cost, span int64) {
 	i := slices.IndexFunc(b.peers, func(p peerTotal) bool { return p.from == from })
 	switch {
 	case i < 0 && len(b.peers) == maxSenders, i >= 0 && sent <= b.peers[i].sent:

@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // cluster simulates three balancers in steps of a millisecond. Their clocks and ticks are offset.
 type cluster struct {
 	t        *testing.T
 	rand     *rand.Rand
-	route    *roost.Route
+	route    *core.Route
 	who      Subject
 	members  [3]*member
 	now      int64
@@ -27,19 +27,19 @@ type cluster struct {
 
 type member struct {
 	*Sharer
-	id     roost.Incarnation
+	id     core.Incarnation
 	offset int64 // of its clock
 	passed int
 }
 
 type packet struct {
 	at   int64
-	from roost.Incarnation
+	from core.Incarnation
 	to   int
 	body []byte
 }
 
-func newCluster(t *testing.T, seed uint64, limit roost.Rate) *cluster {
+func newCluster(t *testing.T, seed uint64, limit core.Rate) *cluster {
 	c := &cluster{t: t, rand: rand.New(rand.NewPCG(seed, 3)), route: routeWith(limit), who: clientAt("192.0.2.1"), maxDelay: 20 * milli, isolated: -1}
 	for i := range c.members {
 		c.restart(i)
@@ -104,7 +104,7 @@ func (c *cluster) exchange() {
 }
 
 // eachNetwork runs f for several seeds on a good network and on a bad one.
-func eachNetwork(t *testing.T, limit roost.Rate, f func(seed uint64, c *cluster)) {
+func eachNetwork(t *testing.T, limit core.Rate, f func(seed uint64, c *cluster)) {
 	for seed := range uint64(8) {
 		c := newCluster(t, seed, limit)
 		if seed%2 == 1 {
@@ -115,7 +115,7 @@ func eachNetwork(t *testing.T, limit roost.Rate, f func(seed uint64, c *cluster)
 }
 
 func TestClientBelowTheLimitIsNeverRefused(t *testing.T) {
-	for _, limit := range []roost.Rate{perSecond(12), perSecond(1000), perMinute(200), {Count: 100, Per: time.Second, Burst: 20}} {
+	for _, limit := range []core.Rate{perSecond(12), perSecond(1000), perMinute(200), {Count: 100, Per: time.Second, Burst: 20}} {
 		for _, to := range [][]int{nil, {0}, {0, 0, 0, 0, 0, 1}} {
 			eachNetwork(t, limit, func(seed uint64, c *cluster) {
 				if _, refused := c.run(time.Minute, 0.98, to...); refused > 0 {
@@ -128,7 +128,7 @@ func TestClientBelowTheLimitIsNeverRefused(t *testing.T) {
 
 func TestSmallBurstIsNotUsedUpByLateReports(t *testing.T) {
 	for seed := range uint64(4) {
-		c := newCluster(t, seed, roost.Rate{Count: 100, Per: time.Second, Burst: 5})
+		c := newCluster(t, seed, core.Rate{Count: 100, Per: time.Second, Burst: 5})
 		if _, refused := c.run(time.Minute, 0.8); refused > 0 {
 			t.Errorf("seed %d: %d requests refused", seed, refused)
 		}
@@ -136,7 +136,7 @@ func TestSmallBurstIsNotUsedUpByLateReports(t *testing.T) {
 }
 
 func TestOverloadGetsTheLimitOfOneBalancer(t *testing.T) {
-	for _, limit := range []roost.Rate{perSecond(12), perSecond(100), {Count: 100, Per: time.Second, Burst: 20}} {
+	for _, limit := range []core.Rate{perSecond(12), perSecond(100), {Count: 100, Per: time.Second, Burst: 20}} {
 		for _, load := range []float64{1.2, 2, 10} {
 			lowest, highest := 2.0, 0.0
 			eachNetwork(t, limit, func(seed uint64, c *cluster) {
@@ -152,7 +152,7 @@ func TestOverloadGetsTheLimitOfOneBalancer(t *testing.T) {
 }
 
 func TestSlowLimitsHoldAcrossTheCluster(t *testing.T) {
-	for _, limit := range []roost.Rate{perMinute(200), perMinute(10)} {
+	for _, limit := range []core.Rate{perMinute(200), perMinute(10)} {
 		for _, load := range []float64{1.3, 10} {
 			c := newCluster(t, 1, limit)
 			c.loss = 0.2

@@ -5,12 +5,12 @@ import (
 	"net/netip"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
 // Text returns a limit as it is written in the configuration, such as 200/min.
-func Text(r roost.Rate) string {
+func Text(r core.Rate) string {
 	var per string
 	switch r.Per {
 	case time.Second:
@@ -28,7 +28,7 @@ func Text(r roost.Rate) string {
 }
 
 // Describe returns a limit with all its settings, such as "100/s by key (burst 20)".
-func Describe(r roost.Rate) string {
+func Describe(r core.Rate) string {
 	text := Text(r) + " by client"
 	if r.ByKey {
 		text = Text(r) + " by key"

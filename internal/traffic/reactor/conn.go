@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -178,7 +178,7 @@ func (s *slab) all(f func(*conn)) {
 func (c *conn) token() token { return token{c.index, c.gen} }
 
 // settings returns the settings of the connection's listener.
-func (c *conn) settings(s *roost.Snapshot) *roost.ListenerSettings { return c.listener.settings(s) }
+func (c *conn) settings(s *core.Snapshot) *core.ListenerSettings { return c.listener.settings(s) }
 
 // recv reads plaintext into b. It returns 0 bytes and no errno at EOF. After EAGAIN, an event
 // follows when more data arrives.

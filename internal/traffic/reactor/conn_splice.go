@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 )
@@ -178,13 +178,13 @@ func (l *loop) spliceResponse(ex *exchange) bool {
 			l.forwardResponse(ex, l.writeBuf[:0], nil, true)
 			return true
 		case readErrno != 0:
-			l.failAttempt(ex, roost.StageBody, roost.FaultReset, readErrno)
+			l.failAttempt(ex, core.StageBody, core.FaultReset, readErrno)
 			return true
 		case writeErrno != 0:
-			l.failAttempt(ex, roost.StageBody, roost.FaultClientGone, writeErrno)
+			l.failAttempt(ex, core.StageBody, core.FaultClientGone, writeErrno)
 			return true
 		case body.Body.Done():
-			l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, l.reusable(ex))
+			l.endAttempt(ex, core.StageDone, core.NoFault, nil, l.reusable(ex))
 			return true
 		}
 		l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)
@@ -219,10 +219,10 @@ func (l *loop) spliceRequest(ex *exchange) bool {
 		case readErrno == syscall.EAGAIN:
 			return true
 		case readErrno == errEnd:
-			l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, h1.ErrTruncated)
+			l.failAttempt(ex, core.StageSend, core.FaultClientFrames, h1.ErrTruncated)
 			return true
 		case readErrno != 0:
-			l.failAttempt(ex, roost.StageSend, roost.FaultClientGone, readErrno)
+			l.failAttempt(ex, core.StageSend, core.FaultClientGone, readErrno)
 			return true
 		case writeErrno != 0:
 			l.stopUpload(ex)

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -46,7 +46,7 @@ func (engine subject) TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 
 func (engine subject) TestRequestSentByteByByteIsUnchanged(t *testing.T) {
 	n := record(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 2")+"ok")
-	p := engine.start(t, func(s *Setup) { s.Listener.Via = ""; s.Listener.Forwarded = roost.ForwardOff }, n.addr)
+	p := engine.start(t, func(s *Setup) { s.Listener.Via = ""; s.Listener.Forwarded = core.ForwardOff }, n.addr)
 	c := p.Dial()
 	raw := CRLF("POST /a HTTP/1.1", "Host: h", "Transfer-Encoding: chunked") + "3;e=1\r\nabc\r\n0\r\nSum: 1\r\n\r\n"
 	for i := range len(raw) {
@@ -108,7 +108,7 @@ func (engine subject) TestATruncatedRequestNeverLooksCompleteToItsNode(t *testin
 		if err := <-seen; err == nil {
 			t.Errorf("%q: the node took it for complete", raw)
 		}
-		if r := p.Wait(1); r.Fault != roost.FaultClientFrames || r.Tries != 1 {
+		if r := p.Wait(1); r.Fault != core.FaultClientFrames || r.Tries != 1 {
 			t.Errorf("%q: record %+v", raw, r)
 		}
 		if l := p.Snap.Load().Pools[0].Nodes[0].Live; l.Broken.Load() != 0 {
@@ -320,7 +320,7 @@ func (engine subject) TestNodeStallInMidBodyAbortsResponse(t *testing.T) {
 	if b, err := io.ReadAll(res.Body); err == nil || string(b) != "01234" {
 		t.Errorf("%q, %v", b, err)
 	}
-	if r := p.Wait(1); r.Fault != roost.FaultTimeout || !r.Aborted {
+	if r := p.Wait(1); r.Fault != core.FaultTimeout || !r.Aborted {
 		t.Errorf("record %+v", r)
 	}
 }
@@ -338,7 +338,7 @@ func (engine subject) TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 	c := p.Dial()
 	c.SetReadBuffer(4 << 10)
 	io.WriteString(c, CRLF("GET / HTTP/1.1", "Host: h"))
-	if r := p.Wait(1); r.Fault != roost.FaultClientSlow || !r.Aborted {
+	if r := p.Wait(1); r.Fault != core.FaultClientSlow || !r.Aborted {
 		t.Errorf("record %+v", r)
 	}
 }
@@ -487,7 +487,7 @@ func (engine subject) TestClientResetIsDetectedWhileNodeIsSilent(t *testing.T) {
 	<-asked
 	conn.SetLinger(0)
 	conn.Close()
-	if r := p.Wait(1); r.Fault != roost.FaultClientGone || r.Reason != "client_gone" || r.Nanos > int64(5*time.Second) {
+	if r := p.Wait(1); r.Fault != core.FaultClientGone || r.Reason != "client_gone" || r.Nanos > int64(5*time.Second) {
 		t.Errorf("record %+v", r)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -53,7 +53,7 @@ func (engine subject) TestUnbufferedBodyIsNotRetriedAfterBusyResponse(t *testing
 	busy := record(t, CRLF("HTTP/1.1 503 Service Unavailable", "Retry-After: 1", "Content-Length: 0"))
 	other := record(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 0"))
 	for _, size := range []int{10_000, 60_000, 70_000, 1 << 20} {
-		p := engine.start(t, func(s *Setup) { s.Pool.RetryOn503, s.Pool.IdleConns = roost.RetryAll, 0 }, busy.addr, other.addr)
+		p := engine.start(t, func(s *Setup) { s.Pool.RetryOn503, s.Pool.IdleConns = core.RetryAll, 0 }, busy.addr, other.addr)
 		body := strings.Repeat("b", size)
 		_, br := p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Content-Length: "+fmt.Sprint(size)) + body)
 		res, _ := ReadAnswer(t, br, "POST")
@@ -95,7 +95,7 @@ func (engine subject) TestUnbufferedBodyIsNotRetriedAfterRefusedStream(t *testin
 		b, _ := io.ReadAll(r.Body)
 		took <- string(b)
 	})
-	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C }, refuses, other)
+	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = core.ProtocolH2C }, refuses, other)
 	body := strings.Repeat("0123456789abcdef", 1<<14)
 	var msg strings.Builder
 	msg.WriteString(CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked"))
@@ -155,7 +155,7 @@ func (p *proxy) h2raw(settings ...http2.Setting) (*net.TCPConn, *http2.Framer) {
 
 func (engine subject) TestAnHTTP2ClientThatGivesNoWindowLosesItsStream(t *testing.T) {
 	t.Parallel()
-	for size, fault := range map[int]roost.Fault{100: roost.NoFault, 1 << 20: roost.FaultClientSlow} {
+	for size, fault := range map[int]core.Fault{100: core.NoFault, 1 << 20: core.FaultClientSlow} {
 		n := Node(t, func(w http.ResponseWriter, r *http.Request) { w.Write(make([]byte, size)) })
 		p := engine.start(t, func(s *Setup) { s.Listener.SendTimeout = 100 * time.Millisecond }, n)
 		c, f := p.h2raw(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
@@ -223,7 +223,7 @@ func (engine subject) TestUnframedResponseAbortedByDrainDoesNotLookComplete(t *t
 // net/url would read a host, or mend what it takes for a mistake; a node must see what the key was taken from.
 func (engine subject) TestANodeInHTTP2SeesTheTargetAsItWasSent(t *testing.T) {
 	n := h2node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.RequestURI) })
-	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C }, n)
+	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = core.ProtocolH2C }, n)
 	for _, host := range []string{"h", "H:8080", "[::1]:80", "[::1]"} {
 		for _, target := range []string{"/", "/a|b?", "//", "//a|b", "//a/%2F?", "//h//a?b=//c", "///", "//[x"} {
 			_, br := p.Send(CRLF("GET "+target+" HTTP/1.1", "Host: "+host, "Connection: close"))

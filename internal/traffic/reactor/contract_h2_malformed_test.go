@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -114,8 +114,8 @@ func witness(t testing.TB) (addr string, took func() []string) {
 	}
 }
 
-func (engine subject) startPlain(t testing.TB, protocol roost.NodeProtocol, node string) *proxy {
-	return engine.start(t, func(s *Setup) { s.Listener.Via, s.Listener.Forwarded, s.Pool.Protocol = "", roost.ForwardOff, protocol }, node)
+func (engine subject) startPlain(t testing.TB, protocol core.NodeProtocol, node string) *proxy {
+	return engine.start(t, func(s *Setup) { s.Listener.Via, s.Listener.Forwarded, s.Pool.Protocol = "", core.ForwardOff, protocol }, node)
 }
 
 func (engine subject) TestHTTP1AndHTTP2RejectTheSameRequests(t *testing.T) {

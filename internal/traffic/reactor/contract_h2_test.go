@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -62,7 +62,7 @@ func (engine subject) TestAllCombinationsOfClientAndNodeHTTPVersions(t *testing.
 				}
 				p := engine.start(t, func(s *Setup) {
 					if back == "h2" {
-						s.Pool.Protocol = roost.ProtocolH2C
+						s.Pool.Protocol = core.ProtocolH2C
 					}
 				}, addr)
 				c := Client(t)
@@ -213,7 +213,7 @@ func (engine subject) TestAResetStreamEndsTheRequestAtItsNode(t *testing.T) {
 		}
 		p := engine.start(t, func(s *Setup) {
 			if back == "h2" {
-				s.Pool.Protocol = roost.ProtocolH2C
+				s.Pool.Protocol = core.ProtocolH2C
 			}
 		}, addr)
 		ctx, cancel := context.WithCancel(context.Background())
@@ -224,7 +224,7 @@ func (engine subject) TestAResetStreamEndsTheRequestAtItsNode(t *testing.T) {
 		cancel()
 		<-gone
 		<-failed
-		if r := p.Wait(1); r.Fault != roost.FaultClientGone || r.Tries != 1 {
+		if r := p.Wait(1); r.Fault != core.FaultClientGone || r.Tries != 1 {
 			t.Errorf("%s: record %+v", back, r)
 		}
 		if l := p.Snap.Load().Pools[0].Nodes[0].Live; l.Broken.Load() != 0 {
@@ -253,7 +253,7 @@ func (engine subject) TestBrokenResponseResetsTheStream(t *testing.T) {
 func (engine subject) TestHTTP2NodeFaultsAreClassified(t *testing.T) {
 	h1only := replies(t, CRLF("HTTP/1.1 400 Bad Request", "Connection: close"), true)
 	for addr, code := range map[string]string{refusing(t): "node_refused", h1only: "node_reset"} {
-		p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C; s.Pool.MaxTries = 1 }, addr)
+		p := engine.start(t, func(s *Setup) { s.Pool.Protocol = core.ProtocolH2C; s.Pool.MaxTries = 1 }, addr)
 		res, body := Get(t, Client(t), "http://"+p.Addr+"/")
 		if res.StatusCode != 502 || !strings.Contains(body, code) {
 			t.Errorf("%s: got %d %q, want %s", addr, res.StatusCode, body, code)
@@ -271,7 +271,7 @@ func (engine subject) TestNodeStreamResetIsNotAConnectionFailure(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	})
-	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C }, n)
+	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = core.ProtocolH2C }, n)
 	live := p.First.Pools[0].Nodes[0].Live
 	for i, c := range []struct {
 		target string
@@ -297,7 +297,7 @@ func (engine subject) TestManyStreamsAtOnce(t *testing.T) {
 		w.Header()["Of"] = []string{r.Header.Get("Of"), r.Header.Get("Of") + "too"}
 		w.Write(b)
 	})
-	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C }, n)
+	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = core.ProtocolH2C }, n)
 	c := h2client(t)
 	var all sync.WaitGroup
 	for i := range 200 {

@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
 // CutNodes publishes a snapshot in which the nodes, by number, are cut.
 func (p *proxy) CutNodes(refs ...int) {
 	next := Successor(p.Snap.Load())
-	nodes := append([]roost.NodeView(nil), next.Pools[0].Nodes...)
+	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
 	for _, i := range refs {
 		nodes[i].Cut, nodes[i].Weight = true, 0
 	}
@@ -65,7 +65,7 @@ func (engine subject) TestOnlyTunnelsToCutNodeCloseGracefully(t *testing.T) {
 		c, br := open()
 		io.WriteString(c, "something for the node")
 		next := Successor(p.Snap.Load())
-		next.Pools[0].Nodes = append([]roost.NodeView(nil), next.Pools[0].Nodes...)
+		next.Pools[0].Nodes = append([]core.NodeView(nil), next.Pools[0].Nodes...)
 		next.Pools[0].Nodes[0].Weight = 0
 		p.Snap.Store(next) // drains: new ones go to the other, this one stays
 		other, otherBr := open()
@@ -150,7 +150,7 @@ func (engine subject) TestTunnelOpenedAfterNodeIsCutIsClosed(t *testing.T) {
 
 func (engine subject) TestRequestsAtACutNodeFinishAndItsIdleConnectionsClose(t *testing.T) {
 	t.Parallel()
-	for name, protocol := range map[string]roost.NodeProtocol{"HTTP/1.1": roost.ProtocolHTTP1, "HTTP/2": roost.ProtocolH2C} {
+	for name, protocol := range map[string]core.NodeProtocol{"HTTP/1.1": core.ProtocolHTTP1, "HTTP/2": core.ProtocolH2C} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			closed := make(chan bool, 10)
@@ -174,7 +174,7 @@ func (engine subject) TestRequestsAtACutNodeFinishAndItsIdleConnectionsClose(t *
 			ReadAnswer(t, idle, "GET")
 			p.Wait(1)
 			p.CutNodes(0)
-			if protocol == roost.ProtocolHTTP1 {
+			if protocol == core.ProtocolHTTP1 {
 				<-closed
 			} // in HTTP/2 both are on the same connection
 			n.On <- true
@@ -191,7 +191,7 @@ func (engine subject) TestANodeThatLeavesTheConfigurationKeepsItsTunnels(t *test
 	p := engine.start(t, nil, Node(t, n.ServeHTTP))
 	c, br := p.Send(CRLF("GET /tunnel HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))
 	http.ReadResponse(br, nil)
-	for i, pools := range [][]roost.PoolView{Snapshot(&Setup{}, refusing(t)).Pools, nil} { // the node is gone, then the pool
+	for i, pools := range [][]core.PoolView{Snapshot(&Setup{}, refusing(t)).Pools, nil} { // the node is gone, then the pool
 		next := Successor(p.First)
 		next.Pools = pools
 		if pools == nil {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -29,7 +29,7 @@ func connectAs(user, password string) string {
 // startForAcme has the key acme at node, and all others where nobody listens.
 func (engine subject) startForAcme(t *testing.T, key string, change func(*Setup), node string) *proxy {
 	p := engine.start(t, func(s *Setup) {
-		s.Routes = []*roost.Route{RouteBy(t, key)}
+		s.Routes = []*core.Route{RouteBy(t, key)}
 		if change != nil {
 			change(s)
 		}
@@ -73,7 +73,7 @@ func (engine subject) TestKeysInTheFirstMessageOfARawConnection(t *testing.T) {
 		{"mqtt:username", connectAs("acme", strings.Repeat("p", 65535))},
 		{"json:params.org", `{"id":1,"params":{"org":"acme"}}` + "\n"},
 	} {
-		p := engine.startForAcme(t, c[0], func(s *Setup) { s.Listener.Protocol = roost.ServesTCP }, mirrorsBytes(t))
+		p := engine.startForAcme(t, c[0], func(s *Setup) { s.Listener.Protocol = core.ServesTCP }, mirrorsBytes(t))
 		conn := p.Dial()
 		Drip(conn, c[1][:20], time.Millisecond)
 		io.WriteString(conn, c[1][20:])
@@ -154,7 +154,7 @@ func (engine subject) TestKeysInInvalidOrLateBodiesAreRejected(t *testing.T) {
 
 // directory is a service for lookups. It knows m1, fails for "broken", and answers once open is closed.
 type directory struct {
-	roost.Lookup
+	core.Lookup
 	calls       atomic.Int32
 	asked, open chan struct{}
 }
@@ -178,7 +178,7 @@ func newDirectory(t *testing.T) *directory {
 			w.WriteHeader(404)
 		}
 	})
-	d.Lookup = roost.Lookup{URL: "http://" + addr, Timeout: time.Minute, Cache: time.Hour}
+	d.Lookup = core.Lookup{URL: "http://" + addr, Timeout: time.Minute, Cache: time.Hour}
 	return d
 }
 
@@ -186,7 +186,7 @@ func (d *directory) use(s *Setup) { s.Routes[0].Keys[0].Lookup = &d.Lookup }
 
 func (engine subject) TestKeysOfRawConnectionsAreLookedUpOnce(t *testing.T) {
 	d := newDirectory(t)
-	p := engine.startForAcme(t, `bytes_until:\n`, func(s *Setup) { d.use(s); s.Listener.Protocol = roost.ServesTCP }, mirrorsBytes(t))
+	p := engine.startForAcme(t, `bytes_until:\n`, func(s *Setup) { d.use(s); s.Listener.Protocol = core.ServesTCP }, mirrorsBytes(t))
 	var conns []*net.TCPConn
 	for range 20 {
 		c, _ := p.Send("m1\r\n")
@@ -249,7 +249,7 @@ func (engine subject) TestKeysStillPendingDoNotDelayShutdown(t *testing.T) {
 		d.Timeout = time.Hour
 		p := engine.startForAcme(t, "json:id", func(s *Setup) {
 			if d.use(s); raw {
-				s.Listener.Protocol = roost.ServesTCP
+				s.Listener.Protocol = core.ServesTCP
 			}
 		}, refusing(t))
 		var br *bufio.Reader

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	. "roost/internal/traffic/enginetest"
 )
@@ -104,11 +104,11 @@ func (engine subject) TestKeysInWebSocketsUnderTLSWithALookupAndARelay(t *testin
 	p := engine.startForAcme(t, "json:id", func(s *Setup) {
 		d.use(s)
 		s.TLS, s.Pool.TLS = &tls.Config{Certificates: []tls.Certificate{Cert(t)}}, trust(ca, 1)
-		s.Relay = func(ctx context.Context, _ *roost.Way) (net.Conn, error) {
+		s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 		}
 	}, refusing(t))
-	p.turn(func(v *roost.PoolView) { v.Nodes[1].Via = through("lb2", "n2") })
+	p.turn(func(v *core.PoolView) { v.Nodes[1].Via = through("lb2", "n2") })
 	wantMessagesBack(t, "wss://"+p.Addr, "v1", `{"id":"m1"}`, "next")
 	p.wantAcme(1)
 }

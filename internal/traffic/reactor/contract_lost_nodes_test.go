@@ -11,23 +11,23 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
 // Lose has control say that a node, by number, is dead, and that nothing was heard of it since a time.
 func (p *proxy) Lose(ref int, since time.Time) {
 	next := Successor(p.Snap.Load())
-	nodes := append([]roost.NodeView(nil), next.Pools[0].Nodes...)
-	nodes[ref].Verdict, nodes[ref].Weight = roost.Dead, 0
+	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
+	nodes[ref].Verdict, nodes[ref].Weight = core.Dead, 0
 	nodes[ref].Live.Lost.Store(since.UnixNano())
 	next.Pools[0].Nodes = nodes
 	p.Snap.Store(next)
 }
 
 // silent is a node whose connections, streams of events among them, say hello and nothing else. In HTTP/2, too.
-func silent(t *testing.T, protocol roost.NodeProtocol) string {
-	if protocol == roost.ProtocolHTTP1 {
+func silent(t *testing.T, protocol core.NodeProtocol) string {
+	if protocol == core.ProtocolHTTP1 {
 		return RawNode(t, func(c net.Conn, _ int) {
 			br := bufio.NewReader(c)
 			switch r, err := http.ReadRequest(br); {
@@ -62,14 +62,14 @@ func (engine subject) TestConnectionsToLostNodeAreClosed(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		send     string
-		protocol roost.NodeProtocol
+		protocol core.NodeProtocol
 		raw      bool
 	}{
-		"raw connection":             {CRLF("GET /raw HTTP/1.1", "Host: h"), roost.ProtocolHTTP1, true},
-		"WebSocket":                  {Upgrade, roost.ProtocolHTTP1, false},
-		"stream of events":           {CRLF("GET /events HTTP/1.1", "Host: h"), roost.ProtocolHTTP1, false},
-		"stream of events, HTTP/2":   {CRLF("GET /events HTTP/1.1", "Host: h"), roost.ProtocolH2C, false},
-		"stream of events, HTTP/1.0": {CRLF("GET /events HTTP/1.0", "Host: h"), roost.ProtocolHTTP1, false},
+		"raw connection":             {CRLF("GET /raw HTTP/1.1", "Host: h"), core.ProtocolHTTP1, true},
+		"WebSocket":                  {Upgrade, core.ProtocolHTTP1, false},
+		"stream of events":           {CRLF("GET /events HTTP/1.1", "Host: h"), core.ProtocolHTTP1, false},
+		"stream of events, HTTP/2":   {CRLF("GET /events HTTP/1.1", "Host: h"), core.ProtocolH2C, false},
+		"stream of events, HTTP/1.0": {CRLF("GET /events HTTP/1.0", "Host: h"), core.ProtocolHTTP1, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -124,7 +124,7 @@ func (engine subject) TestUnhealthyNodeThatStillSendsKeepsItsConnections(t *test
 // of the node.
 func (engine subject) TestAllStreamsToALostNodeEnd(t *testing.T) {
 	t.Parallel()
-	p := engine.start(t, func(s *Setup) { s.Pool.BodyTimeout = time.Hour }, silent(t, roost.ProtocolHTTP1))
+	p := engine.start(t, func(s *Setup) { s.Pool.BodyTimeout = time.Hour }, silent(t, core.ProtocolHTTP1))
 	var streams []*bufio.Reader
 	for range 5 {
 		_, br := p.Send(CRLF("GET /events HTTP/1.1", "Host: h"))

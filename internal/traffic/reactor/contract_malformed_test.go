@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -155,7 +155,7 @@ func (engine subject) TestMalformedAndAmbiguousRequests(t *testing.T) {
 	for _, c := range oddRequests() {
 		t.Run(c.name, func(t *testing.T) {
 			n := record(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-			p := engine.start(t, func(s *Setup) { s.Listener.Via = ""; s.Listener.Forwarded = roost.ForwardOff }, n.addr)
+			p := engine.start(t, func(s *Setup) { s.Listener.Via = ""; s.Listener.Forwarded = core.ForwardOff }, n.addr)
 			_, br := p.Send(c.send)
 			method, _, _ := strings.Cut(c.send, " ")
 			res, body := ReadAnswer(t, br, method)

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	. "roost/internal/traffic/enginetest"
 )
@@ -55,12 +55,12 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 	for _, kind := range []string{"raw", "raw TLS relayed", "WebSocket TLS", "WebSocket relayed"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[roost.Way]string{}
+			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[core.Way]string{}
 			p := engine.start(t, func(s *Setup) {
 				useOwners(s, 500)
-				s.Routes = []*roost.Route{RouteBy(t, "path")}
+				s.Routes = []*core.Route{RouteBy(t, "path")}
 				if raw {
-					s.Listener.Protocol, s.Routes[0] = roost.ServesTCP, RouteBy(t, `bytes_until:\n`)
+					s.Listener.Protocol, s.Routes[0] = core.ServesTCP, RouteBy(t, `bytes_until:\n`)
 				}
 				s.Routes[0].Port, s.Pool.ConnectTimeout, s.Pool.HeadTimeout = "devices", time.Minute, time.Minute
 				var secure *tls.Config
@@ -69,18 +69,18 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 					secure, s.Pool.TLS = shows(ca.Issue(t, nil, "127.0.0.1")), trust(ca, 1)
 				}
 				for _, name := range []string{"A", "B", "C"} {
-					s.Ports = append(s.Ports, &roost.NodePorts{Addrs: map[string]string{"devices": groupNode(t, name, secure)}})
+					s.Ports = append(s.Ports, &core.NodePorts{Addrs: map[string]string{"devices": groupNode(t, name, secure)}})
 				}
 				if change != nil {
 					change(s)
 				}
-				s.Relay = func(ctx context.Context, way *roost.Way) (net.Conn, error) {
+				s.Relay = func(ctx context.Context, way *core.Way) (net.Conn, error) {
 					return (&net.Dialer{}).DialContext(ctx, "tcp", addrs[*way])
 				}
-				s.Edit = func(s *roost.Snapshot) {
+				s.Edit = func(s *core.Snapshot) {
 					for i := 0; i < len(s.Pools[0].Nodes) && strings.Contains(kind, "relayed"); i++ {
 						n := &s.Pools[0].Nodes[i]
-						addrs[roost.Way{Member: "lb2", Pool: "pool", Node: n.ID, Port: "devices"}] = n.AddrOf("devices")
+						addrs[core.Way{Member: "lb2", Pool: "pool", Node: n.ID, Port: "devices"}] = n.AddrOf("devices")
 						n.Via, n.Ports.Addrs["devices"] = through("lb2", n.ID), nowhere
 					}
 				}
@@ -164,12 +164,12 @@ func (engine subject) TestGroupsLeaveOnlyUnhealthyNodesWhilePaused(t *testing.T)
 		orphan.ends()
 		f.await("the stray is counted", func() bool {
 			key := f.First.Pools[0].Table.Hash.Sum([]byte("/a"))
-			return slices.ContainsFunc(f.Engine.Census(), func(c roost.Census) bool { return slices.Contains(c.Split, key) })
+			return slices.ContainsFunc(f.Engine.Census(), func(c core.Census) bool { return slices.Contains(c.Split, key) })
 		})
 		if stray.isAt("A"); f.First.Pools[0].Live.Moved.Load() > 1 {
 			t.Error("the stray is being moved")
 		}
-		f.turn(func(v *roost.PoolView) { v.Pace.Paused = false })
+		f.turn(func(v *core.PoolView) { v.Pace.Paused = false })
 		stray.ends()
 	})
 }
@@ -217,13 +217,13 @@ func (engine subject) TestGroupsLeaveAnOwnerThatHangs(t *testing.T) {
 }
 
 func (engine subject) TestGroupsAreRefusedInAMinority(t *testing.T) {
-	engine.inFleets(t, func(s *Setup) { s.Policy.Owner, s.Policy.HoldFor = roost.Strict, 0 }, func(t *testing.T, f fleet) {
-		f.turn(func(v *roost.PoolView) { v.Minority = true })
+	engine.inFleets(t, func(s *Setup) { s.Policy.Owner, s.Policy.HoldFor = core.Strict, 0 }, func(t *testing.T, f fleet) {
+		f.turn(func(v *core.PoolView) { v.Minority = true })
 		f.join("/a")
 		if r := f.Wait(1); r.Reason == "" || r.Tries != 0 {
 			t.Errorf("record %+v", r)
 		}
-		f.turn(func(v *roost.PoolView) { v.Minority = false })
+		f.turn(func(v *core.PoolView) { v.Minority = false })
 		f.join("/a").isAt("A")
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -57,7 +57,7 @@ func (engine subject) TestResponseTruncatedAtAnyByteNeverLooksComplete(t *testin
 			case cut >= headEnd && (res.StatusCode != 200 || err == nil):
 				t.Errorf("cut at %d: got %d %q, %v: a part that looks whole", cut, res.StatusCode, body, err)
 			}
-			if r := p.Wait(1); r.Aborted != (cut >= headEnd) || r.Fault != roost.FaultReset || r.Cause == "" {
+			if r := p.Wait(1); r.Aborted != (cut >= headEnd) || r.Fault != core.FaultReset || r.Cause == "" {
 				t.Errorf("cut at %d: record %+v", cut, r)
 			}
 			p.Close()
@@ -155,7 +155,7 @@ func (engine subject) TestSloppyButUnambiguousResponsesAreForwarded(t *testing.T
 				if res.Status != c.head || body != c.body || res.Close || len(framing) > 1 || c.body == "" && len(framing)+len(res.TransferEncoding) > 0 {
 					t.Fatalf("answer %d: %s %q %+v", i, res.Status, body, res)
 				}
-				if r := p.Wait(i + 1); r.Fault != roost.NoFault || r.Tries != 1 {
+				if r := p.Wait(i + 1); r.Fault != core.NoFault || r.Tries != 1 {
 					t.Errorf("record %+v", r)
 				}
 			}
@@ -334,13 +334,13 @@ func (engine subject) TestOnlyAnIdempotentRequestIsRepeatedWhenAReusedConnection
 func (engine subject) TestBusyNodeIsSkipped(t *testing.T) {
 	busy := replies(t, CRLF("HTTP/1.1 503 Service Unavailable", "Retry-After: 3", "Content-Length: 4")+"busy", false)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
-	p := engine.start(t, func(s *Setup) { s.Pool.RetryOn503 = roost.RetryAll }, busy, n)
+	p := engine.start(t, func(s *Setup) { s.Pool.RetryOn503 = core.RetryAll }, busy, n)
 	_, br := p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Content-Length: 5") + "hello")
 	if res, body := ReadAnswer(t, br, "POST"); res.StatusCode != 200 || body != "hello" {
 		t.Errorf("got %d %q", res.StatusCode, body)
 	}
 	// Nowhere else to go: what the node said is what the client gets.
-	p = engine.start(t, func(s *Setup) { s.Pool.RetryOn503 = roost.RetryAll }, busy)
+	p = engine.start(t, func(s *Setup) { s.Pool.RetryOn503 = core.RetryAll }, busy)
 	_, br = p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Content-Length: 5") + "hello")
 	if res, body := ReadAnswer(t, br, "POST"); res.StatusCode != 503 || body != "busy" || res.Header.Get("Retry-After") != "3" {
 		t.Errorf("got %d %q", res.StatusCode, body)
@@ -356,7 +356,7 @@ func (engine subject) TestGRPCLoadReportIsReadAndStripped(t *testing.T) {
 		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
 		w.Header().Set(http.TrailerPrefix+"Endpoint-Load-Metrics-Bin", "Cc3MzMzMzOw/") // cpu_utilization: 0.9
 	})
-	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C }, n)
+	p := engine.start(t, func(s *Setup) { s.Pool.Protocol = core.ProtocolH2C }, n)
 	_, br := p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Content-Length: 0"))
 	res, body := ReadAnswer(t, br, "POST")
 	if body != "answer" || res.Trailer.Get("Grpc-Status") != "0" || len(res.Trailer) != 1 {

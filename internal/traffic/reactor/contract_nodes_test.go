@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -35,7 +35,7 @@ func (engine subject) TestNodesOnUnixSocketsAndIPv6AndByName(t *testing.T) {
 			_, port, _ := net.SplitHostPort(addr)
 			addr = "localhost:" + port
 		}
-		for _, h2 := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
+		for _, h2 := range []core.NodeProtocol{core.ProtocolHTTP1, core.ProtocolH2C} {
 			p := engine.start(t, func(s *Setup) { s.Pool.Protocol = h2 }, addr)
 			_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: shop"))
 			if res, body := ReadAnswer(t, br, "GET"); res.StatusCode != 200 || body != "shop" {

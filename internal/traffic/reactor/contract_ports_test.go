@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -18,8 +18,8 @@ func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 	for name, protocol := range toNodes() {
 		p := engine.start(t, func(s *Setup) {
 			s.Pool.Protocol = protocol
-			s.Routes = []*roost.Route{{Match: roost.Match{Host: "web"}, Port: "web"}, {}}
-			s.Ports = []*roost.NodePorts{{Addrs: map[string]string{"web": port("web")}}}
+			s.Routes = []*core.Route{{Match: core.Match{Host: "web"}, Port: "web"}, {}}
+			s.Ports = []*core.NodePorts{{Addrs: map[string]string{"web": port("web")}}}
 		}, port("own"))
 		c, br := p.Send("")
 		ask := func(host string) string {
@@ -32,8 +32,8 @@ func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 		if !strings.HasPrefix(web, "web ") || !strings.HasPrefix(own, "own ") || ask("web") != web || ask("own") != own {
 			t.Errorf("%s: %q and %q are not used again", name, web, own)
 		}
-		p.turn(func(v *roost.PoolView) {
-			v.Nodes[0].Ports = &roost.NodePorts{Addrs: map[string]string{"web": port("new")}}
+		p.turn(func(v *core.PoolView) {
+			v.Nodes[0].Ports = &core.NodePorts{Addrs: map[string]string{"web": port("new")}}
 		})
 		if web = ask("web"); !strings.HasPrefix(web, "new ") || ask("own") != own {
 			t.Errorf("%s: after one port has changed: %q", name, web)
@@ -44,9 +44,9 @@ func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 func (engine subject) TestMissingNamedPortIsNotANodeFault(t *testing.T) {
 	for name, protocol := range toNodes() {
 		p := engine.start(t, func(s *Setup) {
-			s.Pool.Protocol, s.Routes = protocol, []*roost.Route{RouteBy(t, "path")}
+			s.Pool.Protocol, s.Routes = protocol, []*core.Route{RouteBy(t, "path")}
 			s.Routes[0].Port = "web"
-			s.Ports = []*roost.NodePorts{nil, {Addrs: map[string]string{"web": Node(t, func(http.ResponseWriter, *http.Request) {})}}}
+			s.Ports = []*core.NodePorts{nil, {Addrs: map[string]string{"web": Node(t, func(http.ResponseWriter, *http.Request) {})}}}
 		}, refusing(t), refusing(t))
 		status, _ := p.ask()
 		if l := p.First.Pools[0].Nodes[0].Live; status != 200 || l.Requests.Load() != 0 || l.HoldUntil.Load() != 0 {

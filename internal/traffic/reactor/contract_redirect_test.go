@@ -14,7 +14,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	. "roost/internal/traffic/enginetest"
 )
@@ -27,17 +27,17 @@ const (
 )
 
 // startTelling lists the node twice, with the public hosts b1 and b2.
-func (engine subject) startTelling(t *testing.T, key string, how *roost.Redirect, change func(*Setup), node string) *proxy {
+func (engine subject) startTelling(t *testing.T, key string, how *core.Redirect, change func(*Setup), node string) *proxy {
 	return engine.start(t, func(s *Setup) {
 		rt := RouteBy(t, key)
-		rt.Redirect, s.Routes, s.Ports = how, []*roost.Route{rt}, []*roost.NodePorts{{Public: "b1"}, {Public: "b2"}}
+		rt.Redirect, s.Routes, s.Ports = how, []*core.Route{rt}, []*core.NodePorts{{Public: "b1"}, {Public: "b2"}}
 		if useOwners(s, 500); change != nil {
 			change(s)
 		}
 	}, node, node)
 }
 
-func rawListener(s *Setup) { s.Listener.Protocol = roost.ServesTCP }
+func rawListener(s *Setup) { s.Listener.Protocol = core.ServesTCP }
 
 func publicAddr(host, node string) string { return host + node[strings.LastIndexByte(node, ':'):] }
 
@@ -59,7 +59,7 @@ func comesBack(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-func (p *proxy) lastWords(c net.Conn, want string, to roost.NodeID) roost.Record {
+func (p *proxy) lastWords(c net.Conn, want string, to core.NodeID) core.Record {
 	p.T.Helper()
 	if got, err := io.ReadAll(c); string(got) != want || err != nil {
 		p.T.Fatalf("%q, %v; want %q", got, err, want)
@@ -68,7 +68,7 @@ func (p *proxy) lastWords(c net.Conn, want string, to roost.NodeID) roost.Record
 	return p.wasMoved(to)
 }
 
-func (p *proxy) wasMoved(to roost.NodeID) roost.Record {
+func (p *proxy) wasMoved(to core.NodeID) core.Record {
 	p.T.Helper()
 	r := p.Wait(1)
 	if !r.Moved || r.MovedTo != to || r.Aborted || r.Reason != "" {
@@ -80,14 +80,14 @@ func (p *proxy) wasMoved(to roost.NodeID) roost.Record {
 func (engine subject) TestRedirectOfMQTTClients(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		how  *roost.Redirect
+		how  *core.Redirect
 		send string
 		told bool
 	}{
 		"by default":     {nil, acmeSession5, false},
-		"5":              {&roost.Redirect{}, acmeSession5, true},
-		"5 at start":     {&roost.Redirect{AtStart: true}, acmeConnect5, true},
-		"3.1.1 at start": {&roost.Redirect{AtStart: true}, acmeConnect3, false},
+		"5":              {&core.Redirect{}, acmeSession5, true},
+		"5 at start":     {&core.Redirect{AtStart: true}, acmeConnect5, true},
+		"3.1.1 at start": {&core.Redirect{AtStart: true}, acmeConnect3, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -111,12 +111,12 @@ func (engine subject) TestRedirectOfMQTTClients(t *testing.T) {
 func (engine subject) TestRedirectOfClientsOfDownNode(t *testing.T) {
 	t.Parallel()
 	node := echo(t)
-	p := engine.startTelling(t, "mqtt:client_id", &roost.Redirect{}, rawListener, node)
+	p := engine.startTelling(t, "mqtt:client_id", &core.Redirect{}, rawListener, node)
 	client := p.Dial()
 	comesBack(t, client, acmeSession5)
-	p.turn(func(v *roost.PoolView) { v.Pace.Paused = true })
+	p.turn(func(v *core.PoolView) { v.Pace.Paused = true })
 	p.SetOwner(1, "acme")
-	p.turn(func(v *roost.PoolView) { v.Nodes[0].Cut = true })
+	p.turn(func(v *core.PoolView) { v.Nodes[0].Cut = true })
 	p.lastWords(client, useAnotherServer(false, publicAddr("b2", node)+" "+p.Addr), "n2")
 }
 
@@ -129,13 +129,13 @@ func (engine subject) TestRedirectOverTLSAndRelay(t *testing.T) {
 		io.Copy(secure, secure)
 	})
 	for _, atStart := range []bool{false, true} {
-		p := engine.startTelling(t, "sni", &roost.Redirect{Text: "{key} {node.host} {balancer}\n", Balancer: "lb:1", AtStart: atStart}, func(s *Setup) {
-			s.Listener.Protocol, s.TLS, s.Pool.TLS = roost.ServesTCP, conf, trust(ca, 1)
-			s.Relay = func(ctx context.Context, _ *roost.Way) (net.Conn, error) {
+		p := engine.startTelling(t, "sni", &core.Redirect{Text: "{key} {node.host} {balancer}\n", Balancer: "lb:1", AtStart: atStart}, func(s *Setup) {
+			s.Listener.Protocol, s.TLS, s.Pool.TLS = core.ServesTCP, conf, trust(ca, 1)
+			s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, node)
-		p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 		c := tls.Client(p.Dial(), &tls.Config{ServerName: "acme", InsecureSkipVerify: true})
 		if !atStart {
 			comesBack(t, c, "hi\n")
@@ -155,19 +155,19 @@ func (engine subject) TestRedirectOfWebSockets(t *testing.T) {
 		}
 	})
 	servers := publicAddr("b2", node) + " lb:1"
-	auto, start := &roost.Redirect{Balancer: "lb:1"}, &roost.Redirect{Balancer: "lb:1", AtStart: true}
+	auto, start := &core.Redirect{Balancer: "lb:1"}, &core.Redirect{Balancer: "lb:1", AtStart: true}
 	ask := "http://" + Node(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "go") })
 	for name, c := range map[string]struct {
-		how                        *roost.Redirect
+		how                        *core.Redirect
 		carried                    bool
 		key, send, message, reason string
 	}{
 		"by default":      {nil, true, "query:org", "hi", "", ""},
 		"auto":            {auto, true, "query:org", "hi", "", servers},
-		"text":            {&roost.Redirect{Text: `{"to":"{node.name}"}`}, true, "query:org", "hi", `{"to":"n2"}`, ""},
+		"text":            {&core.Redirect{Text: `{"to":"{node.name}"}`}, true, "query:org", "hi", `{"to":"n2"}`, ""},
 		"MQTT 5":          {auto, true, "mqtt:client_id", acmeSession5, useAnotherServer(false, servers), ""},
 		"auto at start":   {start, false, "query:org", "", "", servers},
-		"ask at start":    {&roost.Redirect{Ask: ask, Timeout: time.Minute, AtStart: true}, false, "query:org", "", "go", ""},
+		"ask at start":    {&core.Redirect{Ask: ask, Timeout: time.Minute, AtStart: true}, false, "query:org", "", "go", ""},
 		"MQTT 5 at start": {start, false, "mqtt:client_id", acmeConnect5, useAnotherServer(true, servers), ""},
 		"MQTT 3 at start": {start, true, "mqtt:client_id", acmeConnect3, "", ""},
 	} {
@@ -212,7 +212,7 @@ func (engine subject) TestRedirectOfWebSockets(t *testing.T) {
 
 func (engine subject) TestRedirectOfHTTPRequests(t *testing.T) {
 	t.Parallel()
-	node, how := Node(t, func(http.ResponseWriter, *http.Request) {}), &roost.Redirect{AtStart: true}
+	node, how := Node(t, func(http.ResponseWriter, *http.Request) {}), &core.Redirect{AtStart: true}
 	p := engine.startTelling(t, "path", how, nil, node)
 	get := CRLF("GET /a?b=%20 HTTP/1.1", "Host: h")
 	_, br := p.Send(get + Upgrade + CRLF("POST /c HTTP/1.1", "Host: h", "Content-Length: 999") + get)
@@ -258,7 +258,7 @@ func (engine subject) TestRedirectByCallback(t *testing.T) {
 					io.WriteString(w, c.body)
 					close(asked)
 				})
-				how := &roost.Redirect{Ask: "http://" + callback + "/?secret", Timeout: time.Minute, AtStart: when == "start"}
+				how := &core.Redirect{Ask: "http://" + callback + "/?secret", Timeout: time.Minute, AtStart: when == "start"}
 				if c.status == 0 {
 					how.Timeout = 20 * time.Millisecond
 				}

@@ -16,13 +16,13 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	. "roost/internal/traffic/enginetest"
 )
 
 // turn makes another snapshot the present one: the same, but for what change does to its pool.
-func (p *proxy) turn(change func(*roost.PoolView)) {
+func (p *proxy) turn(change func(*core.PoolView)) {
 	s := *p.Snap.Load()
 	s.Seq++
 	s.Pools = slices.Clone(s.Pools)
@@ -33,8 +33,8 @@ func (p *proxy) turn(change func(*roost.PoolView)) {
 	p.Snap.Store(&s)
 }
 
-func through(member roost.MemberID, node roost.NodeID) *roost.Way {
-	return &roost.Way{Member: member, Pool: "pool", Node: node}
+func through(member core.MemberID, node core.NodeID) *core.Way {
+	return &core.Way{Member: member, Pool: "pool", Node: node}
 }
 
 func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
@@ -45,16 +45,16 @@ func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, addr, want string
-		pool             func(*roost.PoolSettings)
+		pool             func(*core.PoolSettings)
 	}{
-		{"in clear text", Node(t, hello), "HTTP/1.1 70000", func(*roost.PoolSettings) {}},
-		{"in HTTP/2", h2node(t, hello), "HTTP/2.0 70000", func(s *roost.PoolSettings) { s.Protocol = roost.ProtocolH2C }},
-		{"under TLS", secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), hello), "HTTP/1.1 70000", func(s *roost.PoolSettings) { s.TLS = trust(ca, 1) }},
+		{"in clear text", Node(t, hello), "HTTP/1.1 70000", func(*core.PoolSettings) {}},
+		{"in HTTP/2", h2node(t, hello), "HTTP/2.0 70000", func(s *core.PoolSettings) { s.Protocol = core.ProtocolH2C }},
+		{"under TLS", secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), hello), "HTTP/1.1 70000", func(s *core.PoolSettings) { s.TLS = trust(ca, 1) }},
 	} {
 		var dials atomic.Int32
 		p := engine.start(t, func(s *Setup) {
 			c.pool(&s.Pool)
-			s.Relay = func(ctx context.Context, way *roost.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, way *core.Way) (net.Conn, error) {
 				dials.Add(1)
 				if *way != *through("lb2", "n1") {
 					t.Errorf("%s: asked for %+v", c.name, way)
@@ -62,7 +62,7 @@ func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", c.addr)
 			}
 		}, refusing(t))
-		p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 		body := strings.Repeat("b", 70_000)
 		conn, br := p.Send("")
 		for i := range 3 {
@@ -77,7 +77,7 @@ func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
 		if n := dials.Load(); n != 1 {
 			t.Errorf("%s: %d connections for three requests", c.name, n)
 		}
-		p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") }) // another way, as far as anybody knows
+		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") }) // another way, as far as anybody knows
 		if _, br := p.Send(CRLF("GET /x HTTP/1.1", "Host: h")); br != nil {
 			ReadAnswer(t, br, "GET")
 		}
@@ -92,12 +92,12 @@ func (engine subject) TestRelayFailureIsNotANodeFault(t *testing.T) {
 	second := Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "second") })
 	for _, owned := range []bool{false, true} {
 		p := engine.start(t, func(s *Setup) {
-			s.Relay = func(context.Context, *roost.Way) (net.Conn, error) { return nil, errors.New("it has no such node") }
+			s.Relay = func(context.Context, *core.Way) (net.Conn, error) { return nil, errors.New("it has no such node") }
 		}, refusing(t), second)
-		p.turn(func(v *roost.PoolView) {
+		p.turn(func(v *core.PoolView) {
 			v.Nodes[0].Via = through("lb2", "n1")
 			if owned {
-				v.Table.Policy.Owner = roost.Available
+				v.Table.Policy.Owner = core.Available
 			}
 		})
 		status, body := p.ask()
@@ -105,7 +105,7 @@ func (engine subject) TestRelayFailureIsNotANodeFault(t *testing.T) {
 		if !owned && (status != 200 || body != "second" || r.Via != "") {
 			t.Errorf("%d %s, record %+v", status, body, r)
 		}
-		if owned && (status != 502 || r.Reason != "relay_unreachable" || r.Fault != roost.FaultRelay || r.Cause != "relay through lb2: it has no such node") {
+		if owned && (status != 502 || r.Reason != "relay_unreachable" || r.Fault != core.FaultRelay || r.Cause != "relay through lb2: it has no such node") {
 			t.Errorf("%d %s, record %+v", status, body, r)
 		}
 		if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 0 || l.HoldUntil.Load() != 0 {
@@ -133,15 +133,15 @@ func (engine subject) TestManyRequestsShareFewRelayedConnections(t *testing.T) {
 	const most, clients = 4, 100
 	for name, c := range map[string]struct {
 		addr string
-		pool func(*roost.PoolSettings)
+		pool func(*core.PoolSettings)
 	}{
-		"in HTTP/1.1": {Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "hello") }), func(*roost.PoolSettings) {}},
-		"in HTTP/2":   {h2node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "hello") }), func(s *roost.PoolSettings) { s.Protocol = roost.ProtocolH2C }},
+		"in HTTP/1.1": {Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "hello") }), func(*core.PoolSettings) {}},
+		"in HTTP/2":   {h2node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "hello") }), func(s *core.PoolSettings) { s.Protocol = core.ProtocolH2C }},
 	} {
 		var open, refused atomic.Int32
 		p := engine.start(t, func(s *Setup) {
 			c.pool(&s.Pool)
-			s.Relay = func(ctx context.Context, way *roost.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, way *core.Way) (net.Conn, error) {
 				if open.Add(1) > most || refused.CompareAndSwap(0, 1) {
 					open.Add(-1)
 					return nil, fmt.Errorf("no room now: %w", syscall.EAGAIN)
@@ -150,7 +150,7 @@ func (engine subject) TestManyRequestsShareFewRelayedConnections(t *testing.T) {
 				return &narrow{Conn: nc, free: func() { open.Add(-1) }}, err
 			}
 		}, refusing(t))
-		p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 		var all sync.WaitGroup
 		for range clients {
 			all.Go(func() {
@@ -188,14 +188,14 @@ func (engine subject) TestBodyIsResentThroughRelay(t *testing.T) {
 			if b, _ := io.ReadAll(r.Body); string(b) != "hello" {
 				t.Errorf("%s: %q", name, b)
 			}
-			p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+			p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 		})
 		p = engine.start(t, func(s *Setup) {
-			s.Relay = func(ctx context.Context, _ *roost.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, breaks)
-		p.turn(func(v *roost.PoolView) { v.Table.Policy.Owner = roost.Available })
+		p.turn(func(v *core.PoolView) { v.Table.Policy.Owner = core.Available })
 		_, br := p.Send("PUT /x HTTP/1.1\r\nHost: h\r\n" + body)
 		if res, got := ReadAnswer(t, br, "PUT"); res.StatusCode != 200 || got != "PUT hello" {
 			t.Errorf("%s: %d %s", name, res.StatusCode, got)
@@ -211,13 +211,13 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 		b, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s %d", r.Method, len(b))
 	})
-	for name, follows := range map[string]func(*roost.PoolView){
-		"another way": func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") },
-		"a successor": func(v *roost.PoolView) { v.Liveness = &roost.Liveness{Rev: 1, Dead: []uint64{1}} },
+	for name, follows := range map[string]func(*core.PoolView){
+		"another way": func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") },
+		"a successor": func(v *core.PoolView) { v.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1}} },
 		"nothing":     nil,
 	} {
 		p := engine.start(t, func(s *Setup) {
-			s.Relay = func(ctx context.Context, _ *roost.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, refusing(t), node)
@@ -225,7 +225,7 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 		if follows == nil {
 			hold = 100 * time.Millisecond
 		}
-		p.turn(func(v *roost.PoolView) { v.Table.Policy.Owner, v.Table.Policy.HoldFor = roost.Available, hold })
+		p.turn(func(v *core.PoolView) { v.Table.Policy.Owner, v.Table.Policy.HoldFor = core.Available, hold })
 		body := strings.Repeat("b", 1000)
 		_, br := p.Send(CRLF("POST /x HTTP/1.1", "Host: h", "Content-Length: 1000") + body)
 		live := p.First.Pools[0].Nodes[0].Live
@@ -246,11 +246,11 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 func (engine subject) TestRawConnectionIsRelayed(t *testing.T) {
 	node := echo(t)
 	p := engine.startRaw(t, "bytes[0:2]", "", func(s *Setup) {
-		s.Relay = func(ctx context.Context, _ *roost.Way) (net.Conn, error) {
+		s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 		}
 	}, refusing(t))
-	p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+	p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 	c := p.Dial()
 	io.WriteString(c, "hello")
 	c.CloseWrite()
@@ -268,11 +268,11 @@ func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 		node.SetDeadline(time.Now().Add(20 * time.Second))
 		closed := make(chan struct{})
 		p := engine.startRaw(t, "client_ip", "", func(s *Setup) {
-			s.Relay = func(context.Context, *roost.Way) (net.Conn, error) {
+			s.Relay = func(context.Context, *core.Way) (net.Conn, error) {
 				return &narrow{Conn: near, free: func() { close(closed) }}, nil
 			}
 		}, refusing(t))
-		p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 		breaks, other := p.Dial(), node
 		if side == "node" {
 			breaks, other = other, breaks
@@ -297,9 +297,9 @@ func (engine subject) TestRelayedConnectionOpenedAfterClientLeftIsClosed(t *test
 	node.SetDeadline(time.Now().Add(20 * time.Second))
 	step := make(chan bool)
 	p := engine.start(t, func(s *Setup) {
-		s.Relay = func(context.Context, *roost.Way) (net.Conn, error) { step <- true; <-step; return near, nil }
+		s.Relay = func(context.Context, *core.Way) (net.Conn, error) { step <- true; <-step; return near, nil }
 	}, refusing(t))
-	p.turn(func(v *roost.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
+	p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 	c, _ := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
 	<-step
 	c.SetLinger(0)

@@ -14,13 +14,13 @@ import (
 	"time"
 	"weak"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
 // Successor is a copy of s that can be changed, with the same counters, as control makes them.
-func Successor(s *roost.Snapshot) *roost.Snapshot {
-	next := &roost.Snapshot{Seq: s.Seq + 1, Listeners: slices.Clone(s.Listeners), Pools: slices.Clone(s.Pools)}
+func Successor(s *core.Snapshot) *core.Snapshot {
+	next := &core.Snapshot{Seq: s.Seq + 1, Listeners: slices.Clone(s.Listeners), Pools: slices.Clone(s.Pools)}
 	for i := range next.Listeners {
 		routes := slices.Clone(next.Listeners[i].Routes)
 		for j, r := range routes {
@@ -36,37 +36,37 @@ func Successor(s *roost.Snapshot) *roost.Snapshot {
 // gets.
 var reloads = []struct {
 	name   string
-	change func(s *roost.Snapshot)
+	change func(s *core.Snapshot)
 	after  string
 }{
-	{"nothing", func(*roost.Snapshot) {}, "200"},
-	{"pool at another index", func(s *roost.Snapshot) {
-		s.Pools = append([]roost.PoolView{{ID: "other"}}, s.Pools...)
+	{"nothing", func(*core.Snapshot) {}, "200"},
+	{"pool at another index", func(s *core.Snapshot) {
+		s.Pools = append([]core.PoolView{{ID: "other"}}, s.Pools...)
 		s.Listeners[0].Routes[0].Pool = 1
 	}, "200"},
-	{"pool gone", func(s *roost.Snapshot) {
-		s.Pools, s.Listeners[0].Routes = []roost.PoolView{{ID: "other"}}, nil
+	{"pool gone", func(s *core.Snapshot) {
+		s.Pools, s.Listeners[0].Routes = []core.PoolView{{ID: "other"}}, nil
 	}, "404"},
-	{"another hash key", func(s *roost.Snapshot) {
+	{"another hash key", func(s *core.Snapshot) {
 		table := *s.Pools[0].Table
 		table.Hash.Key[0]++
 		s.Pools[0].Table = &table
 	}, "200"},
-	{"first node gone", func(s *roost.Snapshot) {
+	{"first node gone", func(s *core.Snapshot) {
 		p := &s.Pools[0]
 		next := Snapshot(&Setup{Pool: p.Settings}, p.Nodes[1].Addr).Pools[0]
 		next.Live, next.Nodes[0].Live, next.Nodes[0].ID = p.Live, p.Nodes[1].Live, p.Nodes[1].ID
 		s.Pools[0] = next
 	}, "200"},
-	{"tighter limits", func(s *roost.Snapshot) {
-		s.Listeners[0].Settings = roost.ListenerSettings{MaxConns: 1, MaxHead: 1, MaxFields: 1, MaxBody: 1, HeadTimeout: 1,
+	{"tighter limits", func(s *core.Snapshot) {
+		s.Listeners[0].Settings = core.ListenerSettings{MaxConns: 1, MaxHead: 1, MaxFields: 1, MaxBody: 1, HeadTimeout: 1,
 			IdleTimeout: 1, BodyTimeout: 1, SendTimeout: 1}
 		set := &s.Pools[0].Settings
 		set.MaxTries, set.QueueLen, set.QueueTimeout, set.IdleConns, set.ReplayBody = 1, 0, 1, 0, 0
 	}, "ended"},
-	{"listener retired", func(s *roost.Snapshot) { s.Listeners[0].Retired = true }, "200 close"},
-	{"listener zero", func(s *roost.Snapshot) { s.Listeners[0] = roost.ListenerView{} }, "503 close"},
-	{"listener absent", func(s *roost.Snapshot) { s.Listeners = nil }, "503 close"},
+	{"listener retired", func(s *core.Snapshot) { s.Listeners[0].Retired = true }, "200 close"},
+	{"listener zero", func(s *core.Snapshot) { s.Listeners[0] = core.ListenerView{} }, "503 close"},
+	{"listener absent", func(s *core.Snapshot) { s.Listeners = nil }, "503 close"},
 }
 
 // An exchange crosses a reload at any of its steps. In each of these interleavings (1) the exchange has come to its step,
@@ -202,12 +202,12 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 // The same for streams, by either protocol to the node.
 func (engine subject) TestStreamSurvivesReload(t *testing.T) {
 	t.Parallel()
-	for _, back := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
+	for _, back := range []core.NodeProtocol{core.ProtocolHTTP1, core.ProtocolH2C} {
 		for _, reload := range reloads {
 			t.Run(fmt.Sprint(reload.name, ", protocol ", back), func(t *testing.T) {
 				n := &Halting{At: make(chan bool), On: make(chan bool)}
 				serve := Node
-				if back == roost.ProtocolH2C {
+				if back == core.ProtocolH2C {
 					serve = h2node
 				}
 				p := engine.start(t, func(s *Setup) { s.Pool.Protocol = back }, serve(t, n.ServeHTTP), serve(t, n.ServeHTTP))
@@ -304,14 +304,14 @@ func (engine subject) TestKeepAliveClientIsUnaffectedByReloads(t *testing.T) {
 	for i := range 100 { // listeners come and go around ours, pools before and behind, tables with other keys
 		next := Successor(p.First)
 		for range i % 3 {
-			next.Listeners = append(next.Listeners, roost.ListenerView{Name: "new"}, roost.ListenerView{})
+			next.Listeners = append(next.Listeners, core.ListenerView{Name: "new"}, core.ListenerView{})
 		}
 		for range i % 4 {
-			next.Pools = append([]roost.PoolView{{ID: "before"}}, next.Pools...)
+			next.Pools = append([]core.PoolView{{ID: "before"}}, next.Pools...)
 		}
-		next.Pools = append(next.Pools, roost.PoolView{ID: "behind"})
+		next.Pools = append(next.Pools, core.PoolView{ID: "behind"})
 		at := i % 4
-		next.Listeners[0].Routes[0].Pool = roost.PoolRef(at)
+		next.Listeners[0].Routes[0].Pool = core.PoolRef(at)
 		table := *next.Pools[at].Table
 		table.Hash.Key[i%16] = byte(i)
 		next.Pools[at].Table = &table
@@ -331,9 +331,9 @@ func (engine subject) TestLongConnectionsDoNotRetainOldSnapshots(t *testing.T) {
 	p := engine.start(t, nil, addr)
 	const rounds = 5
 	type held struct {
-		snap  weak.Pointer[roost.Snapshot]
-		table weak.Pointer[roost.Table]
-		pool  weak.Pointer[roost.PoolView]
+		snap  weak.Pointer[core.Snapshot]
+		table weak.Pointer[core.Table]
+		pool  weak.Pointer[core.PoolView]
 	}
 	var old [rounds]held
 	var tunnels, streams []*bufio.Reader

@@ -15,18 +15,18 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
 // Second adds a listener to what p serves.
-func (p *proxy) Second() roost.ListenerID {
+func (p *proxy) Second() core.ListenerID {
 	next := Successor(p.Snap.Load())
 	view := next.Listeners[0]
 	view.Name = "second"
 	next.Listeners = append(next.Listeners, view)
 	p.Snap.Store(next)
-	return roost.ListenerID(len(next.Listeners) - 1)
+	return core.ListenerID(len(next.Listeners) - 1)
 }
 
 // ListenOn listens on a free port of the loopback, or on a unix socket.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -38,8 +38,8 @@ func working(t *testing.T, began chan bool, then func(w http.ResponseWriter, r *
 }
 
 // toNodes are the protocols in which nodes are spoken to.
-func toNodes() map[string]roost.NodeProtocol {
-	return map[string]roost.NodeProtocol{"HTTP/1.1": roost.ProtocolHTTP1, "HTTP/2": roost.ProtocolH2C}
+func toNodes() map[string]core.NodeProtocol {
+	return map[string]core.NodeProtocol{"HTTP/1.1": core.ProtocolHTTP1, "HTTP/2": core.ProtocolH2C}
 }
 
 func (engine subject) TestTimedOutRequestIsNotRetried(t *testing.T) {

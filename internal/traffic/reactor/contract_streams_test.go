@@ -7,14 +7,14 @@ import (
 	"slices"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestEventStreamsFollowTheirOwner(t *testing.T) {
 	t.Parallel()
 	for _, client := range []func(testing.TB) *http.Client{Client, h2client} {
-		for _, protocol := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
+		for _, protocol := range []core.NodeProtocol{core.ProtocolHTTP1, core.ProtocolH2C} {
 			cancelled := make(chan string, 2)
 			node := func(name string) string {
 				return Node(t, func(w http.ResponseWriter, r *http.Request) {
@@ -49,13 +49,13 @@ func (engine subject) TestEventStreamsFollowTheirOwner(t *testing.T) {
 			f.SetOwner(1, "/room")
 			key := f.First.Pools[0].Table.Hash.Sum([]byte("/room"))
 			f.await("the stream is counted as a stray", func() bool {
-				return slices.ContainsFunc(f.Engine.Census(), func(c roost.Census) bool { return c.Strays == 1 && c.Keys[key] == 1 && c.Nodes["n1"] == 1 })
+				return slices.ContainsFunc(f.Engine.Census(), func(c core.Census) bool { return c.Strays == 1 && c.Keys[key] == 1 && c.Nodes["n1"] == 1 })
 			})
-			f.turn(func(v *roost.PoolView) { v.Pace.Paused = false })
+			f.turn(func(v *core.PoolView) { v.Pace.Paused = false })
 			endsWith(first, "A")
 
 			second := watch()
-			f.turn(func(v *roost.PoolView) { v.Nodes[1].Cut = true })
+			f.turn(func(v *core.PoolView) { v.Nodes[1].Cut = true })
 			endsWith(second, "B")
 			if r := f.Wait(1); r.MovedTo != "n2" || r.ClientPort == 0 || f.First.Pools[0].Nodes[0].Live.Heard.Load() == 0 {
 				t.Errorf("%+v", r)

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	. "roost/internal/traffic/enginetest"
 	"roost/internal/traffic/route"
@@ -28,13 +28,13 @@ func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setu
 		t.Fatal(err)
 	}
 	p := engine.start(t, func(s *Setup) {
-		s.Listener.Protocol = roost.ServesTCP
+		s.Listener.Protocol = core.ServesTCP
 		if change != nil {
 			change(s)
 		}
-		s.Edit = func(s *roost.Snapshot) {
-			rt := &roost.Route{Name: "raw", PoolID: "pool", Keys: []roost.KeyProgram{k}, Match: roost.Match{Host: host}, OnMissing: roost.MissingReject}
-			s.Listeners[0].Routes, s.Listeners[0].Hello = []*roost.Route{rt}, route.NeedsHello(rt)
+		s.Edit = func(s *core.Snapshot) {
+			rt := &core.Route{Name: "raw", PoolID: "pool", Keys: []core.KeyProgram{k}, Match: core.Match{Host: host}, OnMissing: core.MissingReject}
+			s.Listeners[0].Routes, s.Listeners[0].Hello = []*core.Route{rt}, route.NeedsHello(rt)
 		}
 	}, nodes...)
 	return p
@@ -187,7 +187,7 @@ func (engine subject) TestUnroutableConnectionIsClosedWithAReason(t *testing.T) 
 		{"bytes[0:8]", "", "short", true, nil, "", "key_missing"},
 		{"bytes[0:8]", "", "short", false, short, "", "peek_timeout"},
 		{"bytes[0:8]", "", "", false, short, "", "peek_timeout"},
-		{`bytes_until:\n`, "", strings.Repeat("x", roost.MaxFirst), false, nil, "", "key_missing"},
+		{`bytes_until:\n`, "", strings.Repeat("x", core.MaxFirst), false, nil, "", "key_missing"},
 		{"sni", "", "\x16\x03\x01\x00\x05\x02\x00\x00\x01\x00", false, nil, "", "tls_hello_invalid"},
 		{"sni", "", "\x16\x03\x01\x00\x05\x01", true, nil, "", "tls_hello_invalid"},
 		{"sni", "", "SSH-2.0-x\r\n", false, nil, "", "key_missing"},
@@ -408,8 +408,8 @@ func (engine subject) TestRawConnectionsToACutNodeEnd(t *testing.T) {
 	_, br := p.Send("x")
 	br.ReadByte()
 	s := *p.First
-	s.Pools = []roost.PoolView{p.First.Pools[0]}
-	s.Pools[0].Nodes = []roost.NodeView{p.First.Pools[0].Nodes[0]}
+	s.Pools = []core.PoolView{p.First.Pools[0]}
+	s.Pools[0].Nodes = []core.NodeView{p.First.Pools[0].Nodes[0]}
 	s.Pools[0].Nodes[0].Cut = true
 	p.Snap.Store(&s)
 	if _, err := br.ReadByte(); err != io.EOF {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
 	"roost/internal/traffic/reactor"
 )
@@ -79,7 +79,7 @@ func (engine subject) start(t testing.TB, change func(*Setup), nodes ...string) 
 	t.Helper()
 	p := Start(t, engine.open, func(s *Setup) {
 		if engine.h2Nodes {
-			s.Pool.Protocol = roost.ProtocolH2C
+			s.Pool.Protocol = core.ProtocolH2C
 		}
 		if change != nil {
 			change(s)

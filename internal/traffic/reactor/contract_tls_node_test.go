@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	. "roost/internal/traffic/enginetest"
 )
@@ -37,8 +37,8 @@ func secureNode(t testing.TB, conf *tls.Config, h http.HandlerFunc) string {
 func shows(l pkitest.Leaf) *tls.Config { return &tls.Config{Certificates: []tls.Certificate{l.Pair}} }
 
 // trust is a pool's TLS that trusts an authority; id tells it from others.
-func trust(a *pkitest.Authority, id byte) *roost.NodeTLS {
-	return &roost.NodeTLS{CA: a.PEM, MinVersion: tls.VersionTLS12, ID: roost.Digest{id}}
+func trust(a *pkitest.Authority, id byte) *core.NodeTLS {
+	return &core.NodeTLS{CA: a.PEM, MinVersion: tls.VersionTLS12, ID: core.Digest{id}}
 }
 
 // ask sends one request over a connection of its own.
@@ -57,11 +57,11 @@ func (engine subject) TestNodesUnderTLSAreVerifiedAndSessionsResume(t *testing.T
 	byIP, byName := secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), node), secureNode(t, shows(ca.Issue(t, nil, "app.internal")), node)
 	for _, c := range []struct {
 		addr, name, want string
-		protocol         roost.NodeProtocol
+		protocol         core.NodeProtocol
 	}{
-		{byIP, "", `HTTP/1.1 shop "" resumed %v, http`, roost.ProtocolAuto},
-		{byName, "app.internal", `HTTP/1.1 shop "app.internal" resumed %v, http`, roost.ProtocolHTTP1},
-		{byName, "app.internal", `HTTP/2.0 shop "app.internal" resumed %v, http`, roost.ProtocolH2C},
+		{byIP, "", `HTTP/1.1 shop "" resumed %v, http`, core.ProtocolAuto},
+		{byName, "app.internal", `HTTP/1.1 shop "app.internal" resumed %v, http`, core.ProtocolHTTP1},
+		{byName, "app.internal", `HTTP/2.0 shop "app.internal" resumed %v, http`, core.ProtocolH2C},
 	} {
 		p := engine.start(t, func(s *Setup) {
 			s.Pool.TLS, s.Pool.Protocol = trust(ca, 1), c.protocol
@@ -134,12 +134,12 @@ func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 				s.Pool.ConnectTimeout = 100 * time.Millisecond
 			}
 		}
-		for _, h2 := range []roost.NodeProtocol{roost.ProtocolAuto, roost.ProtocolH2C} {
+		for _, h2 := range []core.NodeProtocol{core.ProtocolAuto, core.ProtocolH2C} {
 			alone := engine.start(t, func(s *Setup) { under(s); s.Pool.Protocol = h2 }, bad)
 			if status, body := alone.ask(); status != 502 || !strings.Contains(body, "node_tls") {
 				t.Errorf("%s: %d %s", want, status, body)
 			}
-			if r := alone.Wait(1); r.Fault != roost.FaultTLS || r.Reason != "node_tls" || !strings.Contains(r.Cause, want) {
+			if r := alone.Wait(1); r.Fault != core.FaultTLS || r.Reason != "node_tls" || !strings.Contains(r.Cause, want) {
 				t.Errorf("%s: %v, %s, %s", want, r.Fault, r.Reason, r.Cause)
 			}
 			if l := alone.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 1 || l.HoldUntil.Load() == 0 {
@@ -172,7 +172,7 @@ func (engine subject) TestClientCertificateIsSentToNodeOrReportedMissing(t *test
 	own := ca.Issue(t, nil, "balancer")
 	p = engine.start(t, func(s *Setup) {
 		s.Pool.TLS = trust(ca, 2)
-		s.Pool.TLS.Cert, s.Pool.TLS.Key = own.PEM, roost.Secret(own.KeyPEM)
+		s.Pool.TLS.Cert, s.Pool.TLS.Key = own.PEM, core.Secret(own.KeyPEM)
 	}, node)
 	if status, body := p.ask(); status != 200 || body != "balancer" {
 		t.Errorf("with one: %d %s", status, body)
@@ -182,7 +182,7 @@ func (engine subject) TestClientCertificateIsSentToNodeOrReportedMissing(t *test
 func (engine subject) TestNodeTLSChangeAppliesToIdleConnections(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	node := secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), func(w http.ResponseWriter, _ *http.Request) {})
-	for _, protocol := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
+	for _, protocol := range []core.NodeProtocol{core.ProtocolHTTP1, core.ProtocolH2C} {
 		p := engine.start(t, func(s *Setup) { s.Pool.TLS, s.Pool.Protocol = trust(ca, 1), protocol }, node)
 		if status, _ := p.ask(); status != 200 {
 			t.Fatal(status)

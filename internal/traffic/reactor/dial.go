@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Dialing a node, for an exchange or a TCP session, takes these steps:
@@ -38,8 +38,8 @@ type dialing struct {
 	tunnel   *tunnel   // tunnel that needs the connection, or nil
 	client   *conn
 	node     **conn // points to exchange.node or tunnel.node
-	settings *roost.PoolSettings
-	attempt  *roost.Attempt
+	settings *core.PoolSettings
+	attempt  *core.Attempt
 	conns    *idleConns // the node's connection pool; nil for a tunnel
 	http2    bool
 
@@ -48,7 +48,7 @@ type dialing struct {
 	target   target // address currently being dialed
 	began    int64
 	deadline int64 // 0 if there is none
-	fault    roost.Fault
+	fault    core.Fault
 	err      error // error from the first address that failed
 
 	waits     waitReason
@@ -86,17 +86,17 @@ func (ex *exchange) ownDial() *dialing {
 }
 
 func (l *loop) startDial(d *dialing) {
-	d.addrs, d.tried, d.began, d.deadline, d.fault, d.err, d.parkedAt = d.addrs[:0], 0, l.mono, 0, roost.NoFault, nil, 0
+	d.addrs, d.tried, d.began, d.deadline, d.fault, d.err, d.parkedAt = d.addrs[:0], 0, l.mono, 0, core.NoFault, nil, 0
 	if d.settings.ConnectTimeout > 0 {
 		d.deadline = l.mono + int64(d.settings.ConnectTimeout)
 	} else if d.attempt.Via != nil {
 		d.deadline = l.mono + int64(relayTimeout)
 	}
 	if a := d.attempt; a.Port != "" && a.Addr == "" {
-		l.dialFailed(d, roost.FaultResolve, fmt.Errorf("the node has no port %q", a.Port))
+		l.dialFailed(d, core.FaultResolve, fmt.Errorf("the node has no port %q", a.Port))
 		return
 	}
-	if d.isLong() && d.pool().Table.Policy.Owner != roost.Shared {
+	if d.isLong() && d.pool().Table.Policy.Owner != core.Shared {
 		l.ownerDials = append(l.ownerDials, pendingDial{d, d.id})
 	}
 	l.continueDial(d)
@@ -105,7 +105,7 @@ func (l *loop) startDial(d *dialing) {
 // isLong reports whether the connection is to become a tunnel.
 func (d *dialing) isLong() bool { return d.tunnel != nil || d.exchange.AsksUpgrade() }
 
-func (d *dialing) pool() *roost.PoolView {
+func (d *dialing) pool() *core.PoolView {
 	if d.tunnel != nil {
 		return d.tunnel.session.Pool
 	}
@@ -130,9 +130,9 @@ func (l *loop) continueDial(d *dialing) {
 	case d.http2 && d.err != nil && conns.dial != d: // the shared dial that d waited for has failed
 		l.dialFailed(d, d.fault, d.err)
 	case d.deadline != 0 && l.mono >= d.deadline && d.attempt.Via != nil:
-		l.dialFailed(d, roost.FaultRelay, cmp.Or(d.err, errConnectTimeout))
+		l.dialFailed(d, core.FaultRelay, cmp.Or(d.err, errConnectTimeout))
 	case d.deadline != 0 && l.mono >= d.deadline:
-		l.dialFailed(d, roost.FaultConnect, errConnectTimeout)
+		l.dialFailed(d, core.FaultConnect, errConnectTimeout)
 	case d.http2 && conns.dial != nil && conns.dial != d:
 		l.wait(d, waitsSession)
 	default:
@@ -160,7 +160,7 @@ func (l *loop) dialAddress(d *dialing, addr string) {
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		l.dialFailed(d, roost.FaultResolve, fmt.Errorf("invalid node address: %w", err))
+		l.dialFailed(d, core.FaultResolve, fmt.Errorf("invalid node address: %w", err))
 		return
 	}
 	l.resolve(d, host, port)
@@ -181,7 +181,7 @@ func (l *loop) resolve(d *dialing, host, port string) {
 		d.resolving = false
 		l.arm(c, 0)
 		if err != nil {
-			l.dialFailed(d, roost.FaultResolve, err)
+			l.dialFailed(d, core.FaultResolve, err)
 			return
 		}
 		for _, ip := range addrs {
@@ -201,24 +201,24 @@ func (l *loop) dialNext(d *dialing) {
 		ip := addr.Addr().Unmap()
 		// Check here rather than when the configuration is loaded, because a third party may
 		// control what a name resolves to.
-		if roost.Forbidden(ip) && !d.settings.AllowLinkLocal {
-			d.addError(roost.FaultForbidden, fmt.Errorf("dial %s: %w", ip, errForbidden))
+		if core.Forbidden(ip) && !d.settings.AllowLinkLocal {
+			d.addError(core.FaultForbidden, fmt.Errorf("dial %s: %w", ip, errForbidden))
 			continue
 		}
 		if d.deadline != 0 && l.mono >= d.deadline {
-			d.addError(roost.FaultConnect, errConnectTimeout)
+			d.addError(core.FaultConnect, errConnectTimeout)
 			break
 		}
 		d.target = target{addr: netip.AddrPortFrom(ip, addr.Port()), shared: d.http2}
 		l.connect(d)
 		return
 	}
-	d.addError(roost.FaultResolve, errNoAddress)
+	d.addError(core.FaultResolve, errNoAddress)
 	l.dialFailed(d, d.fault, d.err)
 }
 
 // addError records err unless an earlier error is already recorded.
-func (d *dialing) addError(f roost.Fault, err error) {
+func (d *dialing) addError(f core.Fault, err error) {
 	if d.err == nil {
 		d.fault, d.err = f, err
 	}
@@ -226,7 +226,7 @@ func (d *dialing) addError(f roost.Fault, err error) {
 
 func (l *loop) connect(d *dialing) {
 	if !l.mayDial(d) {
-		l.dialFailed(d, roost.FaultLocal, errDescriptors)
+		l.dialFailed(d, core.FaultLocal, errDescriptors)
 		return
 	}
 	fd, errno := l.dialFromAny(&d.target, sourcesOf(d.settings))
@@ -264,7 +264,7 @@ func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	// Watch the socket only after connect. Earlier, epoll would report the unconnected socket once
 	// and then nothing more.
 	if errno := l.kernel.watch(fd, node.token()); errno != 0 {
-		l.dialFailed(d, roost.FaultLocal, errno)
+		l.dialFailed(d, core.FaultLocal, errno)
 		return nil
 	}
 	return node
@@ -294,15 +294,15 @@ func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
 
 // connectFault classifies a connect error as an immediate refusal, a local resource limit, or an
 // unresponsive node.
-func connectFault(errno syscall.Errno) roost.Fault {
+func connectFault(errno syscall.Errno) core.Fault {
 	switch errno {
 	// EAGAIN means that a Unix socket's accept queue is full.
 	case syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.ENOENT, syscall.EAGAIN:
-		return roost.FaultRefused
+		return core.FaultRefused
 	case syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL, syscall.EADDRINUSE:
-		return roost.FaultLocal
+		return core.FaultLocal
 	}
-	return roost.FaultConnect
+	return core.FaultConnect
 }
 
 func (l *loop) connected(d *dialing) {
@@ -328,17 +328,17 @@ func (l *loop) dialDone(d *dialing) {
 	l.sendRequest(ex, l.input(d.client))
 }
 
-func (l *loop) dialFailed(d *dialing, f roost.Fault, err error) {
+func (l *loop) dialFailed(d *dialing, f core.Fault, err error) {
 	for i := 0; d.http2 && d.conns.dial == d && i < len(l.waiters); i++ {
 		if w := l.waiters[i]; !w.isOver() && w.dialing.waits == waitsSession && w.dialing.conns == d.conns {
 			w.dialing.addError(f, err)
 		}
 	}
 	if d.tunnel != nil {
-		l.tcpFailed(d.tunnel, roost.StageConnect, f, err)
+		l.tcpFailed(d.tunnel, core.StageConnect, f, err)
 		return
 	}
-	l.failAttempt(d.exchange, roost.StageConnect, f, err)
+	l.failAttempt(d.exchange, core.StageConnect, f, err)
 }
 
 // endDial stops all further work on a dial. It is safe to call when no dial is in progress.
@@ -368,7 +368,7 @@ func dialingOf(c *conn) *dialing {
 
 // Dial connects to a node according to its pool's settings. It is for goroutines outside the event
 // loops. The returned fault classifies the error.
-func Dial(ctx context.Context, addr string, settings *roost.PoolSettings) (net.Conn, roost.Fault, error) {
+func Dial(ctx context.Context, addr string, settings *core.PoolSettings) (net.Conn, core.Fault, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, addr = "unix", path
@@ -385,22 +385,22 @@ func Dial(ctx context.Context, addr string, settings *roost.PoolSettings) (net.C
 	}
 	switch _, unresolved := errors.AsType[*net.DNSError](err); {
 	case err == nil:
-		return c, roost.NoFault, nil
+		return c, core.NoFault, nil
 	case errors.Is(err, errForbidden):
-		return nil, roost.FaultForbidden, err
+		return nil, core.FaultForbidden, err
 	case unresolved:
-		return nil, roost.FaultResolve, err
+		return nil, core.FaultResolve, err
 	}
 	return nil, connectFault(errno), err
 }
 
-func dialerFor(settings *roost.PoolSettings, source uint64) *net.Dialer {
+func dialerFor(settings *core.PoolSettings, source uint64) *net.Dialer {
 	return &net.Dialer{Control: func(_, resolved string, socket syscall.RawConn) error {
 		to, err := netip.ParseAddrPort(resolved)
 		if err != nil {
 			return nil // a unix socket
 		}
-		if roost.Forbidden(to.Addr()) && !settings.AllowLinkLocal {
+		if core.Forbidden(to.Addr()) && !settings.AllowLinkLocal {
 			return errForbidden
 		}
 		var errno syscall.Errno

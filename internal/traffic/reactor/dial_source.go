@@ -6,13 +6,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The number of connections from one local address to one node port is limited by the number of
 // local ports. A pool may therefore have several source addresses (PoolSettings.Source).
 
-func sourcesOf(settings *roost.PoolSettings) []netip.Addr {
+func sourcesOf(settings *core.PoolSettings) []netip.Addr {
 	if settings.Source == nil {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // withFewPorts moves the test's thread, which ends with it, into a network of its own that has 64 local ports.
@@ -41,27 +41,27 @@ func TestSourceAddressesMultiplyLocalPorts(t *testing.T) {
 	ip := netip.MustParseAddr
 	foreign := ip("192.0.2.1")
 	sources := []netip.Addr{ip("127.0.0.2"), ip("::1"), foreign, ip("127.0.0.3")}
-	onKernel := func(open func() (kernel, error)) func(*testing.T, string, []netip.Addr) roost.Fault {
+	onKernel := func(open func() (kernel, error)) func(*testing.T, string, []netip.Addr) core.Fault {
 		k, err := open()
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(k.release)
 		l := &loop{kernel: k}
-		return func(t *testing.T, addr string, from []netip.Addr) roost.Fault {
+		return func(t *testing.T, addr string, from []netip.Addr) core.Fault {
 			fd, errno := l.dialFromAny(&target{addr: netip.MustParseAddrPort(addr)}, from)
 			if errno != 0 && errno != syscall.EINPROGRESS {
 				return connectFault(errno)
 			}
 			t.Cleanup(func() { unix.Close(int(fd)) })
-			return roost.NoFault
+			return core.NoFault
 		}
 	}
-	for name, dial := range map[string]func(*testing.T, string, []netip.Addr) roost.Fault{
+	for name, dial := range map[string]func(*testing.T, string, []netip.Addr) core.Fault{
 		"epoll": onKernel(func() (kernel, error) { return openKernel(slog.New(slog.DiscardHandler)) }),
 		"poll":  onKernel(func() (kernel, error) { return openPoll() }),
-		"Dial": func(t *testing.T, addr string, from []netip.Addr) roost.Fault {
-			c, fault, err := Dial(t.Context(), addr, &roost.PoolSettings{Source: &from})
+		"Dial": func(t *testing.T, addr string, from []netip.Addr) core.Fault {
+			c, fault, err := Dial(t.Context(), addr, &core.PoolSettings{Source: &from})
 			if err == nil {
 				t.Cleanup(func() { c.Close() })
 			}
@@ -79,11 +79,11 @@ func TestSourceAddressesMultiplyLocalPorts(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Cleanup(func() { ln.Close() })
-				got := map[roost.Fault]int{}
+				got := map[core.Fault]int{}
 				for range c.want + 1 {
 					got[dial(t, addr, c.from)]++
 				}
-				if got[roost.NoFault] != c.want || got[roost.FaultLocal] != 1 {
+				if got[core.NoFault] != c.want || got[core.FaultLocal] != 1 {
 					t.Errorf("from %v: %v", c.from, got)
 				}
 			}

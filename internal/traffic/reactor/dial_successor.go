@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A long connection may be waiting on an owner that is unreachable, or that hangs and completes no
@@ -13,15 +13,15 @@ import (
 
 var errNodeUnhealthy = errors.New("the balancers agree that the node is unhealthy")
 
-func (l *loop) redialFromDeadOwners(snapshot *roost.Snapshot) {
+func (l *loop) redialFromDeadOwners(snapshot *core.Snapshot) {
 	l.ownerDials = slices.DeleteFunc(l.ownerDials, pendingDial.isOver)
 	dead := awaitedDead(snapshot)
 	if dead == nil {
 		return
 	}
-	hasSuccessor := func(a *roost.Attempt) bool {
+	hasSuccessor := func(a *core.Attempt) bool {
 		pool := dead[a.Live]
-		return pool != nil && !a.Ended && pool.Table.Owner(pool.Liveness, a.Key) != roost.NoNode
+		return pool != nil && !a.Ended && pool.Table.Owner(pool.Liveness, a.Key) != core.NoNode
 	}
 	for _, p := range l.ownerDials {
 		if !p.isOver() && !p.dialing.resolving && hasSuccessor(p.dialing.attempt) {
@@ -38,13 +38,13 @@ func (l *loop) redialFromDeadOwners(snapshot *roost.Snapshot) {
 }
 
 // awaitedDead returns the unhealthy owners that have attempts in flight, mapped to their pools.
-func awaitedDead(snapshot *roost.Snapshot) (dead map[*roost.Live]*roost.PoolView) {
+func awaitedDead(snapshot *core.Snapshot) (dead map[*core.Live]*core.PoolView) {
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]
-		for j := 0; j < len(pool.Nodes) && pool.Table.Policy.Owner != roost.Shared; j++ {
-			if live := pool.Nodes[j].Live; pool.Liveness.IsDead(roost.NodeRef(j)) && live.InFlight.Load() > 0 {
+		for j := 0; j < len(pool.Nodes) && pool.Table.Policy.Owner != core.Shared; j++ {
+			if live := pool.Nodes[j].Live; pool.Liveness.IsDead(core.NodeRef(j)) && live.InFlight.Load() > 0 {
 				if dead == nil {
-					dead = map[*roost.Live]*roost.PoolView{}
+					dead = map[*core.Live]*core.PoolView{}
 				}
 				dead[live] = pool
 			}
@@ -55,12 +55,12 @@ func awaitedDead(snapshot *roost.Snapshot) (dead map[*roost.Live]*roost.PoolView
 
 func (l *loop) redial(d *dialing) {
 	defer l.recoverPanic(d.client)
-	l.dialFailed(d, roost.FaultConnect, errNodeUnhealthy)
+	l.dialFailed(d, core.FaultConnect, errNodeUnhealthy)
 }
 
 func (l *loop) resendUpgrade(ex *exchange) {
 	defer l.recoverPanic(ex.client)
 	if ex.upload.sent && !ex.inResponseBody && !ex.client.writeBlocked() {
-		l.failAttempt(ex, roost.StageHead, roost.FaultConnect, errNodeUnhealthy)
+		l.failAttempt(ex, core.StageHead, core.FaultConnect, errNodeUnhealthy)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -28,10 +28,10 @@ const (
 	emptyPost = "POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n"
 )
 
-func dialHTTP2(set *setup) { set.pool.Protocol = roost.ProtocolH2C }
+func dialHTTP2(set *setup) { set.pool.Protocol = core.ProtocolH2C }
 
 // changePool publishes another snapshot.
-func (s *testLoop) changePool(change func(*roost.PoolView)) {
+func (s *testLoop) changePool(change func(*core.PoolView)) {
 	next := *s.snap.Load()
 	next.Pools = slices.Clone(next.Pools)
 	next.Pools[0].Nodes = slices.Clone(next.Pools[0].Nodes)
@@ -77,7 +77,7 @@ func TestAForbiddenAddressIsNotDialled(t *testing.T) {
 			if r := s.last(); len(s.dialled) > 0 || r.Status != 502 || r.Reason != "node_forbidden" || r.Cause == "" || bytes.Contains(c.out, []byte("169.254")) {
 				t.Errorf("%s: %d dials, %q, %+v", addr, len(s.dialled), c.out, r)
 			}
-			s.changePool(func(p *roost.PoolView) { p.Settings.AllowLinkLocal, p.Nodes[0].Live = true, &roost.Live{} })
+			s.changePool(func(p *core.PoolView) { p.Settings.AllowLinkLocal, p.Nodes[0].Live = true, &core.Live{} })
 			if s.client(1<<20, getRequest); len(s.dialled) != 1 {
 				t.Errorf("%s: %d dials where it is allowed", addr, len(s.dialled))
 			}
@@ -176,7 +176,7 @@ func TestIdleConnectionsAreLimitedAndClosedWithTheirNode(t *testing.T) {
 	if s.run(2*sweepEvery, nil); s.loop.idleCount != 3 {
 		t.Errorf("%d are kept", s.loop.idleCount)
 	}
-	s.changePool(func(p *roost.PoolView) { p.Nodes = nil })
+	s.changePool(func(p *core.PoolView) { p.Nodes = nil })
 	if s.run(2*sweepEvery, nil); s.loop.idleCount != 0 || len(s.loop.idleConns) != 0 {
 		t.Errorf("%d are kept, of %d nodes", s.loop.idleCount, len(s.loop.idleConns))
 	}
@@ -206,7 +206,7 @@ func TestRequestsShareADial(t *testing.T) {
 		"that takes too long": {func(s *testLoop, _ *fakeFD) { s.run(5*time.Second, nil) }, 2, 20},
 		"whose client leaves": {func(_ *testLoop, first *fakeFD) { first.receiveReset() }, 2, 19},
 		"to a node that is found dead": {func(s *testLoop, _ *fakeFD) {
-			s.changePool(func(p *roost.PoolView) { p.Nodes[0].Verdict = roost.Dead })
+			s.changePool(func(p *core.PoolView) { p.Nodes[0].Verdict = core.Dead })
 		}, 2, 20},
 	} {
 		s := newTestLoop(t, dialHTTP2, oneNode, otherNode)
@@ -226,8 +226,8 @@ func TestRequestsShareADial(t *testing.T) {
 func TestWaitingForAnOwnerHasLimits(t *testing.T) {
 	for name, change := range map[string]func(*setup){"HTTP": nil, "TCP": serveTCP} {
 		s := newTestLoop(t, change, oneNode, otherNode)
-		s.changePool(func(p *roost.PoolView) {
-			p.Table.Policy.Owner, p.Table.Policy.HoldFor = roost.Available, 2*time.Second
+		s.changePool(func(p *core.PoolView) {
+			p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 2*time.Second
 		})
 		s.live().HoldUntil.Store(never)
 		want := func(when string, parked, ended int) {
@@ -274,11 +274,11 @@ func TestASilentNodeIsSentNoPings(t *testing.T) {
 // Without pings, TCP must find a machine that is gone, whether or not something is on its way there.
 func TestNodeSessionsEndWhenHostIsUnreachable(t *testing.T) {
 	addr := enginetest.Node(t, func(http.ResponseWriter, *http.Request) {})
-	for _, via := range []*roost.Way{nil, {Member: "lb2"}} {
+	for _, via := range []*core.Way{nil, {Member: "lb2"}} {
 		p := enginetest.Start(t, open, func(s *enginetest.Setup) {
-			s.Pool.Protocol = roost.ProtocolH2C
-			s.Relay = func(context.Context, *roost.Way) (net.Conn, error) { return net.Dial("tcp", addr) }
-			s.Edit = func(s *roost.Snapshot) { s.Pools[0].Nodes[0].Via = via }
+			s.Pool.Protocol = core.ProtocolH2C
+			s.Relay = func(context.Context, *core.Way) (net.Conn, error) { return net.Dial("tcp", addr) }
+			s.Edit = func(s *core.Snapshot) { s.Pools[0].Nodes[0].Via = via }
 		}, addr)
 		enginetest.Get(t, enginetest.Client(t), "http://"+p.Addr)
 		var got []int
@@ -309,7 +309,7 @@ func TestAHandshakeWithANodeDoesNotWaitForThoseOfClients(t *testing.T) {
 	node := httptest.NewTLSServer(http.NotFoundHandler())
 	defer node.Close()
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw})
-	r := startProxy(t, func(s *setup) { s.pool.TLS = &roost.NodeTLS{CA: ca} }, node.Listener.Addr().String())
+	r := startProxy(t, func(s *setup) { s.pool.TLS = &core.NodeTLS{CA: ca} }, node.Listener.Addr().String())
 	r.engine.handshakeSlots <- struct{}{}
 	defer func() { <-r.engine.handshakeSlots }()
 	if r.dial(getRequest); r.wait(1).Status != 404 {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // An exchange or TCP session may have to wait before it can dial. This is rare, so all waiting
@@ -103,7 +103,7 @@ func (l *loop) runWaiter(d *dialing) {
 
 // park makes d wait for its key's owner. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
-func (l *loop) park(d *dialing, pool *roost.PoolView) bool {
+func (l *loop) park(d *dialing, pool *core.PoolView) bool {
 	if d.parkedAt == 0 {
 		d.parkedAt = l.mono
 	}

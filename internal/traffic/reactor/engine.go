@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
 )
@@ -20,15 +20,15 @@ import (
 // Options configures an Engine.
 type Options struct {
 	// Snapshot must hold a snapshot before Serve is called.
-	Snapshot *atomic.Pointer[roost.Snapshot]
+	Snapshot *atomic.Pointer[core.Snapshot]
 	// Record, if not nil, is called after each exchange. Loops call it concurrently. It must not
 	// retain the record.
-	Record func(*roost.Record)
+	Record func(*core.Record)
 	// Challenge returns the response to a pending HTTP-01 challenge, or "". It may be nil.
 	Challenge func(token string) string
 	// Trace is like Record, but is called for sampled exchanges, and for upgrades when they
 	// complete.
-	Trace func(*roost.Record, *roost.Trace)
+	Trace func(*core.Record, *core.Trace)
 	// Active, if not nil, is called up to ten times a second by each loop that has traffic, requests
 	// in progress or long connections. It must not block.
 	Active func()
@@ -41,7 +41,7 @@ type Options struct {
 	Permits chan struct{}
 	// Relay, if not nil, connects to a node through a peer balancer. An error that wraps
 	// syscall.EAGAIN means that the peer is currently at capacity.
-	Relay func(context.Context, *roost.Way) (net.Conn, error)
+	Relay func(context.Context, *core.Way) (net.Conn, error)
 	// DrainTime is the full value of --drain, used for advice in log messages. Part of it may
 	// already have elapsed when Drain is called.
 	DrainTime time.Duration
@@ -75,7 +75,7 @@ type Engine struct {
 	mu        sync.Mutex
 	listeners map[*listener]struct{}
 	draining  bool
-	counts    map[roost.ListenerID]*listenerCounts // includes retired listeners
+	counts    map[core.ListenerID]*listenerCounts // includes retired listeners
 
 	descriptors descriptorBudget
 	heldBodies  atomic.Int64 // bytes that count against Options.BodyMemory
@@ -127,18 +127,18 @@ func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
 		opts.Log = slog.New(slog.DiscardHandler)
 	}
 	if opts.Trace == nil {
-		opts.Trace = func(*roost.Record, *roost.Trace) {}
+		opts.Trace = func(*core.Record, *core.Trace) {}
 	}
 	if opts.Active == nil {
 		opts.Active = func() {}
 	}
 	if opts.Record == nil {
-		opts.Record = func(*roost.Record) {}
+		opts.Record = func(*core.Record) {}
 	}
-	e := &Engine{opts: opts, started: opts.Now(), listeners: map[*listener]struct{}{}, counts: map[roost.ListenerID]*listenerCounts{},
+	e := &Engine{opts: opts, started: opts.Now(), listeners: map[*listener]struct{}{}, counts: map[core.ListenerID]*listenerCounts{},
 		handshakeSlots: make(chan struct{}, max(cap(opts.Permits), 1))}
 	e.descriptors.setLimit(opts.Descriptors, opts.Loops)
-	e.nodeTLS.of = map[roost.Digest]*tls.Config{}
+	e.nodeTLS.of = map[core.Digest]*tls.Config{}
 	e.nodeTLS.slots = make(chan struct{}, cap(e.handshakeSlots))
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	for i := range max(opts.Loops, 1) {
@@ -178,7 +178,7 @@ func (e *Engine) Run(ctx context.Context) error {
 //
 // Serve returns when the last connection has closed. Connections are aborted when ctx is done, and
 // are otherwise allowed to finish. Serve returns an error only if the listener itself fails.
-func (e *Engine) Serve(ctx context.Context, source net.Listener, id roost.ListenerID, tlsConfig func() *tls.Config) error {
+func (e *Engine) Serve(ctx context.Context, source net.Listener, id core.ListenerID, tlsConfig func() *tls.Config) error {
 	if tlsConfig == nil {
 		tlsConfig = func() *tls.Config { return nil }
 	}
@@ -232,7 +232,7 @@ func (e *Engine) register(ln *listener) bool {
 // requests with Connection: close, and closes idle connections. Tunnels stay open until they end on
 // their own. Serve returns after the last connection has closed. Retire does not block and may be
 // called repeatedly.
-func (e *Engine) Retire(id roost.ListenerID) {
+func (e *Engine) Retire(id core.ListenerID) {
 	for _, ln := range e.allListeners() {
 		if ln.id == id {
 			ln.drain(idleGrace, false)
@@ -289,20 +289,20 @@ func (e *Engine) allListeners() (all []*listener) {
 
 // Connections returns the number of open client connections of a listener, including those of
 // retired listeners with the same id.
-func (e *Engine) Connections(id roost.ListenerID) int64 { return e.countsOf(id).connCount.Load() }
+func (e *Engine) Connections(id core.ListenerID) int64 { return e.countsOf(id).connCount.Load() }
 
-func (e *Engine) countsOf(id roost.ListenerID) *listenerCounts {
+func (e *Engine) countsOf(id core.ListenerID) *listenerCounts {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return cmp.Or(e.counts[id], &listenerCounts{})
 }
 
 // Loops returns the statistics of each loop.
-func (e *Engine) Loops() []roost.LoopStats {
-	all := make([]roost.LoopStats, len(e.loops))
+func (e *Engine) Loops() []core.LoopStats {
+	all := make([]core.LoopStats, len(e.loops))
 	for i, l := range e.loops {
 		s := &l.stats
-		all[i] = roost.LoopStats{Turns: s.turns.Load(), LongestTurn: time.Duration(s.longest.Swap(0)), Connections: l.clientCount.Load(),
+		all[i] = core.LoopStats{Turns: s.turns.Load(), LongestTurn: time.Duration(s.longest.Swap(0)), Connections: l.clientCount.Load(),
 			Accepted: s.accepted.Load(), Given: s.handedOff.Load(), Resting: s.idleNodeConns.Load(),
 			Shaken: s.handshakesDone.Load(), Unshaken: s.handshakesFailed.Load(), Shaking: s.handshakesPending.Load()}
 	}

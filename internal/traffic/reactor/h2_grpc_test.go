@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h2"
 )
 
@@ -32,7 +32,7 @@ func TestNodeResetAtDeadlineCountsAsClientCancel(t *testing.T) {
 	s.pass(100 * time.Millisecond)
 	s.atNode("/late").giveUp(http2.ErrCodeCancel)
 	s.settle()
-	if r := s.last(); late.reset != "CANCEL" || late.heads != nil || r.Fault != roost.FaultClientGone || s.failures() != 0 {
+	if r := s.last(); late.reset != "CANCEL" || late.heads != nil || r.Fault != core.FaultClientGone || s.failures() != 0 {
 		t.Errorf("%v\n%+v\n%d failures", late, r, s.failures())
 	}
 
@@ -71,7 +71,7 @@ func TestClientChoicesDoNotCountAgainstNode(t *testing.T) {
 			s.settle()
 			s.node(0).receive(settings)
 		}},
-		"an HTTP/2 node in a pool with protocol http1": {failures: 1, change: func(set *setup) { set.pool.Protocol = roost.ProtocolHTTP1 },
+		"an HTTP/2 node in a pool with protocol http1": {failures: 1, change: func(set *setup) { set.pool.Protocol = core.ProtocolHTTP1 },
 			act: func(s *sessionLoop, c *framePeer) {
 				c.request("GET", "/")
 				s.settle()
@@ -141,7 +141,7 @@ func TestShortDeadlinesDoNotCountAsRapidResets(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSessionLoop(t, nil)
-			s.loop.engine.opts.Record = func(*roost.Record) {}
+			s.loop.engine.opts.Record = func(*core.Record) {}
 			c := s.connect()
 			for round := 0; round < 150 && c.goAways == nil; round++ {
 				c.streams = nil

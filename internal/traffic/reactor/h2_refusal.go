@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h2"
 	"roost/internal/traffic/proxy"
 )
@@ -34,14 +34,14 @@ func (l *loop) recordRefusal(s *session, why error) {
 	if reply.Status == 0 {
 		return
 	}
-	l.spareRecord = roost.Record{Start: l.now, Listener: s.conn.listener.id, Client: s.conn.clientAddr.addr(), ClientPort: s.conn.clientPort,
+	l.spareRecord = core.Record{Start: l.now, Listener: s.conn.listener.id, Client: s.conn.clientAddr.addr(), ClientPort: s.conn.clientPort,
 		Proto: "HTTP/2.0", Status: reply.Status, Reason: reply.Code, Cause: reply.Text, Aborted: true}
 	l.engine.opts.Record(&l.spareRecord)
 }
 
 // explainRefusal corrects the record of a stream that the proxy has reset, which its exchange or
 // tunnel saw as a client disconnect.
-func explainRefusal(r *roost.Record, client *conn) {
+func explainRefusal(r *core.Record, client *conn) {
 	if !client.isStream() || client.stream.err == nil {
 		return
 	}

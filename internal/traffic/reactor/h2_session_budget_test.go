@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 	"roost/internal/traffic/h2"
 )
@@ -49,7 +49,7 @@ func TestStreamsOnBothSidesAllocateNothing(t *testing.T) {
 		}
 		served, rounds := 0, 0
 		s.loop.kernel = thriftyKernel{s.loop.kernel.(*fakeLoop)}
-		s.loop.engine.opts.Record = func(r *roost.Record) {
+		s.loop.engine.opts.Record = func(r *core.Record) {
 			if r.Status == 200 && !r.Aborted && r.BytesIn == int64(size) && r.BytesOut == int64(size) {
 				served++
 			}
@@ -76,7 +76,7 @@ func TestAnIdleSessionHoldsAtMost2KiB(t *testing.T) {
 	skipIfRaced(t)
 	const sessions = 2 * slabChunk
 	s := newSessionLoop(t, func(set *setup) { set.listener.IdleTimeout = time.Hour })
-	s.loop.engine.opts.Record = func(*roost.Record) {}
+	s.loop.engine.opts.Record = func(*core.Record) {}
 	page := s.newPeer(&fakeFD{}, nil)
 	page.stopped = true
 	for range 70 {

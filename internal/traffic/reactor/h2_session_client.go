@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/h2"
 )
@@ -23,7 +23,7 @@ import (
 // no limit.
 const defaultStreamLimit = 128
 
-func streamLimit(s *roost.ListenerSettings) int32 {
+func streamLimit(s *core.ListenerSettings) int32 {
 	return int32(cmp.Or(s.MaxStreams, defaultStreamLimit))
 }
 
@@ -56,7 +56,7 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	l.handleInput(s, input)
 }
 
-func headLimit(s *roost.ListenerSettings) int { return cmp.Or(s.MaxHead, h1.DefaultHead) }
+func headLimit(s *core.ListenerSettings) int { return cmp.Or(s.MaxHead, h1.DefaultHead) }
 
 // onRequest opens a stream for the field block that was just decoded.
 func (l *loop) onRequest(s *session, id uint32) error {

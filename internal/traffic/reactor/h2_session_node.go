@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h2"
 	"roost/internal/traffic/proxy"
 )
@@ -69,7 +69,7 @@ func (l *loop) stalled(s *session) bool {
 }
 
 // startNodeSession starts a session on a new node connection and returns its first stream.
-func (l *loop) startNodeSession(c *conn, settings *roost.PoolSettings) *conn {
+func (l *loop) startNodeSession(c *conn, settings *core.PoolSettings) *conn {
 	c.exchange = nil
 	l.arm(c, 0)
 	s := l.newSession(c, h2.Setting{ID: h2.EnablePush, Value: 0})
@@ -147,25 +147,25 @@ func (l *loop) resendRefused(ex *exchange) bool {
 
 // explainStream returns the real fault behind a stream error that the exchange saw as a broken
 // connection.
-func (ex *exchange) explainStream(st *stream, now int64) (roost.Fault, error) {
+func (ex *exchange) explainStream(st *stream, now int64) (core.Fault, error) {
 	_, malformed := st.err.(h2.Malformed)
 	switch reset, isReset := st.err.(peerReset); {
 	case malformed:
-		return roost.FaultProtocol, st.err
+		return core.FaultProtocol, st.err
 	case st.unprocessed():
 		ex.Sent, ex.Reused = false, false
 	case isReset && ex.DeadlineExpired(now): // the client's own reset is in transit
 		if ex.client.isStream() {
 			ex.client.stream.resetCode = uint8(h2.Cancel)
 		}
-		return roost.FaultClientGone, errDeadline
+		return core.FaultClientGone, errDeadline
 	// This is the equivalent of a 400 in HTTP/1.1 (RFC 9113, 8.1.1).
 	case isReset && h2.Code(reset) == h2.ProtocolError:
 		ex.ResetStatus = http.StatusBadRequest
 	case isReset:
 		ex.ResetStatus, ex.Reused = http.StatusBadGateway, false
 	}
-	return roost.FaultReset, st.err
+	return core.FaultReset, st.err
 }
 
 // putStream closes a stream whose response is complete. If END_STREAM has not arrived yet, it waits

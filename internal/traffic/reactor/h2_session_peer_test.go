@@ -12,7 +12,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 	"roost/internal/traffic/h2"
 )
@@ -25,7 +25,7 @@ type sessionLoop struct {
 	nodeSettings []http2.Setting
 }
 
-func h2Nodes(set *setup) { set.pool.Protocol = roost.ProtocolH2C }
+func h2Nodes(set *setup) { set.pool.Protocol = core.ProtocolH2C }
 
 func newSessionLoop(t *testing.T, change func(*setup), nodes ...string) *sessionLoop {
 	return &sessionLoop{testLoop: newTestLoop(t, func(set *setup) {

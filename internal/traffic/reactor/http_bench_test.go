@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 	"roost/internal/traffic/warm"
 )
@@ -103,10 +103,10 @@ func benchmarkExchange(b *testing.B, clients int32) {
 	var set enginetest.Setup
 	set.Listener, set.Pool = enginetest.Settings()
 	set.Pool.IdleConns = int(2 * clients)
-	var snap atomic.Pointer[roost.Snapshot]
+	var snap atomic.Pointer[core.Snapshot]
 	snap.Store(enginetest.Snapshot(&set, "192.0.2.11:80", "192.0.2.12:80", "192.0.2.13:80", "192.0.2.14:80"))
 	served := 0
-	e, err := newEngine(Options{Snapshot: &snap, Warm: warm.New(), Record: func(*roost.Record) { served++ }}, func() (kernel, error) { return p, nil })
+	e, err := newEngine(Options{Snapshot: &snap, Warm: warm.New(), Record: func(*core.Record) { served++ }}, func() (kernel, error) { return p, nil })
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/sniff"
 )
@@ -29,7 +29,7 @@ const (
 	maxSessionLinger = 30 * time.Second
 )
 
-func (l *loop) awaitRequest(c *conn, settings *roost.ListenerSettings) {
+func (l *loop) awaitRequest(c *conn, settings *core.ListenerSettings) {
 	c.state = awaitingRequest
 	timeout := settings.IdleTimeout
 	if !c.served && (timeout == 0 || settings.HeadTimeout < timeout) {
@@ -216,7 +216,7 @@ func (l *loop) discardInput(c *conn) {
 
 // refuseConn replies to a connection over the listener's limit, and closes it.
 func (l *loop) refuseConn(c *conn) {
-	if snapshot := l.engine.opts.Snapshot.Load(); c.settings(snapshot).Protocol == roost.ServesTCP {
+	if snapshot := l.engine.opts.Snapshot.Load(); c.settings(snapshot).Protocol == core.ServesTCP {
 		tcp := l.newTCPSession(c)
 		l.rejectTCP(c, tcp, tcp.RejectOverLimit(snapshot, &tcp.peer, l.now))
 		return

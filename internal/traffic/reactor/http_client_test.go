@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestNodeIsClosedWhenItsClientDisconnects(t *testing.T) {
@@ -41,7 +41,7 @@ func TestNodeIsClosedWhenItsClientDisconnects(t *testing.T) {
 			if err := <-closed; err != io.EOF {
 				t.Fatalf("the node read %v, want EOF", err)
 			}
-			if r := p.wait(1); r.Fault != roost.FaultClientGone {
+			if r := p.wait(1); r.Fault != core.FaultClientGone {
 				t.Errorf("%+v", r)
 			}
 		})

@@ -6,7 +6,7 @@ import (
 	"time"
 	"unsafe"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
@@ -35,7 +35,7 @@ type exchange struct {
 	node   *conn // node connection of the current attempt
 	// snapshot is set to nil once the request is accepted, because any pointer into a snapshot
 	// keeps all of it in memory.
-	snapshot *roost.Snapshot
+	snapshot *core.Snapshot
 	peer     proxy.Peer
 	start    int64 // arrival of the request's first byte, in Unix nanoseconds
 
@@ -55,7 +55,7 @@ type exchange struct {
 	headDeadline int64 // deadline for the response head
 	lastProgress int64 // when response data was last forwarded
 
-	queue    *roost.PoolLive // pool whose queue it is in; a reload may change ex.Pool
+	queue    *core.PoolLive // pool whose queue it is in; a reload may change ex.Pool
 	queuedAt int64
 
 	dialing dialing
@@ -168,27 +168,27 @@ func (l *loop) rejectRequest(ex *exchange, reply proxy.LocalReply) {
 // attempt chooses a node and connects to it. input holds the client's unconsumed bytes.
 func (l *loop) attempt(ex *exchange, input []byte) {
 	refusal := l.chooseNode(ex)
-	if refusal == roost.NotRefused {
+	if refusal == core.NotRefused {
 		l.connectNode(ex, input)
 		return
 	}
 	l.saveInput(ex.client, input)
 	switch {
-	case refusal == roost.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
+	case refusal == core.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
 		// The key's owner is unreachable. runWaiter will retry.
-	case refusal == roost.RefusedFull && ex.Record.Tries == 0 && l.enqueue(ex):
+	case refusal == core.RefusedFull && ex.Record.Tries == 0 && l.enqueue(ex):
 		// All nodes are full. admitNext continues when one has capacity.
 	default:
 		l.sendLocalReply(ex, ex.Refused(refusal))
 	}
 }
 
-func (l *loop) chooseNode(ex *exchange) roost.Refusal {
+func (l *loop) chooseNode(ex *exchange) core.Refusal {
 	switch {
 	case ex.Record.Tries > 0:
 		ex.Refresh(l.engine.opts.Snapshot.Load()) // the last attempt may have taken long
 	case ex.Pool.Live.Waiting.Load() > 0:
-		return roost.RefusedFull // queued requests have priority
+		return core.RefusedFull // queued requests have priority
 	}
 	return ex.Choose(l.random(), l.now)
 }
@@ -241,11 +241,11 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 	}
 	l.consumeBody(ex, input, used, held) // after the write, because this may free the buffer that holds body
 	if err != nil {
-		l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, err)
+		l.failAttempt(ex, core.StageSend, core.FaultClientFrames, err)
 		return
 	}
 	if errno != 0 {
-		l.failAttempt(ex, roost.StageSend, roost.FaultReset, errno)
+		l.failAttempt(ex, core.StageSend, core.FaultReset, errno)
 		return
 	}
 	ex.Sent = true
@@ -292,38 +292,38 @@ func (l *loop) setRequestTimeouts(ex *exchange) {
 
 // failAttempt ends the attempt with a fault and closes its node connection. Like every function
 // that may end an attempt, it reports whether the attempt continues, so it always returns false.
-func (l *loop) failAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, err error) bool {
+func (l *loop) failAttempt(ex *exchange, stage core.Stage, fault core.Fault, err error) bool {
 	return l.endAttempt(ex, stage, fault, err, false)
 }
 
 // endAttempt ends the attempt, and then retries, sends an error to the client, or finishes the
 // exchange. If reuse is true, the node connection is kept for other requests.
-func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, err error, reuse bool) bool {
+func (l *loop) endAttempt(ex *exchange, stage core.Stage, fault core.Fault, err error, reuse bool) bool {
 	l.endDial(&ex.dialing)
 	if node := ex.node; node != nil {
-		if fault == roost.FaultReset {
+		if fault == core.FaultReset {
 			if node.isStream() && l.resendRefused(ex) {
 				return false
 			}
 			fault, err = ex.explainReset(err, l.now)
 			l.checkClient(ex)
 		}
-		if fault != roost.NoFault {
+		if fault != core.NoFault {
 			ex.Excused = l.causedByClient(ex, fault, err)
 		}
 		l.untrackResponse(ex, fault, err)
 		ex.node, node.exchange = nil, nil
-		if node.isStream() && (err == errUnacked || fault == roost.FaultTimeout && l.unacked(node, true)) {
+		if node.isStream() && (err == errUnacked || fault == core.FaultTimeout && l.unacked(node, true)) {
 			l.stopNewStreams(node.stream.session) // TCP's next retransmission may be a long way off
 		}
 		switch {
-		case node.isStream() && stage == roost.StageDone:
+		case node.isStream() && stage == core.StageDone:
 			l.putStream(node)
 		case node.isStream():
 			l.close(node)
 		case reuse && ex.Settings().SendProxy == 0:
 			l.putIdle(node, ex.Settings())
-		case stage == roost.StageHead && (err == errUnacked || fault == roost.FaultTimeout || fault == roost.FaultClientGone && ex.Sent && l.unacked(node, true)):
+		case stage == core.StageHead && (err == errUnacked || fault == core.FaultTimeout || fault == core.FaultClientGone && ex.Sent && l.unacked(node, true)):
 			// After close the kernel would keep retransmitting, so an old PUT could arrive after a
 			// newer one.
 			l.abort(node)
@@ -332,17 +332,17 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 		}
 	}
 	pool := ex.Attempt.Pool
-	ex.Replayable = ex.canReplay(ex.Reused && fault == roost.FaultReset)
+	ex.Replayable = ex.canReplay(ex.Reused && fault == core.FaultReset)
 	step := ex.End(stage, fault, err, l.now)
-	if step != roost.StepRetry && pool.Waiting.Load() > 0 {
+	if step != core.StepRetry && pool.Waiting.Load() > 0 {
 		l.wakeQueue(pool)
 	}
 	switch {
-	case ex.Answered && ex.Record.Fault != roost.NoFault:
+	case ex.Answered && ex.Record.Fault != core.NoFault:
 		l.failResponse(ex, err)
-	case step == roost.StepFail:
+	case step == core.StepFail:
 		l.sendLocalReply(ex, ex.Failed())
-	case step == roost.StepRetry:
+	case step == core.StepRetry:
 		l.restartRequest(ex)
 		l.attempt(ex, l.input(ex.client))
 		if pool.Waiting.Load() > 0 {
@@ -357,15 +357,15 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 }
 
 // explainReset returns the underlying cause of a node connection that appeared to break with err.
-func (ex *exchange) explainReset(err error, now int64) (roost.Fault, error) {
-	fault := roost.FaultReset
+func (ex *exchange) explainReset(err error, now int64) (core.Fault, error) {
+	fault := core.FaultReset
 	if node := ex.node; node.isStream() && node.stream.err != nil {
 		fault, err = ex.explainStream(node.stream, now)
 	} else if node.tls != nil && node.tls.err != nil {
 		err = node.tls.err
 	}
 	if isAlert(err) && !ex.inResponseBody {
-		return roost.FaultTLS, pki.Explain(err)
+		return core.FaultTLS, pki.Explain(err)
 	}
 	return fault, err
 }
@@ -446,7 +446,7 @@ func (l *loop) failResponse(ex *exchange, err error) {
 	case !client.isStream() || !ex.GRPC():
 	case isReset && reset.mayBeForwarded():
 		client.stream.resetCode = uint8(reset)
-	case fault == roost.FaultReset || fault == roost.FaultTimeout:
+	case fault == core.FaultReset || fault == core.FaultTimeout:
 		if out := ex.AppendUnavailable(l.writeBuf[:0]); len(out) > 0 && l.write(client, out, nil) == 0 {
 			ex.Record.Aborted = true
 			l.endAfterFlush(ex, false)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h2"
 )
 
@@ -21,7 +21,7 @@ const clientPause = time.Second
 
 // causedByClient reports whether the client is responsible for an attempt's fault. The attempt must
 // have a node connection.
-func (l *loop) causedByClient(ex *exchange, fault roost.Fault, err error) bool {
+func (l *loop) causedByClient(ex *exchange, fault core.Fault, err error) bool {
 	node, u := ex.node, &ex.upload
 	switch {
 	case ex.inResponseBody: // the response status decides
@@ -36,7 +36,7 @@ func (l *loop) causedByClient(ex *exchange, fault roost.Fault, err error) bool {
 	// SETTINGS is hung.
 	case err == errHeadTimeout:
 		return ex.GRPC() && node.isStream() && node.stream.session.hasSettings
-	case fault == roost.FaultReset && ex.Sent && !u.complete && !u.stopped && !node.writeBlocked() && l.mono-u.lastProgress >= int64(clientPause):
+	case fault == core.FaultReset && ex.Sent && !u.complete && !u.stopped && !node.writeBlocked() && l.mono-u.lastProgress >= int64(clientPause):
 		return true
 	}
 	return ex.choseWrongProtocol(fault, err)
@@ -44,13 +44,13 @@ func (l *loop) causedByClient(ex *exchange, fault roost.Fault, err error) bool {
 
 // choseWrongProtocol reports whether the request determined the HTTP version and the node does not
 // support that version.
-func (ex *exchange) choseWrongProtocol(fault roost.Fault, err error) bool {
-	refusedALPN := fault == roost.FaultTLS && (err == errNoHTTP2 || strings.Contains(err.Error(), "no application protocol"))
+func (ex *exchange) choseWrongProtocol(fault core.Fault, err error) bool {
+	refusedALPN := fault == core.FaultTLS && (err == errNoHTTP2 || strings.Contains(err.Error(), "no application protocol"))
 	switch ex.Settings().Protocol {
-	case roost.ProtocolAuto:
+	case core.ProtocolAuto:
 		return err == errNotHTTP2 || err == errOnlyHTTP2 || refusedALPN
-	case roost.ProtocolH2C: // some servers immediately close a connection that lacks the preface
-		return !ex.HTTP2() && (fault == roost.FaultReset || fault == roost.FaultProtocol || refusedALPN)
+	case core.ProtocolH2C: // some servers immediately close a connection that lacks the preface
+		return !ex.HTTP2() && (fault == core.FaultReset || fault == core.FaultProtocol || refusedALPN)
 	}
 	return false
 }

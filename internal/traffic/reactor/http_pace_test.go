@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -37,7 +37,7 @@ func (f *fakeFD) drip(text string) func() {
 }
 
 // endsAfter checks that the first exchange ends after d, and not before. It calls meanwhile once a second.
-func (s *testLoop) endsAfter(d time.Duration, meanwhile func()) roost.Record {
+func (s *testLoop) endsAfter(d time.Duration, meanwhile func()) core.Record {
 	s.t.Helper()
 	if s.run(d-time.Second, meanwhile); len(s.records) > 0 {
 		s.t.Fatalf("it ended before %v: %+v", d, s.last())
@@ -55,14 +55,14 @@ func TestTricklingDoesNotExtendHeadOrPrefaceTimeout(t *testing.T) {
 	}
 	s := newTestLoop(t, nil, oneNode)
 	s.client(1<<20, getRequest)
-	if r := s.endsAfter(paceGrace, s.node(0).drip(noContent)); r.Fault != roost.FaultTimeout {
+	if r := s.endsAfter(paceGrace, s.node(0).drip(noContent)); r.Fault != core.FaultTimeout {
 		t.Errorf("of a response: %+v", r)
 	}
 }
 
 func TestResponseTimeoutStartsAtEndOfRequest(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
-	if r := s.endsAfter(24*time.Second+paceGrace, s.client(1<<20, smallPut).drip(strings.Repeat(".", 25))); r.Fault != roost.FaultTimeout {
+	if r := s.endsAfter(24*time.Second+paceGrace, s.client(1<<20, smallPut).drip(strings.Repeat(".", 25))); r.Fault != core.FaultTimeout {
 		t.Errorf("%+v", r)
 	}
 }
@@ -70,7 +70,7 @@ func TestResponseTimeoutStartsAtEndOfRequest(t *testing.T) {
 func TestTricklingRequestBodyIsTooSlow(t *testing.T) {
 	for _, head := range []string{smallPut, chunkedPut} {
 		s := newTestLoop(t, leastRate, oneNode)
-		if r := s.endsAfter(paceGrace, s.client(1<<20, head).drip(strings.Repeat(oneChunk, 4))); r.Reason != "body_too_slow" || r.Status != 408 || r.Fault != roost.FaultClientSlow {
+		if r := s.endsAfter(paceGrace, s.client(1<<20, head).drip(strings.Repeat(oneChunk, 4))); r.Reason != "body_too_slow" || r.Status != 408 || r.Fault != core.FaultClientSlow {
 			t.Errorf("%q: %+v", head, r)
 		}
 	}
@@ -128,7 +128,7 @@ func TestWhileBothSidesStreamOneMayBeSilent(t *testing.T) {
 	s.node(0).receive([]byte(chunkedHead))
 	s.passChunks(s.node(0), c, paceGrace/2)
 	s.passChunks(c, s.node(0), paceGrace/2)
-	if r := s.endsAfter(paceGrace, nil); r.Fault == roost.NoFault {
+	if r := s.endsAfter(paceGrace, nil); r.Fault == core.NoFault {
 		t.Errorf("when both are silent: %+v", r)
 	}
 }
@@ -147,7 +147,7 @@ func TestIdleTunnelGetsFullTimeoutAfterHalfClose(t *testing.T) {
 func TestTunnelsOfACutNodeEndWithinASecond(t *testing.T) {
 	s := newTestLoop(t, serveTCP, oneNode)
 	s.client(1<<20, "hello")
-	s.changePool(func(p *roost.PoolView) { p.Nodes[0].Cut = true })
+	s.changePool(func(p *core.PoolView) { p.Nodes[0].Cut = true })
 	if s.run(900*time.Millisecond, nil); s.last().Cause != causeCut {
 		t.Errorf("%+v", s.last())
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // When every node of a pool is at its limit, requests wait in a queue. Each loop has one queue per
@@ -53,7 +53,7 @@ func (l *loop) dequeue(ex *exchange) {
 
 // wakeQueue hands the capacity freed by an ended attempt to a queued request. The longer a loop's
 // queue, the more likely that loop is to get it.
-func (l *loop) wakeQueue(pool *roost.PoolLive) {
+func (l *loop) wakeQueue(pool *core.PoolLive) {
 	mine, all := int64(len(l.queues[pool])), pool.Waiting.Load()
 	if mine >= all || mine > 0 && int64(l.random()%uint64(all)) < mine {
 		l.admitNext(pool)
@@ -66,12 +66,12 @@ func (l *loop) wakeQueue(pool *roost.PoolLive) {
 	}
 }
 
-func (l *loop) admitNext(pool *roost.PoolLive) {
+func (l *loop) admitNext(pool *core.PoolLive) {
 	for len(l.queues[pool]) > 0 {
 		ex := l.queues[pool][0]
 		ex.Refresh(l.engine.opts.Snapshot.Load())
 		refusal := ex.Choose(l.random(), l.now)
-		if refusal == roost.RefusedFull {
+		if refusal == core.RefusedFull {
 			l.wakeBy(l.mono + int64(queueCheckEvery))
 			return
 		}
@@ -81,11 +81,11 @@ func (l *loop) admitNext(pool *roost.PoolLive) {
 }
 
 // admitted continues where attempt (http_exchange.go) left off.
-func (l *loop) admitted(ex *exchange, refusal roost.Refusal) {
+func (l *loop) admitted(ex *exchange, refusal core.Refusal) {
 	defer l.recoverPanic(ex.client)
 	switch {
-	case refusal == roost.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
-	case refusal != roost.NotRefused:
+	case refusal == core.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
+	case refusal != core.NotRefused:
 		l.sendLocalReply(ex, ex.Refused(refusal))
 	default:
 		l.connectNode(ex, l.input(ex.client))

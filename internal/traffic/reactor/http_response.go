@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/proxy"
@@ -48,7 +48,7 @@ func (l *loop) readResponse(node *conn) {
 		}
 		if ex.inResponseBody {
 			if errno != 0 && errno != errEnd {
-				l.failAttempt(ex, roost.StageBody, roost.FaultReset, errno)
+				l.failAttempt(ex, core.StageBody, core.FaultReset, errno)
 				return
 			}
 			if !l.forwardResponse(ex, l.writeBuf[:0], b, errno == errEnd) {
@@ -72,18 +72,18 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		done, err := ex.parser.Parse(b, &ex.res)
 		switch {
 		case err == h1.ErrHeadTooLarge || err == h1.ErrTooManyFields:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultTooLarge, err)
+			return l.failAttempt(ex, core.StageHead, core.FaultTooLarge, err)
 		case err != nil && startsWithSettings(b):
-			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, errOnlyHTTP2)
+			return l.failAttempt(ex, core.StageHead, core.FaultProtocol, errOnlyHTTP2)
 		case err != nil:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, err)
+			return l.failAttempt(ex, core.StageHead, core.FaultProtocol, err)
 		case done:
 		case errno == errEnd && len(b) == 0:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errNoResponse)
+			return l.failAttempt(ex, core.StageHead, core.FaultReset, errNoResponse)
 		case errno == errEnd:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errTruncatedHead)
+			return l.failAttempt(ex, core.StageHead, core.FaultReset, errTruncatedHead)
 		case errno != 0:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errno)
+			return l.failAttempt(ex, core.StageHead, core.FaultReset, errno)
 		default:
 			l.saveInput(node, b)
 			return true
@@ -108,7 +108,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			out := ex.AppendInterim(l.writeBuf[:0], &ex.res, view)
 			l.keepWriteBuf(out)
 			if errno := l.write(client, out, nil); errno != 0 {
-				return l.failAttempt(ex, roost.StageHead, roost.FaultClientGone, errno)
+				return l.failAttempt(ex, core.StageHead, core.FaultClientGone, errno)
 			}
 			l.setResponseTimeouts(ex, 0)
 			if !client.writeBlocked() {
@@ -117,11 +117,11 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		case proxy.Skip:
 			l.awaitHead(ex)
 		case proxy.Invalid:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, errUnexpectedInterim)
+			return l.failAttempt(ex, core.StageHead, core.FaultProtocol, errUnexpectedInterim)
 		case proxy.Retry:
-			return l.endAttempt(ex, roost.StageHead, roost.NoFault, nil, l.discardResponse(ex, rest, errno))
+			return l.endAttempt(ex, core.StageHead, core.NoFault, nil, l.discardResponse(ex, rest, errno))
 		case proxy.Drop:
-			return l.endAttempt(ex, roost.StageHead, roost.NoFault, nil, false)
+			return l.endAttempt(ex, core.StageHead, core.NoFault, nil, false)
 		case proxy.Switch:
 			l.upgrade(ex, ex.res.Upgrade.In(view), ex.AppendResponse(l.writeBuf[:0], &ex.res, view, l.now), rest)
 			return false
@@ -182,21 +182,21 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 			errno = l.write(client, out, plain)
 		}
 		if errno != 0 {
-			return l.failAttempt(ex, roost.StageBody, roost.FaultClientGone, errno)
+			return l.failAttempt(ex, core.StageBody, core.FaultClientGone, errno)
 		}
 	}
 	switch {
 	case invalid != nil:
-		return l.failAttempt(ex, roost.StageBody, roost.FaultProtocol, invalid)
+		return l.failAttempt(ex, core.StageBody, core.FaultProtocol, invalid)
 	case body.Body.Done():
 		l.freeInput(node)
-		return l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
+		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
 	case body.Stopping && ex.BetweenMessages():
 		return l.stopResponse(ex)
 	case end && body.Body.EOF() == nil: // this body is delimited by the connection's close
-		return l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, false)
+		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, false)
 	case end:
-		return l.failAttempt(ex, roost.StageBody, roost.FaultReset, h1.ErrTruncated)
+		return l.failAttempt(ex, core.StageBody, core.FaultReset, h1.ErrTruncated)
 	}
 	l.saveInput(node, b)
 	l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 )
@@ -161,7 +161,7 @@ func (l *loop) upload(client *conn, gone bool) {
 		case errno == syscall.EAGAIN:
 			return
 		case errno != 0 && errno != errEnd:
-			l.failAttempt(ex, roost.StageSend, roost.FaultClientGone, errno)
+			l.failAttempt(ex, core.StageSend, core.FaultClientGone, errno)
 			return
 		case l.uploadTooSlow(ex, len(b)):
 			return
@@ -177,7 +177,7 @@ func (l *loop) upload(client *conn, gone bool) {
 		}
 		l.consumeBody(ex, b, used, held) // after the write, because this may free the buffer that holds body
 		if err != nil {
-			l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, err)
+			l.failAttempt(ex, core.StageSend, core.FaultClientFrames, err)
 			return
 		}
 		if writeErrno != 0 {
@@ -209,14 +209,14 @@ func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
 	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.mono) || ex.inResponseBody {
 		return false
 	}
-	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, proxy.ErrTooSlow)
+	l.failAttempt(ex, core.StageSend, core.FaultClientSlow, proxy.ErrTooSlow)
 	return true
 }
 
 // uploadTimeout handles a client that has sent no body data within the body timeout.
 func (l *loop) uploadTimeout(ex *exchange) {
 	if !l.extendForOtherStreams(ex) {
-		l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errRequestBodyTimeout)
+		l.failAttempt(ex, core.StageSend, core.FaultClientSlow, errRequestBodyTimeout)
 	}
 }
 
@@ -278,6 +278,6 @@ func (l *loop) clientGone(ex *exchange) {
 		l.endDial(&ex.dialing)
 		l.sendLocalReply(ex, proxy.LocalReply{})
 	default:
-		l.failAttempt(ex, roost.StageHead, roost.FaultClientGone, errClientGone)
+		l.failAttempt(ex, core.StageHead, core.FaultClientGone, errClientGone)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 )
 
 func byBodyKeys(s *enginetest.Setup) {
-	s.Routes = []*roost.Route{{Keys: []roost.KeyProgram{
-		{Ops: []roost.KeyOp{{From: roost.FromJSON, Name: "late"}}},
-		{Ops: []roost.KeyOp{{From: roost.FromJSON, Name: "early"}}},
+	s.Routes = []*core.Route{{Keys: []core.KeyProgram{
+		{Ops: []core.KeyOp{{From: core.FromJSON, Name: "late"}}},
+		{Ops: []core.KeyOp{{From: core.FromJSON, Name: "early"}}},
 	}}}
 }
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/lookup"
 )
 
@@ -29,21 +29,21 @@ func (e *Engine) lookupClient() *lookup.Client {
 }
 
 // FailingLookups returns the look_up services whose latest requests have failed.
-func (e *Engine) FailingLookups() (all []roost.SourceStatus) {
+func (e *Engine) FailingLookups() (all []core.SourceStatus) {
 	if client := e.lookups.client.Load(); client != nil {
 		for _, f := range client.Failures() {
-			all = append(all, roost.SourceStatus{Source: f.Host, SilentSince: new(e.started.Add(f.Since)), Problem: f.Err.Error()})
+			all = append(all, core.SourceStatus{Source: f.Host, SilentSince: new(e.started.Add(f.Since)), Problem: f.Err.Error()})
 		}
 	}
 	return all
 }
 
-func (l *loop) cachedGroup(at *roost.Lookup, key []byte) (lookup.Answer, bool) {
+func (l *loop) cachedGroup(at *core.Lookup, key []byte) (lookup.Answer, bool) {
 	return l.engine.lookupClient().Cached(at, unsafeString(key))
 }
 
 // startGroupLookup starts a lookup and calls done in a later turn, if c is still open then.
-func (l *loop) startGroupLookup(c *conn, at *roost.Lookup, key []byte, done func(*conn, lookup.Answer)) {
+func (l *loop) startGroupLookup(c *conn, at *core.Lookup, key []byte, done func(*conn, lookup.Answer)) {
 	t := c.token()
 	l.arm(c, 0)
 	l.engine.lookupClient().Ask(at, unsafeString(key), func(a lookup.Answer) {

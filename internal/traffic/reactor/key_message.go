@@ -3,7 +3,7 @@ package reactor
 import (
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -56,7 +56,7 @@ func (l *loop) awaitMessage(ex *exchange, input []byte) {
 // at the first byte.
 func (l *loop) readMessage(ex *exchange) {
 	client := ex.client
-	b, errno := l.readInput(client, roost.MaxMessage)
+	b, errno := l.readInput(client, core.MaxMessage)
 	switch {
 	case errno == syscall.EAGAIN:
 	case errno != 0 && errno != errEnd:

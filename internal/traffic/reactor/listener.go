@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A listener's sockets and connections are distributed over the loops.
@@ -30,11 +30,11 @@ import (
 type listener struct {
 	engine    *Engine
 	source    net.Listener
-	id        roost.ListenerID
+	id        core.ListenerID
 	tlsConfig func() *tls.Config // returns nil for cleartext
 
-	protocol      roost.ListenProtocol // as configured when the listener was opened
-	proxyProtocol bool                 // likewise; connections begin with a PROXY header
+	protocol      core.ListenProtocol // as configured when the listener was opened
+	proxyProtocol bool                // likewise; connections begin with a PROXY header
 
 	*listenerCounts
 	// grace is nonzero while the listener drains. It is the time, in nanoseconds, in which an idle
@@ -332,11 +332,11 @@ func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool
 
 // settings returns the listener's settings in s. If the listener is no longer in s, it returns
 // fallback limits, within which the remaining requests are read and refused.
-func (ln *listener) settings(s *roost.Snapshot) *roost.ListenerSettings {
+func (ln *listener) settings(s *core.Snapshot) *core.ListenerSettings {
 	if v := s.Listener(ln.id); v.Name != "" {
 		return &v.Settings
 	}
-	return &roost.ListenerSettings{Protocol: ln.protocol, ProxyProtocol: ln.proxyProtocol, HeadTimeout: lingerFor, IdleTimeout: idleGrace,
+	return &core.ListenerSettings{Protocol: ln.protocol, ProxyProtocol: ln.proxyProtocol, HeadTimeout: lingerFor, IdleTimeout: idleGrace,
 		BodyTimeout: lingerFor, SendTimeout: lingerFor}
 }
 

@@ -3,7 +3,7 @@ package reactor
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 )
 
 // connectionLimit returns the maximum number of connections for a listener.
-func (e *Engine) connectionLimit(s *roost.ListenerSettings) int64 {
+func (e *Engine) connectionLimit(s *core.ListenerSettings) int64 {
 	if s.MaxConns > 0 {
 		return int64(s.MaxConns)
 	}
@@ -33,7 +33,7 @@ func (e *Engine) connectionLimit(s *roost.ListenerSettings) int64 {
 
 // withinLimit reports whether a listener may have n connections. It logs a warning if n is near or
 // over the limit.
-func (l *loop) withinLimit(ln *listener, s *roost.ListenerSettings, n int64) bool {
+func (l *loop) withinLimit(ln *listener, s *core.ListenerSettings, n int64) bool {
 	limit := l.engine.connectionLimit(s)
 	warn := func(message string) {
 		l.engine.opts.Log.Warn(message, "listener", l.engine.opts.Snapshot.Load().Listener(ln.id).Name, "limit", limit)
@@ -53,7 +53,7 @@ func (c *listenerCounts) countRefusal(now int64) {
 }
 
 // DescribeListener fills in the counts and the limit of a listener.
-func (e *Engine) DescribeListener(id roost.ListenerID, s *roost.ListenerSettings, status *roost.ListenerStatus) {
+func (e *Engine) DescribeListener(id core.ListenerID, s *core.ListenerSettings, status *core.ListenerStatus) {
 	e.mu.Lock()
 	counts := e.counts[id]
 	e.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestDefaultConnectionLimitFollowsDescriptorsAndMemory(t *testing.T) {
@@ -17,7 +17,7 @@ func TestDefaultConnectionLimitFollowsDescriptorsAndMemory(t *testing.T) {
 	}{{1024, 0, 10_000}, {524_288, 0, 262_013}, {524_288, 1 << 30, 65_536}, {524_288, 64 << 20, 10_000}} {
 		e := &Engine{opts: Options{Memory: c.memory}}
 		e.descriptors.setLimit(c.descriptors, 1)
-		if got := e.connectionLimit(&roost.ListenerSettings{}); got != c.want {
+		if got := e.connectionLimit(&core.ListenerSettings{}); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}

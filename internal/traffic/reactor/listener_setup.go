@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -41,7 +41,7 @@ func (l *loop) setupConn(c *conn) {
 	switch {
 	case c.tls == nil && c.listener.tlsConfig() != nil:
 		l.startTLS(c)
-	case settings.Protocol == roost.ServesTCP:
+	case settings.Protocol == core.ServesTCP:
 		l.routeTCP(c, snapshot, settings)
 	case settings.HTTP2Only:
 		l.serveSession(c, l.input(c))
@@ -54,7 +54,7 @@ func (l *loop) setupConn(c *conn) {
 
 // awaitFirstBytes waits for more of the connection's initial bytes. The timeout is the same as for
 // a request head.
-func (l *loop) awaitFirstBytes(c *conn, settings *roost.ListenerSettings) {
+func (l *loop) awaitFirstBytes(c *conn, settings *core.ListenerSettings) {
 	if c.state != peeking {
 		c.state = peeking
 		l.requeue(c)

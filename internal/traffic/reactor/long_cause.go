@@ -1,54 +1,54 @@
 package reactor
 
-import "roost"
+import "roost/internal/core"
 
 // This file determines how the end of a long connection is explained in the access log.
 
 // closerOf returns the side that has closed or broken c.
-func closerOf(c *conn) roost.Closer {
+func closerOf(c *conn) core.Closer {
 	switch {
 	case c.toNode:
-		return roost.ClosedByNode
+		return core.ClosedByNode
 	// The proxy reset the HTTP/2 stream.
 	case c.isStream() && (c.stream.err == errAborted || refusalOf(c.stream.err).Status != 0):
-		return roost.ClosedByRoost
+		return core.ClosedByRoost
 	}
-	return roost.ClosedByClient
+	return core.ClosedByClient
 }
 
 // moveCause returns the reason that a long connection must leave the node identified by live. key
 // is empty if the connection has no key.
-func moveCause(pool *roost.PoolView, live *roost.Live, key string, rekeyed bool) roost.MoveCause {
+func moveCause(pool *core.PoolView, live *core.Live, key string, rekeyed bool) core.MoveCause {
 	at := refOf(pool, live)
-	if at == roost.NoNode {
-		return roost.MovedByRemoval
+	if at == core.NoNode {
+		return core.MovedByRemoval
 	}
 	// After a binary upgrade, the old process gets only the table, without admin states or health.
 	node, listed := &pool.Nodes[at], &pool.Table.Roster[at]
 	switch {
 	case node.Cut:
-		return roost.MovedByDown
-	case node.Duty == roost.DutyDown || listed.Share == 0:
-		return roost.MovedByRemoval
+		return core.MovedByDown
+	case node.Duty == core.DutyDown || listed.Share == 0:
+		return core.MovedByRemoval
 	case pool.Liveness.IsDead(at):
-		return roost.MovedByFailure
+		return core.MovedByFailure
 	case rekeyed:
-		return roost.MovedByKeyChange
-	case node.Duty == roost.DutyDraining || listed.Closed:
-		return roost.MovedByDrain
+		return core.MovedByKeyChange
+	case node.Duty == core.DutyDraining || listed.Closed:
+		return core.MovedByDrain
 	}
-	if e := pool.Table.Exception(pool.Table.Hash.Sum([]byte(key))); e != nil && e.Cause == roost.Pin {
-		return roost.MovedByPin
+	if e := pool.Table.Exception(pool.Table.Hash.Sum([]byte(key))); e != nil && e.Cause == core.Pin {
+		return core.MovedByPin
 	}
-	return roost.MovedByRebalance
+	return core.MovedByRebalance
 }
 
 // refOf returns the pool's node whose counters are live, or NoNode.
-func refOf(pool *roost.PoolView, live *roost.Live) roost.NodeRef {
+func refOf(pool *core.PoolView, live *core.Live) core.NodeRef {
 	for i := range pool.Nodes {
 		if pool.Nodes[i].Live == live {
-			return roost.NodeRef(i)
+			return core.NodeRef(i)
 		}
 	}
-	return roost.NoNode
+	return core.NoNode
 }

@@ -3,7 +3,7 @@ package reactor
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A long connection is a tunnel (tunnel.go) or a streamed response (long_response.go). It is
@@ -12,15 +12,15 @@ import (
 // longList holds a loop's long connections to one node. The key hashes are stored contiguously, so
 // that the stray search need not touch the connections.
 type longList struct {
-	pool  roost.PoolID
+	pool  core.PoolID
 	conns []int32 // slab indexes of the node connections
 	// keys is parallel to conns; 0 means not hashed yet. It is empty until the search needs it.
-	keys []roost.KeyHash
-	hash roost.Hash // hash function used for keys
+	keys []core.KeyHash
+	hash core.Hash // hash function used for keys
 }
 
 // trackLong adds a long connection to the list of its node.
-func (l *loop) trackLong(node *conn, pool roost.PoolID) {
+func (l *loop) trackLong(node *conn, pool core.PoolID) {
 	list := l.longConns[node.live()]
 	if list == nil {
 		list = &longList{pool: pool}
@@ -59,13 +59,13 @@ func (l *loop) untrackLong(node *conn) {
 // noteUse reports the key of a closing long connection, which may have been too short-lived to
 // appear in a census. A connection that the node closed without sending a byte is ignored: the node
 // was full and holds no state for the key.
-func (l *loop) noteUse(node *conn, id roost.PoolID) {
-	if t := node.tunnel; node.key() == "" || t != nil && t.bytesOut == 0 && t.closer() == roost.ClosedByNode {
+func (l *loop) noteUse(node *conn, id core.PoolID) {
+	if t := node.tunnel; node.key() == "" || t != nil && t.bytesOut == 0 && t.closer() == core.ClosedByNode {
 		return
 	}
 	pools, i := l.engine.opts.Snapshot.Load().Pools, int(node.route().Pool)
 	if i >= len(pools) || pools[i].ID != id { // a fallback pool, or the route predates a reload
-		i = slices.IndexFunc(pools, func(p roost.PoolView) bool { return p.ID == id })
+		i = slices.IndexFunc(pools, func(p core.PoolView) bool { return p.ID == id })
 	}
 	if i >= 0 && pools[i].Settings.Moves.Rate > 0 {
 		pools[i].Live.NoteUse(pools[i].Table.Hash.Sum([]byte(node.key())))
@@ -82,14 +82,14 @@ func (s *slab) findLong(t token) *conn {
 }
 
 // live returns the counters of a long connection's node.
-func (c *conn) live() *roost.Live {
+func (c *conn) live() *core.Live {
 	if c.tunnel != nil {
 		return c.tunnel.Live
 	}
 	return c.exchange.Attempt.Live
 }
 
-func (c *conn) route() *roost.Route {
+func (c *conn) route() *core.Route {
 	if c.tunnel != nil {
 		return c.tunnel.Route()
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ownerLoop is a testLoop whose pool has moves and two nodes. All keys begin at n1.
@@ -15,18 +15,18 @@ type ownerLoop struct{ *testLoop }
 
 func newOwnerLoop(t *testing.T, change func(*setup)) ownerLoop {
 	s := ownerLoop{newTestLoop(t, func(set *setup) {
-		set.pool.Moves.Rate, set.pool.Protocol, set.pool.BodyTimeout = 20, roost.ProtocolHTTP1, time.Hour
+		set.pool.Moves.Rate, set.pool.Protocol, set.pool.BodyTimeout = 20, core.ProtocolHTTP1, time.Hour
 		set.listener.BodyTimeout, set.listener.SendTimeout = time.Hour, time.Hour
 		if change != nil {
 			change(set)
 		}
 	}, oneNode, "192.0.2.12:80")}
-	s.change(func(v *roost.PoolView) { v.Table.Policy.Owner, v.Pace.Rate = roost.Available, v.Settings.Moves.Rate })
+	s.change(func(v *core.PoolView) { v.Table.Policy.Owner, v.Pace.Rate = core.Available, v.Settings.Moves.Rate })
 	return s
 }
 
 // change publishes a snapshot with a changed copy of the pool.
-func (s ownerLoop) change(f func(*roost.PoolView)) {
+func (s ownerLoop) change(f func(*core.PoolView)) {
 	next := *s.snap.Load()
 	next.Pools = slices.Clone(next.Pools)
 	v := &next.Pools[0]
@@ -38,12 +38,12 @@ func (s ownerLoop) change(f func(*roost.PoolView)) {
 }
 
 // giveAway makes n2 the owner of a key.
-func giveAway(key string, cause roost.Cause) func(*roost.PoolView) {
-	return func(v *roost.PoolView) {
+func giveAway(key string, cause core.Cause) func(*core.PoolView) {
+	return func(v *core.PoolView) {
 		k := v.Table.Hash.Sum([]byte(key))
-		at := v.Table.SlotOf(k) >> roost.PageBits
+		at := v.Table.SlotOf(k) >> core.PageBits
 		page := *v.Table.Pages[at]
-		page.SetExceptions([]roost.Exception{{Key: k, Cause: cause, Homes: []roost.NodeRef{1}}})
+		page.SetExceptions([]core.Exception{{Key: k, Cause: cause, Homes: []core.NodeRef{1}}})
 		v.Table.Pages[at] = &page
 	}
 }
@@ -54,8 +54,8 @@ func (s ownerLoop) setGroups(groups map[string]string) {
 	next.Listeners = slices.Clone(next.Listeners)
 	rt := *next.Listeners[0].Routes[0]
 	rt.Keys = slices.Clone(rt.Keys)
-	rt.Keys[0].Lookup = &roost.Lookup{File: "groups.csv", Groups: groups}
-	next.Listeners[0].Routes = []*roost.Route{&rt}
+	rt.Keys[0].Lookup = &core.Lookup{File: "groups.csv", Groups: groups}
+	next.Listeners[0].Routes = []*core.Route{&rt}
 	s.snap.Store(&next)
 }
 
@@ -68,7 +68,7 @@ func (s ownerLoop) open(request, response string) (c, n *fakeFD) {
 	return c, n
 }
 
-func (s ownerLoop) census() roost.Census { return s.loop.strays.lastCount("pool") }
+func (s ownerLoop) census() core.Census { return s.loop.strays.lastCount("pool") }
 
 const (
 	upgradeRequest  = "GET /k HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
@@ -87,24 +87,24 @@ func forLongConns(t *testing.T, change func(*setup), f func(t *testing.T, s owne
 }
 
 func TestRecordHasTheCauseOfAMove(t *testing.T) {
-	for cause, change := range map[string]func(*roost.PoolView){
-		"rebalance": giveAway("/k", roost.MovedGroup),
-		"pin":       giveAway("/k", roost.Pin),
-		"failure":   func(v *roost.PoolView) { v.Liveness = &roost.Liveness{Dead: []uint64{1}} },
-		"removed":   func(v *roost.PoolView) { v.Nodes[0].Duty, v.Table.Roster[0].Share = roost.DutyDown, 0 },
-		"down": func(v *roost.PoolView) {
-			v.Nodes[0].Duty, v.Nodes[0].Cut, v.Table.Roster[0].Closed, v.Pace.Paused = roost.DutyDown, true, true, true
+	for cause, change := range map[string]func(*core.PoolView){
+		"rebalance": giveAway("/k", core.MovedGroup),
+		"pin":       giveAway("/k", core.Pin),
+		"failure":   func(v *core.PoolView) { v.Liveness = &core.Liveness{Dead: []uint64{1}} },
+		"removed":   func(v *core.PoolView) { v.Nodes[0].Duty, v.Table.Roster[0].Share = core.DutyDown, 0 },
+		"down": func(v *core.PoolView) {
+			v.Nodes[0].Duty, v.Nodes[0].Cut, v.Table.Roster[0].Closed, v.Pace.Paused = core.DutyDown, true, true, true
 		},
-		"drain": func(v *roost.PoolView) {
-			v.Nodes[0].Duty = roost.DutyDraining
-			giveAway("/k", roost.MovedGroup)(v)
+		"drain": func(v *core.PoolView) {
+			v.Nodes[0].Duty = core.DutyDraining
+			giveAway("/k", core.MovedGroup)(v)
 		},
 		"shutdown": nil,
 	} {
 		t.Run(cause, func(t *testing.T) {
 			forLongConns(t, nil, func(t *testing.T, s ownerLoop, open func() (c, n *fakeFD)) {
 				open()
-				var to roost.NodeID
+				var to core.NodeID
 				if change == nil {
 					s.loop.engine.planRelease(time.Minute, true)
 				} else {
@@ -112,7 +112,7 @@ func TestRecordHasTheCauseOfAMove(t *testing.T) {
 					s.change(change)
 				}
 				s.run(3*time.Second, nil)
-				if r := s.last(); !r.Moved || r.MovedTo != to || r.MoveCause.String() != cause || r.ClosedBy != roost.ClosedByRoost || r.Aborted {
+				if r := s.last(); !r.Moved || r.MovedTo != to || r.MoveCause.String() != cause || r.ClosedBy != core.ClosedByRoost || r.Aborted {
 					t.Errorf("%+v", r)
 				}
 			})
@@ -155,7 +155,7 @@ func TestRecordHasTheSideThatClosedFirst(t *testing.T) {
 func TestChangedLookupRekeysOpenConnections(t *testing.T) {
 	forLongConns(t, nil, func(t *testing.T, s ownerLoop, open func() (c, n *fakeFD)) {
 		s.setGroups(map[string]string{"/k": "acme"})
-		s.change(giveAway("globex", roost.MovedGroup))
+		s.change(giveAway("globex", core.MovedGroup))
 		open()
 		s.run(2*sweepEvery+time.Second, nil) // the exchange of a stream has shrunk
 
@@ -173,22 +173,22 @@ func TestChangedLookupRekeysOpenConnections(t *testing.T) {
 
 		s.setGroups(map[string]string{"/k": "globex"})
 		s.run(3*time.Second, nil)
-		if r := s.last(); r.MovedTo != "n2" || r.MoveCause != roost.MovedByKeyChange || string(r.Key) != "globex" {
+		if r := s.last(); r.MovedTo != "n2" || r.MoveCause != core.MovedByKeyChange || string(r.Key) != "globex" {
 			t.Errorf("%+v", r)
 		}
 	})
 }
 
-func withoutKey(set *setup) { set.key = roost.KeyOp{From: roost.FromQuery, Name: "absent"} }
+func withoutKey(set *setup) { set.key = core.KeyOp{From: core.FromQuery, Name: "absent"} }
 
 // drainKeyless opens n connections at n1, and drains that node.
 func (s ownerLoop) drainKeyless(n int, open func() (c, n *fakeFD)) {
-	s.change(func(v *roost.PoolView) { v.Nodes[1].Weight = 0 })
+	s.change(func(v *core.PoolView) { v.Nodes[1].Weight = 0 })
 	for range n {
 		open()
 	}
-	s.change(func(v *roost.PoolView) {
-		v.Nodes[0].Duty, v.Nodes[0].Weight, v.Nodes[1].Weight = roost.DutyDraining, 0, roost.WeightOne
+	s.change(func(v *core.PoolView) {
+		v.Nodes[0].Duty, v.Nodes[0].Weight, v.Nodes[1].Weight = core.DutyDraining, 0, core.WeightOne
 	})
 }
 
@@ -200,17 +200,17 @@ func TestKeylessConnectionsLeaveADrainingNodeAtTheRate(t *testing.T) {
 			t.Errorf("%d moved in 1.2 s at 20/s", n)
 		}
 		s.run(4*time.Second, nil)
-		if r := s.last(); len(s.records) != 60 || !r.Moved || r.MovedTo != "" || r.MoveCause != roost.MovedByDrain || s.census().Nodes["n1"] > 0 {
+		if r := s.last(); len(s.records) != 60 || !r.Moved || r.MovedTo != "" || r.MoveCause != core.MovedByDrain || s.census().Nodes["n1"] > 0 {
 			t.Errorf("%d records, the last: %+v", len(s.records), r)
 		}
 	})
 }
 
 func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
-	for name, change := range map[string]func(*roost.PoolView){
-		"when idle":     func(v *roost.PoolView) { v.Settings.Moves.WhenIdle = true },
-		"paused":        func(v *roost.PoolView) { v.Pace.Paused = true },
-		"no other node": func(v *roost.PoolView) { v.Nodes[1].Verdict = roost.Dead },
+	for name, change := range map[string]func(*core.PoolView){
+		"when idle":     func(v *core.PoolView) { v.Settings.Moves.WhenIdle = true },
+		"paused":        func(v *core.PoolView) { v.Pace.Paused = true },
+		"no other node": func(v *core.PoolView) { v.Nodes[1].Verdict = core.Dead },
 	} {
 		t.Run(name, func(t *testing.T) {
 			forLongConns(t, withoutKey, func(t *testing.T, s ownerLoop, open func() (c, n *fakeFD)) {
@@ -220,9 +220,9 @@ func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
 				if len(s.records) > 0 || s.census().Nodes["n1"] != 1 {
 					t.Fatalf("nodes %v, records %+v", s.census().Nodes, s.records)
 				}
-				s.change(func(v *roost.PoolView) { v.Nodes[0].Duty, v.Nodes[0].Cut = roost.DutyDown, true })
+				s.change(func(v *core.PoolView) { v.Nodes[0].Duty, v.Nodes[0].Cut = core.DutyDown, true })
 				s.run(time.Second, nil)
-				if r := s.last(); r.ClosedBy != roost.ClosedByRoost {
+				if r := s.last(); r.ClosedBy != core.ClosedByRoost {
 					t.Errorf("%+v", r)
 				}
 			})
@@ -232,12 +232,12 @@ func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
 
 func TestConnectionsAtAFallbackBelongToThatPool(t *testing.T) {
 	forLongConns(t, nil, func(t *testing.T, s ownerLoop, open func() (c, n *fakeFD)) {
-		spare := snapshot(roost.ListenerSettings{}, s.snap.Load().Pools[0].Settings, []string{"192.0.2.13:80"}).Pools[0]
+		spare := snapshot(core.ListenerSettings{}, s.snap.Load().Pools[0].Settings, []string{"192.0.2.13:80"}).Pools[0]
 		spare.ID, spare.Table.Pool = "spare", "spare"
 		s.snap.Load().Pools = append(s.snap.Load().Pools, spare)
-		s.change(func(v *roost.PoolView) { v.Settings.Fallback, v.Liveness = "spare", &roost.Liveness{Dead: []uint64{3}} })
+		s.change(func(v *core.PoolView) { v.Settings.Fallback, v.Liveness = "spare", &core.Liveness{Dead: []uint64{3}} })
 		open()
-		s.change(func(v *roost.PoolView) { v.Liveness = nil })
+		s.change(func(v *core.PoolView) { v.Liveness = nil })
 		s.run(3*time.Second, nil)
 		if list := s.loop.longConns[spare.Nodes[0].Live]; len(s.records) > 0 || list == nil || list.pool != "spare" {
 			t.Errorf("list %+v, records %+v", list, s.records)

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/redirect"
 )
 
@@ -102,7 +102,7 @@ func (ex *exchange) isStreamingCall(now int64) bool {
 
 // moveResponse ends a tracked response at its next message boundary, or immediately if urgent is
 // true. to and cause are recorded in the access log.
-func (l *loop) moveResponse(ex *exchange, to roost.NodeID, cause roost.MoveCause, urgent bool) {
+func (l *loop) moveResponse(ex *exchange, to core.NodeID, cause core.MoveCause, urgent bool) {
 	ex.Record.Moved, ex.Record.MovedTo, ex.Record.MoveCause = true, to, cause
 	ex.ResBody.Stopping, ex.long.since = true, coarsely(l.mono)
 	if urgent || ex.BetweenMessages() {
@@ -115,28 +115,28 @@ func (l *loop) moveResponse(ex *exchange, to roost.NodeID, cause roost.MoveCause
 // stopResponse ends the response to the client and cancels the request on the node. Like
 // endAttempt, it always returns false.
 func (l *loop) stopResponse(ex *exchange) bool {
-	ex.Record.ClosedBy = roost.ClosedByRoost
+	ex.Record.ClosedBy = core.ClosedByRoost
 	if !ex.BetweenMessages() {
 		ex.Record.Aborted, ex.Record.Cause = true, causeMidMessage
 	}
 	if out := ex.AppendStreamEnd(l.writeBuf[:0]); len(out) > 0 {
 		if errno := l.write(ex.client, out, nil); errno != 0 {
-			return l.failAttempt(ex, roost.StageBody, roost.FaultClientGone, errno)
+			return l.failAttempt(ex, core.StageBody, core.FaultClientGone, errno)
 		}
 	}
-	return l.endAttempt(ex, roost.StageBody, roost.NoFault, nil, false)
+	return l.endAttempt(ex, core.StageBody, core.NoFault, nil, false)
 }
 
 // untrackResponse is called before an exchange releases its node connection. fault and err describe
 // how the attempt ended.
-func (l *loop) untrackResponse(ex *exchange, fault roost.Fault, err error) {
+func (l *loop) untrackResponse(ex *exchange, fault core.Fault, err error) {
 	if ex.long.phase == tracked {
 		l.untrackLong(ex.node)
-		by := roost.ClosedByRoost
+		by := core.ClosedByRoost
 		switch {
-		case fault == roost.NoFault || fault == roost.FaultReset:
-			by = roost.ClosedByNode
-		case fault == roost.FaultClientGone && err != errAborted:
+		case fault == core.NoFault || fault == core.FaultReset:
+			by = core.ClosedByNode
+		case fault == core.FaultClientGone && err != errAborted:
 			by = closerOf(ex.client)
 		}
 		ex.Record.ClosedBy = cmp.Or(ex.Record.ClosedBy, by)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -56,7 +56,7 @@ func TestStreamEndsBetweenTwoMessages(t *testing.T) {
 			if got := s.census(); got.Nodes["n1"] != 1 || len(s.records) > 0 {
 				t.Fatalf("nodes %v, records %+v", got.Nodes, s.records)
 			}
-			s.change(giveAway("/k", roost.MovedGroup))
+			s.change(giveAway("/k", core.MovedGroup))
 			s.run(time.Second, nil)
 			if c.after != "" {
 				node.receive([]byte(c.after))
@@ -65,7 +65,7 @@ func TestStreamEndsBetweenTwoMessages(t *testing.T) {
 			if got := bodyOf(client); got != c.want || client.aborted || !node.closed {
 				t.Errorf("the client has %.200q, want %.200q; reset %v, node closed %v", got, c.want, client.aborted, node.closed)
 			}
-			if r := s.last(); r.MovedTo != "n2" || r.Aborted != c.aborted || r.Fault != roost.NoFault || s.live().Broken.Load() > 0 {
+			if r := s.last(); r.MovedTo != "n2" || r.Aborted != c.aborted || r.Fault != core.NoFault || s.live().Broken.Load() > 0 {
 				t.Errorf("%+v", r)
 			}
 		})
@@ -91,8 +91,8 @@ func TestOrdinaryResponsesAreNeverCut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newOwnerLoop(t, func(set *setup) { set.pool.Moves.Rate = c.rate })
 			client, _ := s.open(c.request, c.response)
-			s.change(func(v *roost.PoolView) {
-				v.Nodes[0].Duty, v.Nodes[0].Cut, v.Table.Roster[0].Closed = roost.DutyDown, true, true
+			s.change(func(v *core.PoolView) {
+				v.Nodes[0].Duty, v.Nodes[0].Cut, v.Table.Roster[0].Closed = core.DutyDown, true, true
 			})
 			s.run(10*time.Second, func() { client.receive([]byte(c.upload)) })
 			if len(s.records) > 0 || len(s.loop.longConns) > 0 {
@@ -108,7 +108,7 @@ func TestUnaryCallOfASlowClientIsNoStream(t *testing.T) {
 	s.node(0).receive([]byte(callResponse + asChunk(callMessage)))
 	s.turns(3)
 	s.node(0).receive([]byte("0\r\nGrpc-Status: 0\r\n\r\n"))
-	s.change(giveAway("/k", roost.MovedGroup))
+	s.change(giveAway("/k", core.MovedGroup))
 	s.run(10*time.Second, nil)
 	client.window, client.changed = 1<<20, true
 	s.run(time.Second, nil)
@@ -118,9 +118,9 @@ func TestUnaryCallOfASlowClientIsNoStream(t *testing.T) {
 }
 
 func TestStalledStreamDoesNotHoldAFailedOrDownNode(t *testing.T) {
-	for _, change := range []func(*roost.PoolView){
-		func(v *roost.PoolView) { v.Liveness = &roost.Liveness{Dead: []uint64{1}} },
-		func(v *roost.PoolView) { v.Nodes[0].Cut = true },
+	for _, change := range []func(*core.PoolView){
+		func(v *core.PoolView) { v.Liveness = &core.Liveness{Dead: []uint64{1}} },
+		func(v *core.PoolView) { v.Nodes[0].Cut = true },
 	} {
 		s := newOwnerLoop(t, nil)
 		client, _ := s.open(getRequest, eventsResponse+asChunk("data: a"))

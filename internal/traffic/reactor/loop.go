@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/h2"
 	"roost/internal/traffic/proxy"
 )
@@ -87,7 +87,7 @@ type loop struct {
 
 	// State for connections relayed through peers.
 	relayedConns idleByNode
-	relayPeers   map[roost.MemberID]*relayPeer
+	relayPeers   map[core.MemberID]*relayPeer
 	bridges      map[int32]*bridge // keyed by connection index
 
 	buffers buffers // for bytes that must outlive a turn
@@ -97,10 +97,10 @@ type loop struct {
 	freeExchanges   []*exchange
 	env             proxy.Env
 	freeTCPSessions []*tcpSession
-	longConns       map[*roost.Live]*longList       // long connections by node
-	idleConns       idleByNode                      // idle connections by node
-	idleCount       int64                           // total number of idle node connections
-	queues          map[*roost.PoolLive][]*exchange // requests waiting for capacity, by pool
+	longConns       map[*core.Live]*longList       // long connections by node
+	idleConns       idleByNode                     // idle connections by node
+	idleCount       int64                          // total number of idle node connections
+	queues          map[*core.PoolLive][]*exchange // requests waiting for capacity, by pool
 	sockets         []*listenSocket
 	dnsCache        map[string]*dnsEntry
 	handshakes      int     // TLS handshakes in progress
@@ -116,11 +116,11 @@ type loop struct {
 
 	lastHousekeeping, lastSweep, lastEviction, lastResponseCheck int64
 
-	lastSnapshot *roost.Snapshot // last snapshot scanned for unreachable nodes
+	lastSnapshot *core.Snapshot // last snapshot scanned for unreachable nodes
 	// Until retryUntil, requests that are waiting on unreachable nodes are retried.
 	retryUntil  int64
 	keepWarm    keepWarm
-	spareRecord roost.Record // scratch record for a closing tunnel or a refused stream
+	spareRecord core.Record // scratch record for a closing tunnel or a refused stream
 	seed        uint64
 
 	mu    sync.Mutex // guards inbox and ended
@@ -131,7 +131,7 @@ type loop struct {
 	stats       counters
 }
 
-// counters holds the statistics that Engine.Loops reports. The names match roost.LoopStats.
+// counters holds the statistics that Engine.Loops reports. The names match core.LoopStats.
 type counters struct {
 	turns, longest, accepted, handedOff                 atomic.Int64
 	idleNodeConns                                       atomic.Int64
@@ -161,15 +161,15 @@ const never = 1<<63 - 1
 
 func newLoop(e *Engine, id int, k kernel) *loop {
 	l := &loop{engine: e, id: id, kernel: k, readBuf: make([]byte, readBufSize), writeBuf: make([]byte, 0, writeBufSize), tlsReadBuf: make([]byte, readBufSize),
-		prefetchBuf: make([]byte, maxPrefetched*prefetchSize), idleConns: idleByNode{}, queues: map[*roost.PoolLive][]*exchange{},
-		longConns: map[*roost.Live]*longList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
+		prefetchBuf: make([]byte, maxPrefetched*prefetchSize), idleConns: idleByNode{}, queues: map[*core.PoolLive][]*exchange{},
+		longConns: map[*core.Live]*longList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
 	l.env = proxy.Env{Random: rand.Uint64, Challenge: e.opts.Challenge} // unlike l.random, rand is unpredictable
-	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
+	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[core.MemberID]*relayPeer{}, map[int32]*bridge{}
 	l.rates = proxy.Rates{Limiter: e.opts.Rates, Now: &l.mono}
 	l.throttle = newThrottle(l)
 	l.strays = newStraySearch(l, &l.slab, l.longConns)
 	l.redirects = newRedirector(l, e)
-	l.ending = ending{until: never, admitUntil: never, nodes: map[*roost.Live]*departures{}}
+	l.ending = ending{until: never, admitUntil: never, nodes: map[*core.Live]*departures{}}
 	l.readClock()
 	l.wheel.at = l.mono >> slotBits
 	return l

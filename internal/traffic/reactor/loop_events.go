@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -105,7 +105,7 @@ func (l *loop) clientTooSlow(ex *exchange) {
 		l.clientGone(ex)
 		return
 	}
-	l.failAttempt(ex, roost.StageBody, roost.FaultClientSlow, proxy.ErrTooSlow)
+	l.failAttempt(ex, core.StageBody, core.FaultClientSlow, proxy.ErrTooSlow)
 }
 
 func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
@@ -115,12 +115,12 @@ func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
 	case c.state == handshaking:
 		l.handshakeBroke(c, errno)
 	case c.state == tunneling && c.tunnel.session != nil:
-		l.tcpFailed(c.tunnel, roost.StageConnect, roost.FaultClientGone, errClientLeft)
+		l.tcpFailed(c.tunnel, core.StageConnect, core.FaultClientGone, errClientLeft)
 	case c.state == tunneling:
 		l.tunnelBroke(c.tunnel, c, errno)
 	case c.toNode && c.inOutbox: // no part of the request was sent
 		c.exchange.Sent = false
-		l.failAttempt(c.exchange, roost.StageSend, roost.FaultReset, errno)
+		l.failAttempt(c.exchange, core.StageSend, core.FaultReset, errno)
 	case c.toNode:
 		l.stopUpload(c.exchange)
 	case c.state == exchanging:
@@ -175,9 +175,9 @@ func (l *loop) clientTimeout(ex *exchange) {
 		l.endKeyWait(ex, ex.MessageLate(false))
 	case ex.queued:
 		l.dequeue(ex)
-		l.sendLocalReply(ex, ex.Refused(roost.RefusedFull))
+		l.sendLocalReply(ex, ex.Refused(core.RefusedFull))
 	case ex.dialing.resolving:
-		l.dialFailed(&ex.dialing, roost.FaultResolve, errConnectTimeout)
+		l.dialFailed(&ex.dialing, core.FaultResolve, errConnectTimeout)
 	case ex.client.writeBlocked() && l.blockedByOtherStreams(ex.client, ex.limits.send):
 		l.arm(ex.client, ex.limits.send)
 	case ex.client.writeBlocked():
@@ -185,7 +185,7 @@ func (l *loop) clientTimeout(ex *exchange) {
 			l.clientGone(ex)
 			return
 		}
-		l.failAttempt(ex, roost.StageBody, roost.FaultClientSlow, errClientWriteTimeout)
+		l.failAttempt(ex, core.StageBody, core.FaultClientSlow, errClientWriteTimeout)
 	case ex.inResponseBody && silence < ex.limits.body:
 		l.arm(ex.client, ex.limits.body-silence) // in bidirectional streaming, one side may be idle
 	case !ex.upload.complete:
@@ -207,13 +207,13 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	case ex.inResponseBody && uploads: // in bidirectional streaming, one side may be idle
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 	case ex.inResponseBody:
-		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errResponseBodyTimeout)
+		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errResponseBodyTimeout)
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
 	case l.mono < ex.headDeadline:
 		l.retryIfUnacked(ex, false)
 	default:
-		l.failAttempt(ex, roost.StageHead, roost.FaultTimeout, errHeadTimeout)
+		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
 	}
 }
 
@@ -236,13 +236,13 @@ func (l *loop) forceAbort(c *conn) {
 			l.dequeue(ex)
 		}
 		if node := ex.node; node != nil {
-			l.untrackResponse(ex, roost.FaultClientGone, errAborted)
+			l.untrackResponse(ex, core.FaultClientGone, errAborted)
 			ex.node, node.exchange = nil, nil
 			l.close(node)
 		}
 		if ex.snapshot == nil { // otherwise there is nothing to record yet
 			ex.Attempt.Ended = ex.Attempt.Ended || ex.Attempt.Live == nil
-			ex.End(roost.StageBody, roost.FaultClientGone, errAborted, l.now)
+			ex.End(core.StageBody, core.FaultClientGone, errAborted, l.now)
 			if ex.Record.Status == 0 {
 				ex.AppendReply(nil, proxy.LocalReply{}, l.now)
 			}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -53,9 +53,9 @@ func TestPanicInAcceptDNSOrHandshakeAbortsOnlyItsConnection(t *testing.T) {
 			p := enginetest.Start(t, open, func(s *enginetest.Setup) {
 				change(s)
 				edit := s.Edit
-				s.Listener.Protocol = roost.ServesTCP
-				s.Edit = func(s *roost.Snapshot) {
-					s.Listeners[0].Routes[0].Keys[0].Ops[0] = roost.KeyOp{From: roost.FromClientIP}
+				s.Listener.Protocol = core.ServesTCP
+				s.Edit = func(s *core.Snapshot) {
+					s.Listeners[0].Routes[0].Keys[0].Ops[0] = core.KeyOp{From: core.FromClientIP}
 					if edit != nil {
 						edit(s)
 					}
@@ -97,6 +97,6 @@ func TestPanicInAcceptDNSOrHandshakeAbortsOnlyItsConnection(t *testing.T) {
 	}
 }
 
-func rename(addr string) func(*roost.Snapshot) {
-	return func(s *roost.Snapshot) { s.Pools[0].Nodes[0].Addr = addr }
+func rename(addr string) func(*core.Snapshot) {
+	return func(s *core.Snapshot) { s.Pools[0].Nodes[0].Addr = addr }
 }

@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Many clients come and go, in order and not, some in the middle of what they say; nothing of them is left.
@@ -33,7 +33,7 @@ func TestTenThousandClientsLeakNothing(t *testing.T) {
 		echoes(t, "") // the runtime has its own descriptors now
 		before := descriptors(t)
 		t.Run(name, func(t *testing.T) {
-			d := openTLS(t, echo, func(d *tlsProxy, _ *roost.Snapshot) {
+			d := openTLS(t, echo, func(d *tlsProxy, _ *core.Snapshot) {
 				d.loops = loopsOfTests
 				if !secure {
 					d.conf = nil

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 var (
@@ -69,9 +69,9 @@ type world struct {
 	rnd          *rand.Rand
 	kernel       *fakeKernel
 	engine       *Engine
-	snap         atomic.Pointer[roost.Snapshot]
+	snap         atomic.Pointer[core.Snapshot]
 	addrs        []string // of nodes
-	lives        []*roost.Live
+	lives        []*core.Live
 	sockets      [2]*fakeFD // for HTTP, and for bytes
 	listeners    [2]*listener
 	clients      []*fakeClient
@@ -101,11 +101,11 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	w := &world{t: t, rnd: rnd, kernel: k, verbose: verbose, mayCut: seed%4 == 0, noFaults: seed%3 == 0, addrs: []string{"192.0.2.11:80", "192.0.2.12:80", slowName + ":80"}}
 	k.step, k.onClose, k.onDial = w.step, w.closed, w.dialled
 
-	ls := roost.ListenerSettings{MaxConns: 20, MaxHead: 8 << 10, MaxFields: 100, HeadTimeout: 2 * time.Second, IdleTimeout: 5 * time.Second,
+	ls := core.ListenerSettings{MaxConns: 20, MaxHead: 8 << 10, MaxFields: 100, HeadTimeout: 2 * time.Second, IdleTimeout: 5 * time.Second,
 		BodyTimeout: 2 * time.Second, SendTimeout: 2 * time.Second, MinBodyRate: rnd.IntN(2) * 100, Upgrades: []string{"websocket"}}
-	ps := roost.PoolSettings{ConnectTimeout: time.Second, HeadTimeout: 2 * time.Second, BodyTimeout: 2 * time.Second, MaxTries: 1 + rnd.IntN(4),
+	ps := core.PoolSettings{ConnectTimeout: time.Second, HeadTimeout: 2 * time.Second, BodyTimeout: 2 * time.Second, MaxTries: 1 + rnd.IntN(4),
 		MaxInFlight: rnd.IntN(3) * 4, QueueLen: rnd.IntN(4), QueueTimeout: time.Second, IdleConns: rnd.IntN(4), IdleTimeout: 5 * time.Second,
-		ReplayBody: rnd.IntN(3) << 13, RetryOn503: roost.BusyRetry(rnd.IntN(3))}
+		ReplayBody: rnd.IntN(3) << 13, RetryOn503: core.BusyRetry(rnd.IntN(3))}
 	if w.noFaults {
 		w.noMoreFaults, k.dialsSucceed = true, true
 		ls.MaxConns, ls.MinBodyRate, ps.MaxInFlight = 0, 0, 0
@@ -113,7 +113,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		ls.HeadTimeout, ls.IdleTimeout, ls.BodyTimeout, ls.SendTimeout = long, long, long, long
 		ps.ConnectTimeout, ps.HeadTimeout, ps.BodyTimeout = long, long, long
 	}
-	w.lives = []*roost.Live{{}, {}, {}}
+	w.lives = []*core.Live{{}, {}, {}}
 	s := snapshot(ls, ps, w.addrs)
 	for i := range s.Pools[0].Nodes {
 		s.Pools[0].Nodes[i].Live = w.lives[i]
@@ -122,8 +122,8 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		s.Pools[0].Settings.Moves.LimitsNew, s.Pools[0].Pace.Rate = true, 1
 	}
 	raw := s.Listeners[0]
-	raw.Settings.Protocol = roost.ServesTCP
-	raw.Routes = []*roost.Route{{Name: "raw", PoolID: "pool", Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromClientIP}}, Text: "key"}}}}
+	raw.Settings.Protocol = core.ServesTCP
+	raw.Routes = []*core.Route{{Name: "raw", PoolID: "pool", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromClientIP}}, Text: "key"}}}}
 	s.Listeners = append(s.Listeners, raw)
 	w.snap.Store(s)
 	var log io.Writer = io.Discard
@@ -132,7 +132,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	}
 	var err error
 	w.engine, err = newEngine(Options{Snapshot: &w.snap, Loops: 1 + rnd.IntN(2), Now: func() time.Time { return k.now }, Log: slog.New(slog.NewTextHandler(log, nil)),
-		Record: func(r *roost.Record) {
+		Record: func(r *core.Record) {
 			w.logf("record %s %d %s %q", r.Target, r.Status, r.Reason, r.Cause)
 		}}, func() (kernel, error) { return &fakeLoop{fakeKernel: k}, nil })
 	if err != nil {
@@ -142,7 +142,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		l.dnsCache[slowName] = &dnsEntry{}
 	}
 	for i := range w.sockets {
-		ln := &listener{engine: w.engine, source: unownedSocket{}, id: roost.ListenerID(i), tlsConfig: noTLS, socketsClosed: make(chan struct{}), empty: make(chan struct{})}
+		ln := &listener{engine: w.engine, source: unownedSocket{}, id: core.ListenerID(i), tlsConfig: noTLS, socketsClosed: make(chan struct{}), empty: make(chan struct{})}
 		ln.refs.Store(1)
 		ln.openSockets.Store(1)
 		w.engine.register(ln)
@@ -223,7 +223,7 @@ const slowName = "slow.test"
 func (w *world) turn() { w.engine.loops[w.rnd.IntN(len(w.engine.loops))].turn() }
 
 // reload publishes a snapshot with other nodes, addresses and limits.
-func (w *world) reload(s *roost.Snapshot) {
+func (w *world) reload(s *core.Snapshot) {
 	next := *s
 	ps := s.Pools[0].Settings
 	ps.MaxInFlight, ps.QueueLen, ps.IdleConns = w.rnd.IntN(3)*2, w.rnd.IntN(5), w.rnd.IntN(4)
@@ -232,30 +232,30 @@ func (w *world) reload(s *roost.Snapshot) {
 	for _, i := range order {
 		addrs = append(addrs, w.addrs[i])
 	}
-	pool := snapshot(roost.ListenerSettings{}, ps, addrs).Pools[0]
+	pool := snapshot(core.ListenerSettings{}, ps, addrs).Pools[0]
 	pool.Live = s.Pools[0].Live
 	for at, i := range order {
 		n := &pool.Nodes[at]
-		n.ID, n.Live = roost.NodeID(w.addrs[i]), w.lives[i]
+		n.ID, n.Live = core.NodeID(w.addrs[i]), w.lives[i]
 		if w.rnd.IntN(5) == 0 {
 			n.Addr = fmt.Sprintf("192.0.2.%d:80", 20+w.rnd.IntN(3))
 		}
 		if w.rnd.IntN(4) == 0 {
-			n.Verdict = roost.Dead // by what others met
+			n.Verdict = core.Dead // by what others met
 		}
 		n.Live.Lost.Store(0)
-		if n.Verdict == roost.Dead && w.mayCut && !w.noFaults && w.rnd.IntN(2) == 0 {
+		if n.Verdict == core.Dead && w.mayCut && !w.noFaults && w.rnd.IntN(2) == 0 {
 			n.Live.Lost.Store(w.kernel.now.UnixNano() + 1)
 			w.logf("%s is lost", n.ID)
 			w.wasCut = true
 		}
 		if w.mayCut && w.rnd.IntN(8) == 0 {
-			n.Cut, n.Weight, n.Duty = true, 0, roost.DutyDown
+			n.Cut, n.Weight, n.Duty = true, 0, core.DutyDown
 			w.logf("%s is cut", n.ID)
 			w.wasCut = true
 		}
 	}
-	next.Pools = []roost.PoolView{pool}
+	next.Pools = []core.PoolView{pool}
 	w.snap.Store(&next)
 }
 

@@ -3,7 +3,7 @@ package reactor
 import (
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/mqtt"
 	"roost/internal/traffic/redirect"
 )
@@ -18,7 +18,7 @@ func (r *redirector) followTCP(t *tunnel, first []byte) {
 
 // followUpgrade starts tracking an upgraded connection. fromClient and fromNode are the bytes that
 // followed the request and the response.
-func (r *redirector) followUpgrade(t *tunnel, pool *roost.PoolSettings, protocol string, fromClient, fromNode []byte) {
+func (r *redirector) followUpgrade(t *tunnel, pool *core.PoolSettings, protocol string, fromClient, fromNode []byte) {
 	if !r.startFollowing(t, pool) {
 		return
 	}
@@ -29,7 +29,7 @@ func (r *redirector) followUpgrade(t *tunnel, pool *roost.PoolSettings, protocol
 	r.follow(t, t.node, fromNode)
 }
 
-func (r *redirector) startFollowing(t *tunnel, pool *roost.PoolSettings) bool {
+func (r *redirector) startFollowing(t *tunnel, pool *core.PoolSettings) bool {
 	how := t.Route().Redirect
 	if how == nil && pool.Moves.Rate == 0 {
 		return false

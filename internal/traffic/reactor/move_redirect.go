@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/redirect"
 )
 
@@ -40,7 +40,7 @@ type redirectHost interface {
 // tunnels (move_follow.go), chooses the redirect message, and closes a tunnel between two messages.
 type redirector struct {
 	host     redirectHost
-	snapshot *atomic.Pointer[roost.Snapshot]
+	snapshot *atomic.Pointer[core.Snapshot]
 
 	partial        map[*tunnel]redirect.Partial // parser state of tunnels that are mid-message
 	first          map[*tunnel][]byte           // clients' first bytes, for callbacks
@@ -66,12 +66,12 @@ type move struct {
 	since    int64 // start of the current phase
 	bytes    int64 // the tunnel's byte count at the last tick
 	nodeDead bool
-	to       roost.NodeID
+	to       core.NodeID
 	notice   *redirect.Notice // if nil, the client is sent message and closed
 	text     string
 	message  []byte
 	cause    string // text for the access log
-	why      roost.MoveCause
+	why      core.MoveCause
 }
 
 type movePhase uint8
@@ -107,13 +107,13 @@ const (
 
 // moveTunnel starts moving a tunnel because another node owns its key. to is NoNode for a tunnel
 // without a key.
-func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRef) {
+func (r *redirector) moveTunnel(t *tunnel, pool *core.PoolView, to core.NodeRef) {
 	if t.leaving() {
 		return
 	}
 	m := r.startMove(t, moveCause(pool, t.Live, t.Key(), t.is(rekeyed)))
 	m.nodeDead = pool.Liveness.IsDead(refOf(pool, t.Live))
-	if to == roost.NoNode {
+	if to == core.NoNode {
 		return
 	}
 	m.to = pool.Nodes[to].ID
@@ -136,14 +136,14 @@ func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRe
 // releaseTunnel starts moving a tunnel because this balancer is shutting down.
 func (r *redirector) releaseTunnel(t *tunnel) {
 	if !t.leaving() {
-		r.startMove(t, roost.MovedByShutdown)
+		r.startMove(t, core.MovedByShutdown)
 	}
 }
 
 // leaving reports whether the tunnel is already being moved or shut down.
 func (t *tunnel) leaving() bool { return t.endingSince != 0 || t.is(moving) }
 
-func (r *redirector) startMove(t *tunnel, why roost.MoveCause) *move {
+func (r *redirector) startMove(t *tunnel, why core.MoveCause) *move {
 	m := &move{since: r.host.clock(), bytes: t.bytesIn + t.bytesOut, why: why}
 	r.prepare()
 	r.moves[t] = m
@@ -155,7 +155,7 @@ func (r *redirector) startMove(t *tunnel, why roost.MoveCause) *move {
 
 // noticeFor returns the notice that redirects a client to node. It returns nil if the route has no
 // redirect, or if the client cannot be redirected to this node.
-func (r *redirector) noticeFor(c *conn, how *roost.Redirect, key string, pool *roost.PoolView, node roost.NodeRef, port string) *redirect.Notice {
+func (r *redirector) noticeFor(c *conn, how *core.Redirect, key string, pool *core.PoolView, node core.NodeRef, port string) *redirect.Notice {
 	if c = c.socket(); how == nil || c == nil {
 		return nil
 	}
@@ -277,7 +277,7 @@ func (r *redirector) dismissNow(t *tunnel) bool {
 func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
 	m := r.moves[t]
 	m.phase, m.since = dismissed, r.host.clock()
-	t.closedBy(roost.ClosedByRoost)
+	t.closedBy(core.ClosedByRoost)
 	redirectMsg := t.protocol.Close(m.message)
 	if m.notice != nil {
 		m.notice.MaxPacket = r.limits[t]
@@ -293,7 +293,7 @@ func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
 
 // endMove completes the record of a moved tunnel. Once the client has been sent all its data, the
 // move counts as clean however the two sides close, because many close with a reset.
-func (r *redirector) endMove(t *tunnel, record *roost.Record) {
+func (r *redirector) endMove(t *tunnel, record *core.Record) {
 	if !t.is(moving) {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/redirect"
 )
 
@@ -41,7 +41,7 @@ var errTooManyCallbacks = errors.New("too many calls in progress")
 
 // ask calls the callback and then runs done on the loop, unless the client's connection has closed.
 // If the call fails, the answer is zero and failure holds text for the access log.
-func (a *callbackCaller) ask(how *roost.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
+func (a *callbackCaller) ask(how *core.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
 	e, asked := a.engine, client.token()
 	if a.calls == maxCallbacks {
 		done(redirect.Answer{}, a.failure(errTooManyCallbacks))
@@ -63,7 +63,7 @@ func (a *callbackCaller) ask(how *roost.Redirect, question []byte, client *conn,
 }
 
 func (e *Engine) newCallbackClient() *http.Client {
-	dialer := dialerFor(&roost.PoolSettings{}, 0) // refuses addresses for which roost.Forbidden is true
+	dialer := dialerFor(&core.PoolSettings{}, 0) // refuses addresses for which core.Forbidden is true
 	dialer.Timeout = 5 * time.Second
 	transport := &http.Transport{MaxConnsPerHost: maxCallbackConns, MaxIdleConnsPerHost: maxCallbackConns, IdleConnTimeout: 30 * time.Second,
 		DialContext: dialer.DialContext, TLSHandshakeTimeout: 5 * time.Second,
@@ -77,7 +77,7 @@ func (e *Engine) newCallbackClient() *http.Client {
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-func (a *callbackCaller) call(ctx context.Context, how *roost.Redirect, question []byte) (redirect.Answer, error) {
+func (a *callbackCaller) call(ctx context.Context, how *core.Redirect, question []byte) (redirect.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(how.Timeout, callbackTimeout))
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, how.Ask, bytes.NewReader(question))

@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/redirect"
 )
@@ -58,7 +58,7 @@ func (l *loop) readFirstMessage(t *tunnel) {
 			return
 		}
 		if errno != 0 {
-			l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errClientLeft)
+			l.tcpFailed(t, core.StageConnect, core.FaultClientGone, errClientLeft)
 			return
 		}
 		in.b, c.eof = in.b[:len(in.b)+n], n == 0
@@ -119,7 +119,7 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	return true
 }
 
-func (r *redirector) startNotice(c *conn, record *roost.Record, pool *roost.PoolView, node roost.NodeRef) *redirect.Notice {
+func (r *redirector) startNotice(c *conn, record *core.Record, pool *core.PoolView, node core.NodeRef) *redirect.Notice {
 	notice := r.noticeFor(c, record.Route.Redirect, string(record.Key), pool, node, record.Route.Port)
 	if notice != nil {
 		notice.AtStart = true
@@ -129,7 +129,7 @@ func (r *redirector) startNotice(c *conn, record *roost.Record, pool *roost.Pool
 
 // buildRedirect builds the redirect message and passes it to done, unless the attempt ends first.
 // If tell is false, the client must be proxied instead.
-func (r *redirector) buildRedirect(d *dialing, record *roost.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
+func (r *redirector) buildRedirect(d *dialing, record *core.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
 	done func(redirectMsg []byte, tell bool)) {
 	how, pending := record.Route.Redirect, pendingDial{d, d.id}
 	switch p = framingAfter(p, first).Protocol; {

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unsafe"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/redirect"
 )
 
@@ -21,7 +21,7 @@ type mover struct {
 
 func newMover(t *testing.T, fromClient, fromNode string) mover {
 	s := newTestLoop(t, serveTCP, oneNode, "192.0.2.12:80")
-	s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{Text: "GO {node.name}\n"}
+	s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{Text: "GO {node.name}\n"}
 	m := mover{s, s.client(1<<20, fromClient), s.node(0)}
 	m.n.receive([]byte(fromNode))
 	s.turns(3)
@@ -144,7 +144,7 @@ func TestMoveFromUnhealthyOrCutNodeIsImmediate(t *testing.T) {
 	for _, dead := range []bool{true, false} {
 		m := newMover(t, "a\n", "")
 		if dead {
-			m.snap.Load().Pools[0].Liveness = &roost.Liveness{Dead: []uint64{1}}
+			m.snap.Load().Pools[0].Liveness = &core.Liveness{Dead: []uint64{1}}
 		}
 		if m.move(); !dead {
 			m.loop.shutdownTunnel(m.tunnel())
@@ -156,7 +156,7 @@ func TestMoveFromUnhealthyOrCutNodeIsImmediate(t *testing.T) {
 
 func TestClientThatIgnoresNodeRedirectIsClosed(t *testing.T) {
 	m := newMover(t, "a\n", "")
-	m.loop.redirects.startMove(m.tunnel(), roost.MovedByRebalance).phase = awaitingCallback
+	m.loop.redirects.startMove(m.tunnel(), core.MovedByRebalance).phase = awaitingCallback
 	m.loop.redirects.moveAnswered(m.tunnel(), redirect.Answer{NodeTells: true}, "")
 	m.run(nodeRedirectWait-time.Second, nil)
 	m.n.receive([]byte("please go\n"))
@@ -168,7 +168,7 @@ func TestMoveUsesReloadedRedirectAndLimitsCallbacks(t *testing.T) {
 	m := newMover(t, "a\n", "")
 	routes := m.snap.Load().Listeners[0].Routes
 	next := *routes[0]
-	next.Redirect, routes[0] = &roost.Redirect{Ask: "never called"}, &next
+	next.Redirect, routes[0] = &core.Redirect{Ask: "never called"}, &next
 	m.loop.redirects.callbackCaller.calls = maxCallbacks
 	m.move()
 	m.endsAs(false, "redirect callback failed: "+errTooManyCallbacks.Error())
@@ -184,7 +184,7 @@ func TestReleasedClientGetsNoNodeAddress(t *testing.T) {
 
 func TestProtocolDetectionWaitsOneSecond(t *testing.T) {
 	s := newTestLoop(t, serveTCP, oneNode)
-	s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{AtStart: true}
+	s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{AtStart: true}
 	slow, silent, gone := s.client(100, ""), s.client(100, ""), s.client(100, "\x10")
 	gone.receiveReset()
 	for _, c := range []byte("\x10\x0e\x00\x04MQTT\x05\x02\x00\x3c\x00\x00\x01a") {
@@ -204,7 +204,7 @@ func TestProtocolDetectionWaitsOneSecond(t *testing.T) {
 func TestWebSocketOverHTTP2IsRedirected(t *testing.T) {
 	for _, atStart := range []bool{false, true} {
 		s := newSessionLoop(t, nil)
-		s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{Text: "go", AtStart: atStart}
+		s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{Text: "go", AtStart: atStart}
 		ws := s.connect().request("CONNECT", "/chat", ":protocol", "websocket", "sec-websocket-version", "13")
 		if s.settle(); !atStart {
 			s.node(0).receive([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"))
@@ -237,7 +237,7 @@ func TestAServerReferenceFitsTheClientsLargestPacket(t *testing.T) {
 	for _, atStart := range []bool{false, true} {
 		for limit, want := range map[byte]string{100: oneNode + " lb:1", 21: oneNode, 19: ""} {
 			s := newTestLoop(t, serveTCP, oneNode)
-			s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{AtStart: atStart, Balancer: "lb:1"}
+			s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{AtStart: atStart, Balancer: "lb:1"}
 			c := s.client(100, "\x10\x13\x00\x04MQTT\x05\x02\x00\x3c\x05\x27\x00")
 			c.receive([]byte{0, 0, limit, 0, 1, 'a'})
 			if s.turns(3); !atStart {
@@ -260,7 +260,7 @@ func TestAServerReferenceFitsTheClientsLargestPacket(t *testing.T) {
 }
 
 func TestUpgradeUsesProtocolSelectedByNode(t *testing.T) {
-	s := newStormLoop(t, nil, roost.MoveSettings{Rate: 1})
+	s := newStormLoop(t, nil, core.MoveSettings{Rate: 1})
 	c := s.client(1000, strings.Replace(deviceHello, "websocket", "other, websocket", 1))
 	s.node(0).receive([]byte("HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"))
 	s.turns(3)
@@ -287,16 +287,16 @@ func (s *testLoop) silentService() string {
 func newKeyedLoop(t *testing.T) stormLoop {
 	return newStormLoop(t, func(set *setup) {
 		serveTCP(set)
-		set.key = roost.KeyOp{From: roost.FromBytes, End: 1}
-	}, roost.MoveSettings{Rate: 1})
+		set.key = core.KeyOp{From: core.FromBytes, End: 1}
+	}, core.MoveSettings{Rate: 1})
 }
 
 func TestCutNodeWaitsOneEvictionRoundForCallback(t *testing.T) {
 	for _, want := range []string{"go\n", ""} {
 		s := newKeyedLoop(t)
-		s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{Ask: s.silentService(), Timeout: time.Hour}
+		s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{Ask: s.silentService(), Timeout: time.Hour}
 		c := s.client(100, "a\n")
-		s.changePool(func(p *roost.PoolView) { p.Table.Roster[0].Closed, p.Nodes[0].Cut = true, true })
+		s.changePool(func(p *core.PoolView) { p.Table.Roster[0].Closed, p.Nodes[0].Cut = true, true })
 		if s.loop.evict(s.snap.Load()); want != "" {
 			s.loop.redirects.moveAnswered(s.conn(c).tunnel, redirect.Answer{Message: []byte(want)}, "")
 		}
@@ -309,7 +309,7 @@ func TestCutNodeWaitsOneEvictionRoundForCallback(t *testing.T) {
 // Its CONNECT would take the session from the device's next connection.
 func TestClientThatResetsDuringLookupReachesNoNode(t *testing.T) {
 	s := newKeyedLoop(t)
-	s.snap.Load().Listeners[0].Routes[0].Keys[0].Lookup = &roost.Lookup{URL: s.silentService(), Timeout: time.Hour}
+	s.snap.Load().Listeners[0].Routes[0].Keys[0].Lookup = &core.Lookup{URL: s.silentService(), Timeout: time.Hour}
 	c := s.client(100, "a\n")
 	c.receiveReset()
 	if s.turns(2); !c.closed || s.last().Reason != "client_gone" {

@@ -4,25 +4,25 @@ import (
 	"cmp"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
 )
 
 // rekeyer updates the keys of long connections from the current look_up files.
 type rekeyer struct {
-	snapshot *roost.Snapshot
-	files    []*roost.Lookup // the snapshot's look_up files; a reload replaces them
+	snapshot *core.Snapshot
+	files    []*core.Lookup // the snapshot's look_up files; a reload replaces them
 
-	current map[proxy.KeyRule]*roost.KeyProgram // caches KeyRule.Current
+	current map[proxy.KeyRule]*core.KeyProgram // caches KeyRule.Current
 }
 
 // update switches to a snapshot, and reports whether keys may have changed.
-func (r *rekeyer) update(snapshot *roost.Snapshot) bool {
+func (r *rekeyer) update(snapshot *core.Snapshot) bool {
 	if snapshot == r.snapshot {
 		return false
 	}
-	var files []*roost.Lookup
+	var files []*core.Lookup
 	for i := range snapshot.Listeners {
 		for _, rt := range snapshot.Listeners[i].Routes {
 			for k := range rt.Keys {
@@ -50,7 +50,7 @@ func (r *rekeyer) rekey(node *conn) bool {
 	program, cached := r.current[rule]
 	if !cached {
 		if r.current == nil {
-			r.current = map[proxy.KeyRule]*roost.KeyProgram{}
+			r.current = map[proxy.KeyRule]*core.KeyProgram{}
 		}
 		program = rule.Current(r.snapshot)
 		r.current[rule] = program

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // During shutdown, the engine disconnects the clients of pools whose connections follow their
@@ -30,7 +30,7 @@ type ending struct {
 	admitUntil int64 // when the throttle backlogs are closed
 	atOnce     bool  // start immediately, rather than as late as the rate allows
 	last       int64
-	nodes      map[*roost.Live]*departures // nodes whose clients have started to leave
+	nodes      map[*core.Live]*departures // nodes whose clients have started to leave
 }
 
 type departures struct {
@@ -79,11 +79,11 @@ func (e *Engine) warnOfFastRelease(limit, span time.Duration, atOnce bool) {
 	}
 }
 
-func releaseRate(pool *roost.PoolView) int { return cmp.Or(pool.Pace.Rate, pool.Settings.Moves.Rate) }
+func releaseRate(pool *core.PoolView) int { return cmp.Or(pool.Pace.Rate, pool.Settings.Moves.Rate) }
 
 // releaseTime estimates how long it takes to disconnect a node's clients. It includes in-flight
 // requests, because streamed responses are counted there.
-func releaseTime(pool *roost.PoolView, node *roost.Live) time.Duration {
+func releaseTime(pool *core.PoolView, node *core.Live) time.Duration {
 	return time.Duration(node.Conns.Load()+node.InFlight.Load()) * time.Second / time.Duration(releaseRate(pool))
 }
 
@@ -109,7 +109,7 @@ func (l *loop) releaseSome() {
 
 // releaseOfNode disconnects as many of a node's clients as the rate allows, and at least the given
 // share of those remaining.
-func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float64) {
+func (l *loop) releaseOfNode(pool *core.PoolView, live *core.Live, share float64) {
 	r := &l.ending
 	list, going := l.longConns[live], r.nodes[live]
 	if list == nil || going == nil && !r.atOnce && time.Duration(r.until-l.mono) > releaseTime(pool, live)+2*maxWait {
@@ -147,6 +147,6 @@ func (l *loop) releaseOne(node *conn) {
 	if node.tunnel != nil {
 		l.redirects.releaseTunnel(node.tunnel)
 	} else {
-		l.moveResponse(node.exchange, "", roost.MovedByShutdown, false)
+		l.moveResponse(node.exchange, "", core.MovedByShutdown, false)
 	}
 }

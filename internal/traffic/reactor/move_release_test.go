@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestReleaseIsEvenlyPacedAndMeetsDeadline(t *testing.T) {
@@ -28,7 +28,7 @@ func TestReleaseIsEvenlyPacedAndMeetsDeadline(t *testing.T) {
 		"after an upgrade":    {300, 100, 20 * second, false, 13 * second, 17 * second, 110, ""},
 		"upgraded, and haste": {300, 10, 8 * second, false, 0, 5 * second, 66, "--upgrade-drain 34s "},
 	} {
-		s := newStormLoop(t, serveTCP, roost.MoveSettings{Rate: c.rate})
+		s := newStormLoop(t, serveTCP, core.MoveSettings{Rate: c.rate})
 		var log strings.Builder
 		s.loop.engine.opts.Log = slog.New(slog.NewTextHandler(&log, nil))
 		all := s.clients(c.clients, "hello")
@@ -56,7 +56,7 @@ func TestReleaseIsEvenlyPacedAndMeetsDeadline(t *testing.T) {
 }
 
 func TestReleaseLeavesOtherPoolsAlone(t *testing.T) {
-	s := newStormLoop(t, serveTCP, roost.MoveSettings{})
+	s := newStormLoop(t, serveTCP, core.MoveSettings{})
 	c := s.client(1<<20, "hello")
 	s.loop.engine.ReleaseWithin(time.Second)
 	if s.run(5*time.Second, nil); c.closed {
@@ -65,7 +65,7 @@ func TestReleaseLeavesOtherPoolsAlone(t *testing.T) {
 }
 
 func TestReleaseWithinShortensAHandOverAndClosesBacklogs(t *testing.T) {
-	s := newStormLoop(t, serveTCP, roost.MoveSettings{Rate: 1, LimitsNew: true})
+	s := newStormLoop(t, serveTCP, core.MoveSettings{Rate: 1, LimitsNew: true})
 	s.clients(6, "hello")
 	s.loop.engine.planRelease(time.Hour, false)
 	if s.run(time.Second, nil); len(s.records) != 0 {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/pick"
 )
 
@@ -19,8 +19,8 @@ const (
 // all balancers use the same order, so the connections of a key move together even when many keys
 // must move.
 type strayQueue struct {
-	pool     *roost.PoolLive
-	hash     roost.Hash
+	pool     *core.PoolLive
+	hash     core.Hash
 	buckets  [1 << strayBucketBits][]stray // indexed by the top bits of the key hash
 	from, to int                           // range of buckets in use
 	len      int
@@ -28,25 +28,25 @@ type strayQueue struct {
 	// The queue is processed in passes. Strays whose node has reached its rate limit stay for the
 	// next pass and do not block the others.
 	next     int // position in buckets[from]
-	atRate   map[roost.NodeRef]bool
+	atRate   map[core.NodeRef]bool
 	nextPass int64
 }
 
 type stray struct {
 	node token // the stray's node connection
-	key  roost.KeyHash
-	at   roost.NodeRef
+	key  core.KeyHash
+	at   core.NodeRef
 }
 
-func newStrayQueue(p *roost.PoolView) *strayQueue {
-	return &strayQueue{pool: p.Live, hash: p.Table.Hash, to: 1 << strayBucketBits, atRate: map[roost.NodeRef]bool{}}
+func newStrayQueue(p *core.PoolView) *strayQueue {
+	return &strayQueue{pool: p.Live, hash: p.Table.Hash, to: 1 << strayBucketBits, atRate: map[core.NodeRef]bool{}}
 }
 
-func bucketOf(k roost.KeyHash) int { return int(k >> (64 - strayBucketBits)) }
+func bucketOf(k core.KeyHash) int { return int(k >> (64 - strayBucketBits)) }
 
 // wants reports whether the queue has room for k, or k sorts before a queued key that it can
 // displace.
-func (q *strayQueue) wants(k roost.KeyHash) bool {
+func (q *strayQueue) wants(k core.KeyHash) bool {
 	return q.len < maxQueuedStrays || bucketOf(k) < q.to-1
 }
 
@@ -66,8 +66,8 @@ func (q *strayQueue) add(s stray) {
 
 // moveQueued moves the strays in q and reports whether q is finished. The strays were found with an
 // earlier snapshot, so each is checked again.
-func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now int64, share *int) bool {
-	i := slices.IndexFunc(snapshot.Pools, func(p roost.PoolView) bool { return p.Live == q.pool })
+func (s *straySearch) moveQueued(q *strayQueue, snapshot *core.Snapshot, now int64, share *int) bool {
+	i := slices.IndexFunc(snapshot.Pools, func(p core.PoolView) bool { return p.Live == q.pool })
 	if i < 0 || snapshot.Pools[i].Settings.Moves.Rate == 0 || snapshot.Pools[i].Table.Hash != q.hash {
 		return true
 	}
@@ -112,9 +112,9 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now in
 // mustMove reports whether a queued stray still has to move. It returns the new owner and the node
 // whose rate limit applies. A client without a key may reconnect to any node, so the rate limit of
 // its current node applies.
-func (s stray) mustMove(pool *roost.PoolView, node *conn) (owner, paced roost.NodeRef, ok bool) {
+func (s stray) mustMove(pool *core.PoolView, node *conn) (owner, paced core.NodeRef, ok bool) {
 	if s.key == noKey {
-		return roost.NoNode, s.at, pick.StrayWithoutKey(pool, s.at) == pick.MovePaced && pool.Nodes[s.at].Live == node.live()
+		return core.NoNode, s.at, pick.StrayWithoutKey(pool, s.at) == pick.MovePaced && pool.Nodes[s.at].Live == node.live()
 	}
 	owner, urgency := pick.Stray(pool, s.key, s.at)
 	return owner, owner, urgency >= pick.MovePaced && pool.Nodes[owner].Live != node.live()
@@ -124,7 +124,7 @@ func (s stray) mustMove(pool *roost.PoolView, node *conn) (owner, paced roost.No
 // paces moves, and the burst allowance lets one of its steps through at once. The limit matters for
 // moves that the leader cannot split into steps: a key with many connections, a removed node, or a
 // healed partition.
-func mayMoveTo(node *roost.Live, pool *roost.PoolView, now int64) bool {
+func mayMoveTo(node *core.Live, pool *core.PoolView, now int64) bool {
 	p := newPacer(&node.NextMove, max(1, pool.Pace.Rate))
 	p.early = p.interval * int64(pool.Settings.Moves.Rate) / 2
 	return p.take(now)

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/census"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
@@ -35,13 +35,13 @@ const (
 	searchRest  = 2 * time.Microsecond
 	// noKey marks a connection without a key in a longList. In a strayQueue it sorts after all
 	// keys.
-	noKey = ^roost.KeyHash(0)
+	noKey = ^core.KeyHash(0)
 )
 
 // strayHost is the part of the loop that a straySearch uses.
 type strayHost interface {
 	wakeBy(t int64)
-	moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) (cost int)
+	moveStray(node *conn, pool *core.PoolView, owner core.NodeRef) (cost int)
 	endIfNodeClosed(node *conn) bool
 }
 
@@ -49,10 +49,10 @@ type strayHost interface {
 // of the loop's monotonic clock.
 type straySearch struct {
 	host  strayHost
-	slab  *slab                     // the loop's connections
-	lists map[*roost.Live]*longList // the loop's long connections; the search fills in their keys
+	slab  *slab                    // the loop's connections
+	lists map[*core.Live]*longList // the loop's long connections; the search fills in their keys
 
-	snapshot *roost.Snapshot // snapshot of the current or most recent search
+	snapshot *core.Snapshot // snapshot of the current or most recent search
 	pools    []*poolSearch
 	nodes    []nodeSearch // nodes still to be searched
 	conns    int          // number of connections when the search began
@@ -61,22 +61,22 @@ type straySearch struct {
 
 	rekeyer rekeyer
 	queues  []*strayQueue
-	counts  atomic.Pointer[[]roost.Census] // published for other goroutines
+	counts  atomic.Pointer[[]core.Census] // published for other goroutines
 }
 
-func newStraySearch(host strayHost, conns *slab, lists map[*roost.Live]*longList) *straySearch {
+func newStraySearch(host strayHost, conns *slab, lists map[*core.Live]*longList) *straySearch {
 	return &straySearch{host: host, slab: conns, lists: lists}
 }
 
 type poolSearch struct {
-	view    *roost.PoolView
+	view    *core.PoolView
 	counter *census.Counter
 	queue   *strayQueue // nil until a stray is found
 }
 
 type nodeSearch struct {
 	pool *poolSearch
-	ref  roost.NodeRef
+	ref  core.NodeRef
 	list *longList
 	// left is the number of connections still to visit. The search runs backwards so that it misses
 	// none when a removal moves the last entry into the gap.
@@ -95,7 +95,7 @@ func (s *straySearch) pending() bool { return len(s.lists) > 0 || s.stale > 0 ||
 
 // run does one turn's share of the work: it moves queued strays, and continues the search or begins
 // one if that is due.
-func (s *straySearch) run(snapshot *roost.Snapshot, now int64) {
+func (s *straySearch) run(snapshot *core.Snapshot, now int64) {
 	if !s.pending() {
 		s.snapshot, s.rekeyer = nil, rekeyer{}
 		return
@@ -131,7 +131,7 @@ func (s *straySearch) forgetKeys() {
 	s.connsChanged()
 }
 
-func (s *straySearch) begin(snapshot *roost.Snapshot) {
+func (s *straySearch) begin(snapshot *core.Snapshot) {
 	s.snapshot, s.conns, s.stale = snapshot, 0, max(0, s.stale-1)
 	for i := range snapshot.Pools {
 		if view := &snapshot.Pools[i]; view.Settings.Moves.Rate > 0 {
@@ -140,11 +140,11 @@ func (s *straySearch) begin(snapshot *roost.Snapshot) {
 	}
 }
 
-func (s *straySearch) beginPool(view *roost.PoolView) {
-	refs := map[*roost.Live]roost.NodeRef{}
+func (s *straySearch) beginPool(view *core.PoolView) {
+	refs := map[*core.Live]core.NodeRef{}
 	for live, list := range s.lists {
 		if list.pool == view.ID {
-			refs[live] = roost.NoNode // during a partition, the other side's table may lack this node
+			refs[live] = core.NoNode // during a partition, the other side's table may lack this node
 		}
 	}
 	if len(refs) == 0 {
@@ -154,35 +154,35 @@ func (s *straySearch) beginPool(view *roost.PoolView) {
 	s.pools = append(s.pools, pool)
 	for ref := range view.Nodes {
 		if n := &view.Nodes[ref]; s.lists[n.Live] != nil {
-			refs[n.Live] = roost.NodeRef(ref)
+			refs[n.Live] = core.NodeRef(ref)
 			pool.counter.AddNode(n.ID, len(s.lists[n.Live].conns))
 		}
 	}
 	for live, ref := range refs {
 		list := s.lists[live]
 		if len(list.keys) == 0 || list.hash != view.Table.Hash {
-			list.keys, list.hash = make([]roost.KeyHash, len(list.conns)), view.Table.Hash
+			list.keys, list.hash = make([]core.KeyHash, len(list.conns)), view.Table.Hash
 		}
-		failed := ref != roost.NoNode && view.Nodes[ref].Verdict == roost.Dead
+		failed := ref != core.NoNode && view.Nodes[ref].Verdict == core.Dead
 		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns), pick.StrayWithoutKey(view, ref), failed})
 		s.conns += len(list.conns)
 	}
 }
 
 // lastCounts returns the result of the last complete search. Any goroutine may call it.
-func (s *straySearch) lastCounts() []roost.Census {
+func (s *straySearch) lastCounts() []core.Census {
 	if counts := s.counts.Load(); counts != nil {
 		return *counts
 	}
 	return nil
 }
 
-func (s *straySearch) lastCount(pool roost.PoolID) roost.Census {
+func (s *straySearch) lastCount(pool core.PoolID) core.Census {
 	counts := s.lastCounts()
-	if i := slices.IndexFunc(counts, func(c roost.Census) bool { return c.Pool == pool }); i >= 0 {
+	if i := slices.IndexFunc(counts, func(c core.Census) bool { return c.Pool == pool }); i >= 0 {
 		return counts[i]
 	}
-	return roost.Census{}
+	return core.Census{}
 }
 
 // searchNode continues the search of one node. It reports whether it finished within the turn's
@@ -203,7 +203,7 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 			*share -= hashCost
 			*key = s.hashKey(s.slab.at(index), n)
 		}
-		owner, urgency := roost.NoNode, n.keyless
+		owner, urgency := core.NoNode, n.keyless
 		if *key != noKey {
 			owner, urgency = pick.Stray(pool.view, *key, n.ref)
 			if name := pool.counter.Add(*key, urgency != pick.AtHome); name && !route.ReadsSecrets(s.slab.at(index).route()) {
@@ -228,7 +228,7 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 }
 
 // hashKey brings the key of a long connection up to date, and returns its hash.
-func (s *straySearch) hashKey(node *conn, n *nodeSearch) roost.KeyHash {
+func (s *straySearch) hashKey(node *conn, n *nodeSearch) core.KeyHash {
 	if node.key() == "" {
 		return noKey
 	}
@@ -246,7 +246,7 @@ func (s *straySearch) end(now int64) {
 	if len(s.pools) == 0 {
 		s.counts.Store(nil)
 	} else {
-		counts := make([]roost.Census, len(s.pools))
+		counts := make([]core.Census, len(s.pools))
 		for i, pool := range s.pools {
 			counts[i] = pool.counter.End()
 			if pool.queue != nil {
@@ -261,7 +261,7 @@ func (s *straySearch) end(now int64) {
 
 // moveStray starts moving a long connection and returns the cost in search budget. owner is NoNode
 // if the next node is unknown.
-func (l *loop) moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) int {
+func (l *loop) moveStray(node *conn, pool *core.PoolView, owner core.NodeRef) int {
 	if node.leaving() {
 		return hashCost
 	}
@@ -271,8 +271,8 @@ func (l *loop) moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) 
 		l.redirects.moveTunnel(node.tunnel, pool, owner)
 		return moveCost
 	}
-	var to roost.NodeID
-	if owner != roost.NoNode {
+	var to core.NodeID
+	if owner != core.NoNode {
 		to = pool.Nodes[owner].ID
 	}
 	ex, urgent := node.exchange, pool.Liveness.IsDead(refOf(pool, node.live()))
@@ -294,17 +294,17 @@ func (l *loop) endIfNodeClosed(node *conn) bool {
 }
 
 // Census returns the latest connection counts of the pools whose connections follow their owners.
-func (e *Engine) Census() []roost.Census {
-	var all []roost.Census
+func (e *Engine) Census() []core.Census {
+	var all []core.Census
 	for _, l := range e.loops {
 		all = append(all, l.strays.lastCounts()...)
 	}
 	if snapshot := e.opts.Snapshot.Load(); snapshot != nil {
 		for i := range snapshot.Pools {
 			if n := snapshot.Pools[i].Live.Throttled.Load(); n > 0 {
-				all = append(all, roost.Census{Pool: snapshot.Pools[i].ID, Waiting: int(n)})
+				all = append(all, core.Census{Pool: snapshot.Pools[i].ID, Waiting: int(n)})
 			}
 		}
 	}
-	return roost.SumCensuses(all)
+	return core.SumCensuses(all)
 }

@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 )
 
 func TestFullStrayQueueKeepsTheFirstKeys(t *testing.T) {
-	q, rnd := newStrayQueue(&roost.PoolView{Table: &roost.Table{}}), rand.New(rand.NewPCG(1, 1))
+	q, rnd := newStrayQueue(&core.PoolView{Table: &core.Table{}}), rand.New(rand.NewPCG(1, 1))
 	var want, got []int
 	for range 5 * maxQueuedStrays {
-		k := roost.KeyHash(rnd.Uint64())
+		k := core.KeyHash(rnd.Uint64())
 		if want = append(want, bucketOf(k)); q.wants(k) {
 			q.add(stray{key: k})
 		}
@@ -34,13 +34,13 @@ func TestFullStrayQueueKeepsTheFirstKeys(t *testing.T) {
 func BenchmarkSearchOfAMillion(b *testing.B) {
 	for _, percent := range []int{0, 20, 100} {
 		b.Run(fmt.Sprint(percent, "% strays"), func(b *testing.B) {
-			in := place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 1, Owner: roost.Available}}
-			pool := roost.PoolView{ID: "fleet", Live: &roost.PoolLive{}, Pace: roost.Pace{Rate: 500, Paused: true}}
-			l := &loop{longConns: map[*roost.Live]*longList{}}
+			in := place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 1, Owner: core.Available}}
+			pool := core.PoolView{ID: "fleet", Live: &core.PoolLive{}, Pace: core.Pace{Rate: 500, Paused: true}}
+			l := &loop{longConns: map[*core.Live]*longList{}}
 			l.strays = newStraySearch(l, &l.slab, l.longConns)
 			for i := range 10 {
-				n := roost.NodeView{ID: roost.NodeID(fmt.Sprint("n", i)), Live: &roost.Live{}}
-				in.Nodes, pool.Nodes = append(in.Nodes, roost.Node{ID: n.ID, Weight: roost.WeightOne}), append(pool.Nodes, n)
+				n := core.NodeView{ID: core.NodeID(fmt.Sprint("n", i)), Live: &core.Live{}}
+				in.Nodes, pool.Nodes = append(in.Nodes, core.Node{ID: n.ID, Weight: core.WeightOne}), append(pool.Nodes, n)
 				l.longConns[n.Live] = &longList{pool: "fleet", hash: in.Hash}
 			}
 			table, err := place.Build(nil, in)
@@ -48,7 +48,7 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 				b.Fatal(err)
 			}
 			pool.Table, pool.Settings.Moves.Rate = table, 500
-			snapshot := &roost.Snapshot{Pools: []roost.PoolView{pool}}
+			snapshot := &core.Snapshot{Pools: []core.PoolView{pool}}
 			for i := range 1_000_000 {
 				k := in.Hash.Sum(fmt.Append(nil, i%50_000))
 				at := table.Owner(nil, k)

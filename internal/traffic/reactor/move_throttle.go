@@ -4,7 +4,7 @@ import (
 	"container/heap"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/mqtt"
 	"roost/internal/traffic/proxy"
 )
@@ -37,14 +37,14 @@ type throttleHost interface {
 // loop's monotonic clock.
 type throttle struct {
 	host     throttleHost
-	backlogs map[*roost.Live]*backlog
+	backlogs map[*core.Live]*backlog
 	waiting  int   // total number of dials in backlogs
 	due      int64 // earliest time at which any backlog needs attention
 	lastJoin int64
 }
 
 func newThrottle(host throttleHost) throttle {
-	return throttle{host: host, backlogs: map[*roost.Live]*backlog{}}
+	return throttle{host: host, backlogs: map[*core.Live]*backlog{}}
 }
 
 // backlog is a heap of waiting dials, oldest first. A dial that moves here from another node's
@@ -52,8 +52,8 @@ func newThrottle(host throttleHost) throttle {
 type backlog struct {
 	dials []*dialing
 	pacer pacer
-	node  *roost.Live
-	pool  *roost.PoolLive
+	node  *core.Live
+	pool  *core.PoolLive
 }
 
 // admit reports whether d may connect to its node now, and if so counts it against the rate. A rate

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const deviceHello = "GET /k HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
@@ -22,10 +22,10 @@ type stormLoop struct {
 	dials map[string][]time.Time
 }
 
-func newStormLoop(t *testing.T, change func(*setup), moves roost.MoveSettings) stormLoop {
+func newStormLoop(t *testing.T, change func(*setup), moves core.MoveSettings) stormLoop {
 	s := stormLoop{newTestLoop(t, change, oneNode, otherNode), map[string][]time.Time{}}
-	s.changePool(func(p *roost.PoolView) {
-		p.Table.Policy.Owner, p.Table.Policy.HoldFor = roost.Available, 3*time.Second
+	s.changePool(func(p *core.PoolView) {
+		p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 3*time.Second
 		p.Settings.Moves, p.Pace.Rate, p.Settings.HeadTimeout = moves, moves.Rate, time.Minute
 	})
 	dial := s.kernel.onDial
@@ -40,7 +40,7 @@ func newStormLoop(t *testing.T, change func(*setup), moves roost.MoveSettings) s
 func inStorms(t *testing.T, rate int, f func(*testing.T, stormLoop)) {
 	for name, change := range map[string]func(*setup){"upgrade": nil, "raw": serveTCP} {
 		t.Run(name, func(t *testing.T) {
-			s := newStormLoop(t, change, roost.MoveSettings{Rate: rate, LimitsNew: rate > 0})
+			s := newStormLoop(t, change, core.MoveSettings{Rate: rate, LimitsNew: rate > 0})
 			f(t, s)
 			if s.end(); s.throttled() != 0 || len(s.loop.throttle.backlogs) != 0 || s.loop.parkedTunnels != 0 {
 				t.Errorf("%d and %d still wait", s.throttled(), s.loop.parkedTunnels)
@@ -52,7 +52,7 @@ func inStorms(t *testing.T, rate int, f func(*testing.T, stormLoop)) {
 func (s stormLoop) throttled() int { return int(s.snap.Load().Pools[0].Live.Throttled.Load()) }
 
 func (s stormLoop) ownerDies() {
-	s.changePool(func(p *roost.PoolView) { p.Liveness = &roost.Liveness{Rev: 1, Dead: []uint64{1}} })
+	s.changePool(func(p *core.PoolView) { p.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1}} })
 }
 
 func busiestSecond(times []time.Time) (most int) {
@@ -108,7 +108,7 @@ func TestStormKeepsOrderAndDropsDisconnectedClients(t *testing.T) {
 func TestRateDeliversTheDataOfClientsThatCloseAtOnce(t *testing.T) {
 	const connect, publish = "\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01a", "\x30\x04\x00\x01t7"
 	for first, delivered := range map[string]bool{"meter 7\n": true, connect + publish: true, connect: false} {
-		s := newStormLoop(t, serveTCP, roost.MoveSettings{Rate: 1, LimitsNew: true})
+		s := newStormLoop(t, serveTCP, core.MoveSettings{Rate: 1, LimitsNew: true})
 		s.clients(1, first)
 		s.clients(1, first)[0].receiveEOF()
 		s.run(1500*time.Millisecond, nil)
@@ -149,7 +149,7 @@ func TestStormUsesOwnerAtTimeOfAdmission(t *testing.T) {
 
 func TestStormThrottleSkipsRequestsAndUnthrottledPools(t *testing.T) {
 	for first, limits := range map[string]bool{getRequest: true, deviceHello: false} {
-		s := newStormLoop(t, nil, roost.MoveSettings{Rate: 1, LimitsNew: limits})
+		s := newStormLoop(t, nil, core.MoveSettings{Rate: 1, LimitsNew: limits})
 		if s.clients(20, first); len(s.dialled) != 20 {
 			t.Errorf("%q: %d dials", first, len(s.dialled))
 		}

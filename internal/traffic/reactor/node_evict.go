@@ -4,10 +4,10 @@ import (
 	"errors"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
-// When a node is cut or lost (see roost.Live), its long connections must be closed, and a loop may
+// When a node is cut or lost (see core.Live), its long connections must be closed, and a loop may
 // have a million of them. To avoid scanning every connection, each loop lists its long connections
 // by node and keeps a list of its exchanges.
 
@@ -26,7 +26,7 @@ var errNodeLost = errors.New("node is unhealthy and has stopped sending")
 // evict closes long connections gracefully if their node was cut, and aborts them if it is lost.
 // Other requests to a cut node are left to finish. evict runs periodically, because such a request
 // may still become a long connection.
-func (l *loop) evict(snapshot *roost.Snapshot) {
+func (l *loop) evict(snapshot *core.Snapshot) {
 	if len(l.longConns)+len(l.exchanges) == 0 {
 		return
 	}
@@ -34,7 +34,7 @@ func (l *loop) evict(snapshot *roost.Snapshot) {
 	for i := range snapshot.Pools {
 		for j := range snapshot.Pools[i].Nodes {
 			node := &snapshot.Pools[i].Nodes[j]
-			lost := node.Verdict == roost.Dead && node.Live.IsLost()
+			lost := node.Verdict == core.Dead && node.Live.IsLost()
 			if anyLost = anyLost || lost; !lost && !node.Cut {
 				continue
 			}
@@ -68,14 +68,14 @@ func (l *loop) evict(snapshot *roost.Snapshot) {
 	}
 }
 
-func (l *loop) evictOne(t *tunnel, pool *roost.PoolView, lost bool) {
+func (l *loop) evictOne(t *tunnel, pool *core.PoolView, lost bool) {
 	defer l.recoverPanic(t.client)
 	if lost {
 		l.endTunnel(t, true, errNodeLost.Error(), l.abort)
 		return
 	}
 	// The client may have to be redirected to its next node.
-	if owner := nextOwner(t.node, pool); owner != roost.NoNode {
+	if owner := nextOwner(t.node, pool); owner != core.NoNode {
 		l.moveStray(t.node, pool, owner)
 	}
 	if !l.redirects.awaitCallback(t) && t.Live != nil { // Live is nil if the move has closed the tunnel
@@ -84,7 +84,7 @@ func (l *loop) evictOne(t *tunnel, pool *roost.PoolView, lost bool) {
 }
 
 // evictResponse gives a streaming response one eviction round to finish its current message.
-func (l *loop) evictResponse(node *conn, pool *roost.PoolView) {
+func (l *loop) evictResponse(node *conn, pool *core.PoolView) {
 	defer l.recoverPanic(node)
 	if node.leaving() {
 		l.stopResponse(node.exchange)
@@ -94,13 +94,13 @@ func (l *loop) evictResponse(node *conn, pool *roost.PoolView) {
 }
 
 // nextOwner returns the node to which a long connection at a cut node moves, or NoNode.
-func nextOwner(node *conn, pool *roost.PoolView) roost.NodeRef {
+func nextOwner(node *conn, pool *core.PoolView) core.NodeRef {
 	if pool.Settings.Moves.Rate == 0 || node.key() == "" {
-		return roost.NoNode
+		return core.NoNode
 	}
 	owner := pool.Table.Owner(pool.Liveness, pool.Table.Hash.Sum([]byte(node.key())))
 	if owner == refOf(pool, node.live()) {
-		return roost.NoNode
+		return core.NoNode
 	}
 	return owner
 }
@@ -111,7 +111,7 @@ func nextOwner(node *conn, pool *roost.PoolView) roost.NodeRef {
 func (l *loop) failIfLost(ex *exchange) {
 	if ex.inResponseBody && ex.node != nil && !ex.client.writeBlocked() && ex.Attempt.Live.IsLost() {
 		defer l.recoverPanic(ex.client)
-		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errNodeLost)
+		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errNodeLost)
 	}
 }
 

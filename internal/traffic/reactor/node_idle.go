@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // idleConns is a loop's pool of idle connections to one port of a node. It is LIFO, so that few
@@ -14,8 +14,8 @@ import (
 type idleConns struct {
 	port   string
 	addr   string
-	tls    *roost.NodeTLS
-	via    roost.MemberID // peer that relays the connections; empty if they are direct
+	tls    *core.NodeTLS
+	via    core.MemberID // peer that relays the connections; empty if they are direct
 	list   []*conn
 	closed bool // the node was removed, or is now reached differently
 
@@ -31,7 +31,7 @@ type idleConns struct {
 }
 
 // idleByNode maps a node to its idle connections, with one entry per port used.
-type idleByNode map[*roost.Live][]*idleConns
+type idleByNode map[*core.Live][]*idleConns
 
 const (
 	// maxConnAge is the maximum age at which a connection is reused. It makes constantly busy
@@ -81,7 +81,7 @@ func (l *loop) getIdle(conns *idleConns, once bool) *conn {
 }
 
 // putIdle returns a reusable connection to the pool, or closes it.
-func (l *loop) putIdle(node *conn, settings *roost.PoolSettings) {
+func (l *loop) putIdle(node *conn, settings *core.PoolSettings) {
 	// Leftovers of a head that arrived in pieces would be mistaken for the next response.
 	l.freeInput(node)
 	conns := node.idleConns
@@ -104,7 +104,7 @@ func (l *loop) putIdle(node *conn, settings *roost.PoolSettings) {
 	l.arm(node, left)
 }
 
-func (conns *idleConns) idleTimeout(settings *roost.PoolSettings) time.Duration {
+func (conns *idleConns) idleTimeout(settings *core.PoolSettings) time.Duration {
 	limit := cmp.Or(settings.IdleTimeout, maxConnAge)
 	if conns.via != "" {
 		return min(limit, relayIdle)
@@ -158,8 +158,8 @@ func (l *loop) closeIdle(conns *idleConns) {
 }
 
 // idleConnsOf returns the pool of idle connections for the attempt's node.
-func (l *loop) idleConnsOf(a *roost.Attempt, secure *roost.NodeTLS) *idleConns {
-	all, via := l.idleConns, roost.MemberID("")
+func (l *loop) idleConnsOf(a *core.Attempt, secure *core.NodeTLS) *idleConns {
+	all, via := l.idleConns, core.MemberID("")
 	if a.Via != nil {
 		all, via = l.relayedConns, a.Via.Member
 	}
@@ -176,13 +176,13 @@ func (l *loop) idleConnsOf(a *roost.Attempt, secure *roost.NodeTLS) *idleConns {
 	return conns
 }
 
-func (conns *idleConns) leadsTo(addr string, secure *roost.NodeTLS) bool {
+func (conns *idleConns) leadsTo(addr string, secure *core.NodeTLS) bool {
 	return conns.addr == addr && (conns.tls == secure || conns.tls != nil && secure != nil && conns.tls.ID == secure.ID)
 }
 
 // sweepIdle closes idle connections to nodes that were removed from the configuration, were cut,
 // are lost, or have a changed address or TLS settings.
-func (l *loop) sweepIdle(snapshot *roost.Snapshot, all idleByNode) {
+func (l *loop) sweepIdle(snapshot *core.Snapshot, all idleByNode) {
 	if len(all) == 0 {
 		return
 	}

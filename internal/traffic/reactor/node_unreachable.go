@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A node that does not respond may be either busy or unreachable. TCP can tell the difference,
@@ -68,7 +68,7 @@ func (l *loop) retryElsewhere(ex *exchange) bool {
 	fault, retry := ex.RetryUnacked(l.engine.opts.Snapshot.Load(), l.random(), l.now)
 	if retry {
 		// Use StageHead even while connecting, because StageConnect would use up a try.
-		l.failAttempt(ex, roost.StageHead, fault, errUnacked)
+		l.failAttempt(ex, core.StageHead, fault, errUnacked)
 	}
 	return retry
 }
@@ -102,7 +102,7 @@ func (l *loop) checkClient(ex *exchange) {
 
 // retryUnreachable checks the requests that are waiting on newly unreachable nodes, so that each
 // does not have to detect the failure separately.
-func (l *loop) retryUnreachable(snapshot *roost.Snapshot) {
+func (l *loop) retryUnreachable(snapshot *core.Snapshot) {
 	l.redialFromDeadOwners(snapshot)
 	if snapshot != l.lastSnapshot {
 		if l.lastSnapshot != nil && newlyUnreachable(l.lastSnapshot, snapshot) {
@@ -113,7 +113,7 @@ func (l *loop) retryUnreachable(snapshot *roost.Snapshot) {
 	if l.mono >= l.retryUntil {
 		return
 	}
-	nodes := map[*roost.Live]bool{}
+	nodes := map[*core.Live]bool{}
 	for i := range snapshot.Pools {
 		for j := range snapshot.Pools[i].Nodes {
 			if n := &snapshot.Pools[i].Nodes[j]; unreachable(n) && n.Live.InFlight.Load() > 0 {
@@ -148,11 +148,11 @@ func (l *loop) retryOne(ex *exchange) {
 	}
 }
 
-func unreachable(n *roost.NodeView) bool { return n.Verdict == roost.Dead || n.Via != nil }
+func unreachable(n *core.NodeView) bool { return n.Verdict == core.Dead || n.Via != nil }
 
 // newlyUnreachable reports whether any node is unreachable in after that was not in before. New
 // pools are skipped, because they have no waiting requests.
-func newlyUnreachable(before, after *roost.Snapshot) bool {
+func newlyUnreachable(before, after *core.Snapshot) bool {
 	for i := range after.Pools {
 		if i == len(before.Pools) {
 			return false

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A connection relayed through a peer costs both sides a TLS handshake, which is as expensive as
@@ -93,7 +93,7 @@ func (l *loop) startRelayDial(p *relayPeer, pending pendingDial) {
 	})
 }
 
-func (e *Engine) connectRelay(way *roost.Way, limit time.Duration) (*bridge, error) {
+func (e *Engine) connectRelay(way *core.Way, limit time.Duration) (*bridge, error) {
 	if e.opts.Relay == nil {
 		return nil, errNoPeer
 	}
@@ -140,7 +140,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 		return
 	}
 	member := d.attempt.Via.Member
-	d.fault, d.err = roost.FaultRelay, fmt.Errorf("relay through %s: %w", member, err)
+	d.fault, d.err = core.FaultRelay, fmt.Errorf("relay through %s: %w", member, err)
 	if !full {
 		l.dialFailed(d, d.fault, d.err)
 		return
@@ -162,7 +162,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 // makeRoom closes an idle connection through member, taken from the node that has the most, and
 // reports whether it did. If none is idle, it arranges for the next returned connection to be
 // closed.
-func (l *loop) makeRoom(member roost.MemberID) bool {
+func (l *loop) makeRoom(member core.MemberID) bool {
 	var most *idleConns
 	for _, ports := range l.relayedConns {
 		for _, conns := range ports {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // relaySite is another balancer and ten nodes behind it, in virtual time. Two processors do all its work.
@@ -44,9 +44,9 @@ func newRelaySite(t *testing.T, room int, takes time.Duration) *relaySite {
 	snap.Pools, view.Routes = nil, nil
 	for i := range 10 { // a pool for each node, chosen by the host
 		one := snapshot(view.Settings, settings, []string{oneNode})
-		one.Pools[0].Nodes[0].Via = &roost.Way{Member: "lb2"}
+		one.Pools[0].Nodes[0].Via = &core.Way{Member: "lb2"}
 		route := one.Listeners[0].Routes[0]
-		route.Pool, route.Match.Host = roost.PoolRef(i), fmt.Sprint("n", i)
+		route.Pool, route.Match.Host = core.PoolRef(i), fmt.Sprint("n", i)
 		snap.Pools, view.Routes = append(snap.Pools, one.Pools[0]), append(view.Routes, route)
 	}
 	m := &relaySite{testLoop: s, room: room, takes: takes, response: noContent, due: map[time.Duration][]func(){}}
@@ -174,7 +174,7 @@ func TestFullRelayPeerIsNotFloodedWithDials(t *testing.T) {
 		m.ask("GET", 0)
 	}
 	m.pass(2*time.Second + queueCheckEvery + siteStep)
-	if most := int(5*time.Second/relayRetry) + maxRelayDials; len(m.records) != 600 || m.last().Fault != roost.FaultRelay || m.dials > most {
+	if most := int(5*time.Second/relayRetry) + maxRelayDials; len(m.records) != 600 || m.last().Fault != core.FaultRelay || m.dials > most {
 		t.Errorf("%d have ended, the last with %v; it was asked %d times, want at most %d", len(m.records), m.last().Fault, m.dials, most)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // testLoop is one loop on a deterministic kernel in memory. The test says what clients and nodes do, turn by turn. At
@@ -28,19 +28,19 @@ type testLoop struct {
 	loop       *loop
 	listener   *listener
 	socket     *fakeFD
-	snap       atomic.Pointer[roost.Snapshot]
+	snap       atomic.Pointer[core.Snapshot]
 	dialled    []*fakeFD
 	dialsHang  bool // connections to nodes stay connecting
 	nodeWindow int  // of sockets to nodes
-	records    []roost.Record
+	records    []core.Record
 }
 
 func newTestLoop(t *testing.T, change func(*setup), nodes ...string) *testLoop {
 	s := &testLoop{t: t, nodeWindow: 1 << 20}
-	set := &setup{key: roost.KeyOp{From: roost.FromPath}}
-	set.listener = roost.ListenerSettings{MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 5 * time.Second, IdleTimeout: 5 * time.Second,
+	set := &setup{key: core.KeyOp{From: core.FromPath}}
+	set.listener = core.ListenerSettings{MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 5 * time.Second, IdleTimeout: 5 * time.Second,
 		BodyTimeout: 5 * time.Second, SendTimeout: 5 * time.Second, Upgrades: []string{"websocket"}}
-	set.pool = roost.PoolSettings{ConnectTimeout: 5 * time.Second, HeadTimeout: 5 * time.Second, BodyTimeout: 5 * time.Second, MaxTries: 3,
+	set.pool = core.PoolSettings{ConnectTimeout: 5 * time.Second, HeadTimeout: 5 * time.Second, BodyTimeout: 5 * time.Second, MaxTries: 3,
 		IdleConns: 8, IdleTimeout: 5 * time.Second, ReplayBody: 64 << 10}
 	if change != nil {
 		change(set)
@@ -56,7 +56,7 @@ func newTestLoop(t *testing.T, change func(*setup), nodes ...string) *testLoop {
 		return n
 	}
 	e, err := newEngine(Options{Snapshot: &s.snap, Loops: 1, Now: func() time.Time { return s.kernel.now }, Log: slog.New(slog.NewTextHandler(testLog{t}, nil)),
-		Record: func(r *roost.Record) {
+		Record: func(r *core.Record) {
 			c := *r
 			c.Target, c.Cause, c.Reason = strings.Clone(r.Target), strings.Clone(r.Cause), strings.Clone(r.Reason)
 			s.records = append(s.records, c)
@@ -153,7 +153,7 @@ func (s *testLoop) end() {
 }
 
 // last returns the last record.
-func (s *testLoop) last() roost.Record {
+func (s *testLoop) last() core.Record {
 	s.t.Helper()
 	if len(s.records) == 0 {
 		s.t.Fatal("no record")
@@ -185,7 +185,7 @@ func TestUploaderThatDoesNotReadResponseTimesOut(t *testing.T) {
 				c.receive([]byte("x"))
 			}
 		})
-		if !c.closed || s.last().Fault != roost.FaultClientSlow {
+		if !c.closed || s.last().Fault != core.FaultClientSlow {
 			t.Errorf("whole upload %v: closed %v after 20 s", whole, c.closed)
 		}
 		s.end()
@@ -209,12 +209,12 @@ func TestUnreadInterimResponseIsNotANodeFault(t *testing.T) {
 	c := s.client(1, getRequest)
 	s.node(0).receive([]byte("HTTP/1.1 103 Early Hints\r\n\r\n"))
 	s.run(20*time.Second, nil)
-	if r := s.last(); !c.closed || r.Fault != roost.FaultClientSlow || len(s.dialled) != 1 || s.live().Broken.Load() != 0 {
+	if r := s.last(); !c.closed || r.Fault != core.FaultClientSlow || len(s.dialled) != 1 || s.live().Broken.Load() != 0 {
 		t.Errorf("closed %v, %+v, %d dials", c.closed, r, len(s.dialled))
 	}
 }
 
-func (s *testLoop) live() *roost.Live { return s.snap.Load().Pools[0].Nodes[0].Live }
+func (s *testLoop) live() *core.Live { return s.snap.Load().Pools[0].Nodes[0].Live }
 
 // Exchanges are reused, and a late answer must not go to the next request.
 func TestLateDNSResultDoesNotReachReusedExchange(t *testing.T) {
@@ -224,9 +224,9 @@ func TestLateDNSResultDoesNotReachReusedExchange(t *testing.T) {
 	s.turns(3)
 
 	named := *s.snap.Load()
-	named.Pools = append([]roost.PoolView(nil), named.Pools...)
-	named.Pools[0].Nodes = append([]roost.NodeView(nil), named.Pools[0].Nodes...)
-	named.Pools[0].Nodes[0].Addr, named.Pools[0].Nodes[0].Live = "slow.test:80", &roost.Live{}
+	named.Pools = append([]core.PoolView(nil), named.Pools...)
+	named.Pools[0].Nodes = append([]core.NodeView(nil), named.Pools[0].Nodes...)
+	named.Pools[0].Nodes[0].Addr, named.Pools[0].Nodes[0].Live = "slow.test:80", &core.Live{}
 	numeric := s.snap.Swap(&named)
 	s.loop.dnsCache["slow.test"] = &dnsEntry{} // being looked up
 	gone := s.client(1<<20, getRequest)
@@ -286,7 +286,7 @@ func TestDrainingListenerAcceptsAllQueuedConnections(t *testing.T) {
 
 // While a request is queued, a reload may change its nodes to TLS or HTTP/2. It must not go to them in clear text.
 func TestQueuedRequestUsesReloadedNodeProtocol(t *testing.T) {
-	second := make(chan string, roost.MaxTries)
+	second := make(chan string, core.MaxTries)
 	busy, free := make(chan bool), make(chan bool)
 	addr := node(t, func(c *net.TCPConn, n int) {
 		br := bufio.NewReader(c)
@@ -313,7 +313,7 @@ func TestQueuedRequestUsesReloadedNodeProtocol(t *testing.T) {
 	}
 	next := *r.snap.Load()
 	next.Pools = slices.Clone(next.Pools)
-	next.Pools[0].Settings.Protocol = roost.ProtocolH2C
+	next.Pools[0].Settings.Protocol = core.ProtocolH2C
 	r.snap.Store(&next)
 	close(free)
 	if method := <-second; method != "PRI" {

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -27,19 +27,19 @@ type testProxy struct {
 	t      testing.TB
 	engine *Engine
 	addr   string
-	snap   atomic.Pointer[roost.Snapshot]
+	snap   atomic.Pointer[core.Snapshot]
 	stop   func()
 
 	mu      sync.Mutex
 	seen    *sync.Cond
-	records []roost.Record
+	records []core.Record
 }
 
 // setup is what a test may change.
 type setup struct {
-	listener roost.ListenerSettings
-	pool     roost.PoolSettings
-	key      roost.KeyOp
+	listener core.ListenerSettings
+	pool     core.PoolSettings
+	key      core.KeyOp
 	hello    bool
 	tls      *tls.Config // nil: clear text
 }
@@ -49,10 +49,10 @@ func startProxy(t testing.TB, change func(*setup), nodes ...string) *testProxy {
 	t.Helper()
 	r := &testProxy{t: t}
 	r.seen = sync.NewCond(&r.mu)
-	set := &setup{key: roost.KeyOp{From: roost.FromPath}}
-	set.listener = roost.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+	set := &setup{key: core.KeyOp{From: core.FromPath}}
+	set.listener = core.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: time.Minute,
 		BodyTimeout: 10 * time.Second, SendTimeout: 10 * time.Second, Upgrades: []string{"websocket"}}
-	set.pool = roost.PoolSettings{ConnectTimeout: 5 * time.Second, HeadTimeout: 10 * time.Second, BodyTimeout: 10 * time.Second, MaxTries: 3,
+	set.pool = core.PoolSettings{ConnectTimeout: 5 * time.Second, HeadTimeout: 10 * time.Second, BodyTimeout: 10 * time.Second, MaxTries: 3,
 		IdleConns: 32, IdleTimeout: time.Minute, ReplayBody: 64 << 10}
 	if change != nil {
 		change(set)
@@ -103,11 +103,11 @@ func startProxy(t testing.TB, change func(*setup), nodes ...string) *testProxy {
 	return r
 }
 
-func snapshot(ls roost.ListenerSettings, ps roost.PoolSettings, nodes []string) *roost.Snapshot {
+func snapshot(ls core.ListenerSettings, ps core.PoolSettings, nodes []string) *core.Snapshot {
 	return enginetest.Snapshot(&enginetest.Setup{Listener: ls, Pool: ps}, nodes...)
 }
 
-func (r *testProxy) record(rec *roost.Record) {
+func (r *testProxy) record(rec *core.Record) {
 	c := *rec
 	c.Method, c.Host, c.Target, c.Key = strings.Clone(c.Method), strings.Clone(c.Host), strings.Clone(c.Target), slices.Clone(c.Key)
 	r.mu.Lock()
@@ -117,7 +117,7 @@ func (r *testProxy) record(rec *roost.Record) {
 }
 
 // wait returns the nth record, from 1, as soon as it is there.
-func (r *testProxy) wait(n int) roost.Record {
+func (r *testProxy) wait(n int) core.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for len(r.records) < n {
@@ -126,7 +126,7 @@ func (r *testProxy) wait(n int) roost.Record {
 	return r.records[n-1]
 }
 
-func (r *testProxy) live() *roost.Live { return r.snap.Load().Pools[0].Nodes[0].Live }
+func (r *testProxy) live() *core.Live { return r.snap.Load().Pools[0].Nodes[0].Live }
 
 // dial connects a client, and sends first.
 func (r *testProxy) dial(first string) (*net.TCPConn, *bufio.Reader) {

@@ -6,7 +6,7 @@ import (
 	"io"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -26,7 +26,7 @@ type tlsConn struct {
 	// Results of the handshake.
 	sni     string // server name requested by the client
 	alpn    string // negotiated application protocol
-	cert    *roost.CertNames
+	cert    *core.CertNames
 	version uint16
 	resumed bool
 

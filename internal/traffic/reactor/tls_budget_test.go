@@ -11,7 +11,7 @@ import (
 	"runtime"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // crypto/tls keeps the buffer that the largest record needed; the rest is its state, two ciphers and our own.
@@ -23,7 +23,7 @@ func TestAnIdleTLSConnectionIsSmall(t *testing.T) {
 		d := openTLS(t, func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			w.Write(make([]byte, x.body))
-		}, func(d *tlsProxy, _ *roost.Snapshot) { d.conf.MinVersion = tls.VersionTLS13 })
+		}, func(d *tlsProxy, _ *core.Snapshot) { d.conf.MinVersion = tls.VersionTLS13 })
 		conf := d.client()
 		conf.DynamicRecordSizingDisabled = true
 		connect := func() {

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"syscall"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 	"roost/internal/traffic/sniff"
 )
@@ -107,7 +107,7 @@ func (l *loop) readClientHello(c *conn) {
 // rejectClearText closes a connection that does not begin with TLS. If the input looks like HTTP,
 // it sends an error response first.
 func (l *loop) rejectClearText(c *conn, b []byte) {
-	if !sniff.Letter(b) || c.settings(l.engine.opts.Snapshot.Load()).Protocol != roost.ServesHTTP {
+	if !sniff.Letter(b) || c.settings(l.engine.opts.Snapshot.Load()).Protocol != core.ServesHTTP {
 		l.refuseHandshake(c, errNotTLS)
 		return
 	}
@@ -296,7 +296,7 @@ func (l *loop) handshakeEnded(h *handshake, err error) {
 	socket := &h.conn.socket
 	if c.toNode && err != nil {
 		h.sendOutput(l, c) // send the alert, for the node's log
-		l.dialFailed(dialingOf(c), roost.FaultTLS, pki.Explain(err))
+		l.dialFailed(dialingOf(c), core.FaultTLS, pki.Explain(err))
 		return
 	}
 	socket.handshake = nil
@@ -331,7 +331,7 @@ func (l *loop) countHandshake(h *handshake, err error) {
 
 func (l *loop) handshakeBroke(c *conn, errno syscall.Errno) {
 	if c.toNode {
-		l.dialFailed(dialingOf(c), roost.FaultTLS, pki.Explain(connError(c, errno)))
+		l.dialFailed(dialingOf(c), core.FaultTLS, pki.Explain(connError(c, errno)))
 		return
 	}
 	l.close(c)
@@ -352,7 +352,7 @@ func (l *loop) handshakeDone(c *conn) {
 	case c.writeBlocked(): // continues in flushed
 	case c.toNode:
 		l.nodeHandshakeDone(c)
-	case c.tls.alpn == "h2" && c.settings(l.engine.opts.Snapshot.Load()).Protocol == roost.ServesHTTP:
+	case c.tls.alpn == "h2" && c.settings(l.engine.opts.Snapshot.Load()).Protocol == core.ServesHTTP:
 		l.serveSession(c, nil)
 	default:
 		l.setupConn(c)
@@ -361,7 +361,7 @@ func (l *loop) handshakeDone(c *conn) {
 
 func (l *loop) handshakeTimeout(c *conn) {
 	if c.toNode {
-		l.dialFailed(dialingOf(c), roost.FaultTLS, errHandshakeTimeout)
+		l.dialFailed(dialingOf(c), core.FaultTLS, errHandshakeTimeout)
 		return
 	}
 	if c.tls == nil {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ticking is a kernel that asks for no longer waits than a millisecond, and notes how much later the loop asks again.
@@ -114,7 +114,7 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 	t.Helper()
 	skipLoadIfShort(t)
 	var ks []*ticking
-	d := openTLS(t, echo, func(d *tlsProxy, _ *roost.Snapshot) {
+	d := openTLS(t, echo, func(d *tlsProxy, _ *core.Snapshot) {
 		d.loops, d.permits = loops, make(chan struct{}, 1)
 		d.wrap = func(inner kernel) kernel {
 			ks = append(ks, &ticking{kernel: inner})

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
@@ -43,7 +43,7 @@ func (l *loop) startNodeTLS(d *dialing) {
 
 func (l *loop) nodeHandshakeDone(node *conn) {
 	if d := dialingOf(node); d.http2 && node.tls.alpn != "h2" {
-		l.dialFailed(d, roost.FaultTLS, errNoHTTP2)
+		l.dialFailed(d, core.FaultTLS, errNoHTTP2)
 	} else {
 		l.dialDone(d)
 	}
@@ -76,14 +76,14 @@ type nodeConfigs struct {
 	slots chan struct{}
 
 	mu sync.Mutex // guards the map; loops never block on it
-	of map[roost.Digest]*tls.Config
+	of map[core.Digest]*tls.Config
 }
 
 // maxTLSSessions is the size of a pool's TLS session cache. Each node uses one session at a time,
 // which takes a few KiB.
 const maxTLSSessions = 512
 
-func (n *nodeConfigs) config(t *roost.NodeTLS, addr, protocol string) (*tls.Config, error) {
+func (n *nodeConfigs) config(t *core.NodeTLS, addr, protocol string) (*tls.Config, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.of[t.ID] == nil {
@@ -100,11 +100,11 @@ func (n *nodeConfigs) config(t *roost.NodeTLS, addr, protocol string) (*tls.Conf
 }
 
 // sweep drops the configurations that no pool uses any more.
-func (n *nodeConfigs) sweep(snapshot *roost.Snapshot) {
+func (n *nodeConfigs) sweep(snapshot *core.Snapshot) {
 	if n.mu.TryLock() {
 		defer n.mu.Unlock()
-		maps.DeleteFunc(n.of, func(id roost.Digest, _ *tls.Config) bool {
-			return !slices.ContainsFunc(snapshot.Pools, func(p roost.PoolView) bool { return p.Settings.TLS != nil && p.Settings.TLS.ID == id })
+		maps.DeleteFunc(n.of, func(id core.Digest, _ *tls.Config) bool {
+			return !slices.ContainsFunc(snapshot.Pools, func(p core.PoolView) bool { return p.Settings.TLS != nil && p.Settings.TLS.ID == id })
 		})
 	}
 }

@@ -27,7 +27,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // rawTLSClient is a TLS 1.3 client that has shaken hands, and then writes its records itself, so that a test says what is in which
@@ -316,10 +316,10 @@ func TestTLSIsTerminatedForRawConnections(t *testing.T) {
 		b, _ := io.ReadAll(c)
 		io.WriteString(c, "heard "+string(b))
 	})
-	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
-		d.set.Protocol = roost.ServesTCP
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
+		d.set.Protocol = core.ServesTCP
 		s.Pools[0].Nodes[0].Addr = echoes
-		s.Listeners[0].Routes[0].Keys = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromSNI}}, Text: "sni"}}
+		s.Listeners[0].Routes[0].Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromSNI}}, Text: "sni"}}
 	})
 	f := d.forge()
 	f.send(f.record(dataRecord, "one "), f.record(dataRecord, "two"), f.record(alertRecord, "\x01\x00"))
@@ -347,8 +347,8 @@ func (k *narrow) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 func TestKeyUpdateFloodGetsBackpressure(t *testing.T) {
 	t.Parallel()
 	sink := node(t, func(c *net.TCPConn, _ int) { io.Copy(io.Discard, c) })
-	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
-		d.set.Protocol = roost.ServesTCP
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
+		d.set.Protocol = core.ServesTCP
 		s.Pools[0].Nodes[0].Addr = sink
 		d.wrap = func(k kernel) kernel { return &narrow{k} }
 	})
@@ -412,7 +412,7 @@ func TestEverySplitOfTLSRecordsGivesTheSameResponse(t *testing.T) {
 func TestTLSRecordsRespectListenerRecordSize(t *testing.T) {
 	const size, overhead = 1500, 100
 	node := func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, 1<<20)) }
-	d := openTLS(t, node, func(d *tlsProxy, _ *roost.Snapshot) { d.set.MaxRecord = size })
+	d := openTLS(t, node, func(d *tlsProxy, _ *core.Snapshot) { d.set.MaxRecord = size })
 	raw, err := net.Dial("tcp", d.addr)
 	if err != nil {
 		t.Fatal(err)

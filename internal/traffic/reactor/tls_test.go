@@ -29,7 +29,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // tlsProxy is a reactor, of one loop unless told otherwise, that ends TLS in front of one node.
@@ -39,7 +39,7 @@ type tlsProxy struct {
 	addr string
 	conf *tls.Config
 	ca   *x509.CertPool
-	set  *roost.ListenerSettings
+	set  *core.ListenerSettings
 	gone chan struct{} // closed when Serve has returned
 	stop context.CancelFunc
 	keys chan string // of the exchanges, as far as anybody asks
@@ -76,7 +76,7 @@ func p256(t testing.TB) crypto.Signer {
 }
 
 // openTLS serves node behind TLS until the test ends. change may alter the settings before.
-func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *roost.Snapshot)) *tlsProxy {
+func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *core.Snapshot)) *tlsProxy {
 	t.Helper()
 	n := httptest.NewServer(node)
 	t.Cleanup(n.Close)
@@ -87,10 +87,10 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *roost.
 	if change != nil {
 		change(d, s)
 	}
-	snap := &atomic.Pointer[roost.Snapshot]{}
+	snap := &atomic.Pointer[core.Snapshot]{}
 	snap.Store(s)
 	log := slog.New(slog.NewTextHandler(testLog{t}, nil))
-	record := func(r *roost.Record) {
+	record := func(r *core.Record) {
 		select {
 		case d.keys <- string(r.Key):
 		default:
@@ -144,11 +144,11 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *roost.
 }
 
 // snapshotOf has one listener and one pool of one node; each request's key is its path.
-func snapshotOf(node string) *roost.Snapshot {
+func snapshotOf(node string) *core.Snapshot {
 	const long = 10 * time.Second
-	return snapshot(roost.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: long, IdleTimeout: time.Minute,
+	return snapshot(core.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: long, IdleTimeout: time.Minute,
 		BodyTimeout: long, SendTimeout: long, HTTP2: true, Upgrades: []string{"websocket"}},
-		roost.PoolSettings{ConnectTimeout: long, HeadTimeout: long, BodyTimeout: long, MaxTries: 1, IdleConns: 1000, IdleTimeout: time.Minute},
+		core.PoolSettings{ConnectTimeout: long, HeadTimeout: long, BodyTimeout: long, MaxTries: 1, IdleConns: 1000, IdleTimeout: time.Minute},
 		[]string{node})
 }
 
@@ -212,7 +212,7 @@ func TestRequestsWorkWithEveryTLSVersionAndKeyType(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, key := range []crypto.Signer{p256(t), rsaKey} {
-		d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
+		d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 			cert, pool := certificate(t, key, nil)
 			d.ca, d.conf.Certificates = pool, []tls.Certificate{cert}
 		})
@@ -259,10 +259,10 @@ func TestHandshakesAndRecordsMayComeByteByByte(t *testing.T) {
 
 func TestClientIdentityComesFromItsCertificate(t *testing.T) {
 	cert, authorities := certificate(t, p256(t), func(c *x509.Certificate) { c.Subject = pkix.Name{CommonName: "device-7"} })
-	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 		d.conf.ClientAuth, d.conf.ClientCAs = tls.VerifyClientCertIfGiven, authorities
-		s.Listeners[0].Routes[0].Keys = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCert, Name: "cn"}}, Text: "cert:cn"},
-			{Ops: []roost.KeyOp{{From: roost.FromSNI}}, Text: "sni"}}
+		s.Listeners[0].Routes[0].Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCert, Name: "cn"}}, Text: "cert:cn"},
+			{Ops: []core.KeyOp{{From: core.FromSNI}}, Text: "sni"}}
 	})
 	conf := d.client()
 	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
@@ -318,9 +318,9 @@ func TestPipelinedRequestsGoToNodesOfBothVersions(t *testing.T) {
 	two.Config.Protocols = protocols
 	two.Start()
 	defer two.Close()
-	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 		other := snapshotOf(two.Listener.Addr().String()).Pools[0]
-		other.ID, other.Settings.Protocol = "two", roost.ProtocolH2C
+		other.ID, other.Settings.Protocol = "two", core.ProtocolH2C
 		s.Pools = append(s.Pools, other)
 		first := *s.Listeners[0].Routes[0]
 		first.Name, first.PoolID, first.Pool, first.Match.Methods = "two", "two", 1, []string{"POST"}
@@ -408,7 +408,7 @@ func TestInvalidClientHelloIsRefused(t *testing.T) {
 }
 
 func TestHandshakeTimesOut(t *testing.T) {
-	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) { d.set.HeadTimeout = 50 * time.Millisecond })
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) { d.set.HeadTimeout = 50 * time.Millisecond })
 	half := d.dial() // half a ClientHello
 	stall := d.dial()
 	server, client := net.Pipe()
@@ -463,7 +463,7 @@ func TestHandshakesOverLimitAreQueued(t *testing.T) {
 // The end of the engine, or of a client, finds handshakes wherever they are.
 func TestNoHandshakeOutlivesTheEngine(t *testing.T) {
 	computing, on := make(chan bool, 1), make(chan bool)
-	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 		cert := d.conf.Certificates[0]
 		d.conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if h.ServerName == "slow.test" {

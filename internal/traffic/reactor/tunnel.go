@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/redirect"
 )
@@ -53,20 +53,20 @@ const (
 	awaitsFirst                         // redirectTCP is waiting to detect the client's protocol
 	rekeyed                             // a change of key made the tunnel a stray
 
-	closerShift = 6 // the two highest bits are a roost.Closer
+	closerShift = 6 // the two highest bits are a core.Closer
 )
 
 func (t *tunnel) is(f tunnelFlags) bool { return t.flags&f != 0 }
 
 // closedBy records the side that ends the tunnel. Only the first call counts, because the other
 // side then closes too.
-func (t *tunnel) closedBy(c roost.Closer) {
+func (t *tunnel) closedBy(c core.Closer) {
 	if t.closer() == 0 {
 		t.flags |= tunnelFlags(c) << closerShift
 	}
 }
 
-func (t *tunnel) closer() roost.Closer { return roost.Closer(t.flags >> closerShift) }
+func (t *tunnel) closer() core.Closer { return core.Closer(t.flags >> closerShift) }
 
 func (t *tunnel) other(c *conn) *conn {
 	if c == t.client {
@@ -109,10 +109,10 @@ func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 	}
 }
 
-func (l *loop) startTunnel(t *tunnel, pool roost.PoolID) {
+func (l *loop) startTunnel(t *tunnel, pool core.PoolID) {
 	l.trackLong(t.node, pool)
 	if t.client.eof {
-		t.closedBy(roost.ClosedByClient)
+		t.closedBy(core.ClosedByClient)
 		l.closeWrite(t.node)
 	}
 	l.setTunnelTimeout(t, t.client)
@@ -130,7 +130,7 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 	t := c.tunnel
 	if t.session != nil {
 		if gone {
-			l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errClientLeft)
+			l.tcpFailed(t, core.StageConnect, core.FaultClientGone, errClientLeft)
 		} else if t.is(awaitsFirst) {
 			l.readFirstMessage(t)
 		}
@@ -321,9 +321,9 @@ func (l *loop) tunnelTimeout(c *conn) {
 		l.redirectAfterFirstMessage(t)
 	// The client has not read the TLS layer's output.
 	case t.session != nil && !t.session.dialing.resolving:
-		l.tcpFailed(t, roost.StageConnect, roost.FaultClientSlow, errClientWriteTimeout)
+		l.tcpFailed(t, core.StageConnect, core.FaultClientSlow, errClientWriteTimeout)
 	case t.session != nil:
-		l.tcpFailed(t, roost.StageConnect, roost.FaultResolve, errConnectTimeout)
+		l.tcpFailed(t, core.StageConnect, core.FaultResolve, errConnectTimeout)
 	case t.endingSince != 0:
 		l.endTunnel(t, true, causeCut, l.abort)
 	case t.is(moving):
@@ -349,7 +349,7 @@ func (l *loop) shutdownTunnel(t *tunnel) {
 		return
 	}
 	t.endingSince = coarsely(l.mono)
-	t.closedBy(roost.ClosedByRoost)
+	t.closedBy(core.ClosedByRoost)
 	for _, c := range [...]*conn{t.client, t.node} {
 		l.closeWrite(c)
 		l.arm(c, cutGrace)
@@ -369,7 +369,7 @@ func (l *loop) abortTunnel(c *conn) {
 	case tcp.Attempt.Live == nil || tcp.Attempt.Ended:
 		l.rejectTCP(c, tcp, proxy.LocalReply{})
 	default:
-		l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errAborted)
+		l.tcpFailed(t, core.StageConnect, core.FaultClientGone, errAborted)
 	}
 }
 
@@ -377,7 +377,7 @@ func (l *loop) abortTunnel(c *conn) {
 func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn)) {
 	l.untrackLong(t.node)
 	t.Finish(&l.spareRecord, t.bytesIn, t.bytesOut, l.now)
-	t.closedBy(roost.ClosedByRoost)
+	t.closedBy(core.ClosedByRoost)
 	l.spareRecord.Aborted, l.spareRecord.Cause, l.spareRecord.ClosedBy = aborted, cause, t.closer()
 	explainRefusal(&l.spareRecord, t.client)
 	l.redirects.endMove(t, &l.spareRecord)
@@ -385,5 +385,5 @@ func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn))
 	end(t.client)
 	end(t.node)
 	l.engine.opts.Record(&l.spareRecord)
-	l.spareRecord = roost.Record{} // drop the reference to the route
+	l.spareRecord = core.Record{} // drop the reference to the route
 }

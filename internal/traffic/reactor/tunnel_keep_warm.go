@@ -3,14 +3,14 @@ package reactor
 import (
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // A key stays warm on a node for as long as it has a connection there, even for days. So each loop
 // periodically reports the keys of its long connections to the warm tracker, a few at a time. With
 // four million connections on a loop, one pass takes as long as a key stays warm.
 const (
-	keepWarmEvery = roost.WarmFor / 5
+	keepWarmEvery = core.WarmFor / 5
 	keepWarmShare = 512
 	keepWarmPause = 50 * time.Millisecond
 )
@@ -21,9 +21,9 @@ type keepWarm struct {
 }
 
 type warmNode struct {
-	view *roost.PoolView
-	pool roost.PoolRef
-	ref  roost.NodeRef
+	view *core.PoolView
+	pool core.PoolRef
+	ref  core.NodeRef
 	list *longList
 	left int // see nodeSearch.left
 }
@@ -55,7 +55,7 @@ func (l *loop) nodesWithTunnels() (nodes []warmNode) {
 	for i := range pools {
 		for ref := range pools[i].Nodes {
 			if list := l.longConns[pools[i].Nodes[ref].Live]; list != nil {
-				nodes = append(nodes, warmNode{&pools[i], roost.PoolRef(i), roost.NodeRef(ref), list, len(list.conns)})
+				nodes = append(nodes, warmNode{&pools[i], core.PoolRef(i), core.NodeRef(ref), list, len(list.conns)})
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/warm"
 )
 
@@ -19,7 +19,7 @@ func TestAKeyIsWarmWhileItHasAConnection(t *testing.T) {
 	s.client(1<<20, "GET /page HTTP/1.1\r\nHost: a\r\n\r\n")
 	s.node(1).receive([]byte("HTTP/1.1 204 No Content\r\n\r\n"))
 	s.turns(4)
-	for end := s.kernel.now.Add(2 * roost.WarmFor); s.kernel.now.Before(end); s.kernel.now = s.kernel.now.Add(time.Second) {
+	for end := s.kernel.now.Add(2 * core.WarmFor); s.kernel.now.Before(end); s.kernel.now = s.kernel.now.Add(time.Second) {
 		s.turns(1)
 		tracker.Collect(s.snap.Load(), s.loop.now)
 	}

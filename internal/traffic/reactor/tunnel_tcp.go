@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/proxy"
 )
 
@@ -23,7 +23,7 @@ type tcpSession struct {
 	proxy.TCPSession
 	peer     proxy.Peer
 	dialing  dialing
-	settings roost.PoolSettings // a copy, for the current attempt
+	settings core.PoolSettings // a copy, for the current attempt
 }
 
 // maxFreeTCPSessions is the maximum number of sessions that a loop keeps for reuse. It matches the
@@ -53,7 +53,7 @@ func (l *loop) freeTCPSession(tcp *tcpSession) {
 	}
 }
 
-func (l *loop) routeTCP(c *conn, snapshot *roost.Snapshot, settings *roost.ListenerSettings) {
+func (l *loop) routeTCP(c *conn, snapshot *core.Snapshot, settings *core.ListenerSettings) {
 	tcp := l.newTCPSession(c)
 	result, reply := tcp.Accept(snapshot, &tcp.peer, unsafeString(l.input(c)), c.eof, c.acceptedAt(l), l.now)
 	if rt := tcp.Record.Route; result == proxy.NeedMore && rt != nil && rt.ReadsMessage() {
@@ -100,9 +100,9 @@ func (l *loop) connectTCP(t *tunnel) {
 	d := &tcp.dialing
 	d.tunnel, d.client, d.node, d.settings, d.attempt = t, t.client, &t.node, &tcp.settings, &tcp.Attempt
 	switch refusal := tcp.Choose(l.random(), l.now); {
-	case refusal == roost.RefusedForNow && l.park(d, tcp.Pool):
+	case refusal == core.RefusedForNow && l.park(d, tcp.Pool):
 		return // runWaiter tries again
-	case refusal != roost.NotRefused:
+	case refusal != core.NotRefused:
 		l.rejectTCP(t.client, tcp, tcp.Refused(refusal))
 		return
 	}
@@ -124,12 +124,12 @@ func (l *loop) tcpConnected(t *tunnel) {
 		errno := l.write(node, header, first)
 		l.keepWriteBuf(header)
 		if errno != 0 {
-			l.tcpFailed(t, roost.StageSend, roost.FaultReset, errno)
+			l.tcpFailed(t, core.StageSend, core.FaultReset, errno)
 			return
 		}
 	}
 	tcp.Sent = len(first) > 0
-	tcp.End(roost.StageDone, roost.NoFault, nil, l.now)
+	tcp.End(core.StageDone, core.NoFault, nil, l.now)
 	l.engine.opts.Warm.Observe(&tcp.Attempt, &tcp.Record, l.random(), l.now)
 	tcp.StartTunnel(&t.Tunnel)
 	l.redirects.followTCP(t, first)
@@ -144,7 +144,7 @@ func (l *loop) tcpConnected(t *tunnel) {
 	}
 }
 
-func (l *loop) tcpFailed(t *tunnel, stage roost.Stage, fault roost.Fault, err error) {
+func (l *loop) tcpFailed(t *tunnel, stage core.Stage, fault core.Fault, err error) {
 	tcp := t.session
 	if tcp.dialing.waits == waitsOwner || tcp.Attempt.Live == nil { // the client has left, and there is no attempt
 		l.rejectTCP(t.client, tcp, proxy.LocalReply{})
@@ -156,7 +156,7 @@ func (l *loop) tcpFailed(t *tunnel, stage roost.Stage, fault roost.Fault, err er
 		l.close(node)
 	}
 	pool := tcp.Attempt.Pool
-	if tcp.End(stage, fault, err, l.now) == roost.StepRetry {
+	if tcp.End(stage, fault, err, l.now) == core.StepRetry {
 		l.connectTCP(t)
 	} else {
 		l.rejectTCP(t.client, tcp, tcp.Failed())
@@ -170,7 +170,7 @@ var errClientLeft = errors.New("the client disconnected before the node was conn
 
 // localAddr returns the address that the client connected to, if the pool sends a PROXY header.
 // Otherwise it returns the zero value.
-func (l *loop) localAddr(c *conn, settings *roost.PoolSettings) netip.AddrPort {
+func (l *loop) localAddr(c *conn, settings *core.PoolSettings) netip.AddrPort {
 	if settings.SendProxy == 0 || c.socket() == nil {
 		return netip.AddrPort{}
 	}

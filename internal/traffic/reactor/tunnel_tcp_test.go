@@ -20,13 +20,13 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	"roost/internal/machine/porttest"
 )
 
 func serveTCP(s *setup) {
-	s.listener.Protocol, s.key = roost.ServesTCP, roost.KeyOp{From: roost.FromClientIP}
+	s.listener.Protocol, s.key = core.ServesTCP, core.KeyOp{From: core.FromClientIP}
 }
 
 // echoes greets, as a server that speaks first, and repeats what it hears.
@@ -59,7 +59,7 @@ func TestRawConnectionIsProxiedBeforeClientSends(t *testing.T) {
 func TestTheFirstBytesGiveTheKey(t *testing.T) {
 	p := startProxy(t, func(s *setup) {
 		serveTCP(s)
-		s.key = roost.KeyOp{From: roost.FromBytes, Name: "\n"}
+		s.key = core.KeyOp{From: core.FromBytes, Name: "\n"}
 	}, echoes(t, ""))
 	c, br := p.dial("dev")
 	io.WriteString(c, "ice-7\nand more")
@@ -77,7 +77,7 @@ func TestSNIIsTheKeyInTLSPassthrough(t *testing.T) {
 	defer srv.Close()
 	p := startProxy(t, func(s *setup) {
 		serveTCP(s)
-		s.hello, s.key = true, roost.KeyOp{From: roost.FromSNI}
+		s.hello, s.key = true, core.KeyOp{From: core.FromSNI}
 	}, srv.Listener.Addr().String())
 	nc, _ := p.dial("")
 	c := tls.Client(slowly{nc}, &tls.Config{ServerName: "Device-7.example", InsecureSkipVerify: true})
@@ -102,9 +102,9 @@ func TestRawTLSConnectionIsRoutedByPlaintext(t *testing.T) {
 		p := startProxy(t, func(s *setup) {
 			serveTCP(s)
 			s.tls, s.listener.ProxyProtocol, s.listener.Trust = &tls.Config{Certificates: []tls.Certificate{cert}}, true, everywhere
-			s.hello, s.key = true, roost.KeyOp{From: roost.FromSNI}
+			s.hello, s.key = true, core.KeyOp{From: core.FromSNI}
 			if !bySNI {
-				s.hello, s.key = false, roost.KeyOp{From: roost.FromBytes, Name: "\n"}
+				s.hello, s.key = false, core.KeyOp{From: core.FromBytes, Name: "\n"}
 			}
 		}, echoes(t, "hi "))
 		nc, _ := p.dial("PROXY TCP4 192.0.2.1 198.51.100.2 12345 443\r\n")
@@ -148,13 +148,13 @@ func TestRejectedRawClientIsReset(t *testing.T) {
 		says   string
 	}{
 		{"peek_timeout", func(s *setup) {
-			s.key, s.listener.HeadTimeout = roost.KeyOp{From: roost.FromBytes, Name: "\n"}, 50*time.Millisecond
+			s.key, s.listener.HeadTimeout = core.KeyOp{From: core.FromBytes, Name: "\n"}, 50*time.Millisecond
 		}, "no end of line"},
 		{"tls_hello_invalid", func(s *setup) { s.hello = true }, "\x16\x03\x01\x00\x05\x02\x00\x00\x01\x00"},
 		{"proxy_untrusted", func(s *setup) { s.listener.ProxyProtocol = true }, ""},
 		{"proxy_invalid", func(s *setup) { s.listener.ProxyProtocol, s.listener.Trust = true, everywhere }, "GET / HTTP/1.1\r\n"},
 		{"proxy_invalid", func(s *setup) {
-			s.listener.ProxyProtocol, s.listener.Trust, s.listener.Protocol = true, everywhere, roost.ServesHTTP
+			s.listener.ProxyProtocol, s.listener.Trust, s.listener.Protocol = true, everywhere, core.ServesHTTP
 		}, "GET / HTTP/1.1\r\n"},
 	} {
 		p := startProxy(t, func(s *setup) { serveTCP(s); c.change(s) }, echoes(t, ""))
@@ -227,7 +227,7 @@ func TestRawConnectionTriesNextNodeAfterDialFailure(t *testing.T) {
 	if b, err := io.ReadAll(br); string(b) != "once" || err != nil {
 		t.Fatalf("%q, %v", b, err)
 	}
-	if r := p.wait(1); r.Node != "n3" || r.Why != roost.WhyRetry || r.Aborted {
+	if r := p.wait(1); r.Node != "n3" || r.Why != core.WhyRetry || r.Aborted {
 		t.Errorf("%+v", r)
 	}
 	q := startProxy(t, serveTCP, porttest.Free(t), porttest.Free(t))

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -146,8 +146,8 @@ func TestTunnelsToANodeThatIsCutEnd(t *testing.T) {
 		}))
 		_, br := p.tunnel("")
 		s := *p.snap.Load()
-		s.Pools = append([]roost.PoolView(nil), s.Pools...)
-		s.Pools[0].Nodes = append([]roost.NodeView(nil), s.Pools[0].Nodes...)
+		s.Pools = append([]core.PoolView(nil), s.Pools...)
+		s.Pools[0].Nodes = append([]core.NodeView(nil), s.Pools[0].Nodes...)
 		s.Pools[0].Nodes[0].Cut = true
 		p.snap.Store(&s)
 		if b, err := io.ReadAll(br); len(b) != 0 || err != nil {
@@ -249,7 +249,7 @@ func comeAndGo(t *testing.T) {
 		}
 	}))
 	p.mu.Lock()
-	p.records = make([]roost.Record, 0, waves*each) // or it would be what grows
+	p.records = make([]core.Record, 0, waves*each) // or it would be what grows
 	p.mu.Unlock()
 	var heap [waves]uint64
 	for wave := range waves {

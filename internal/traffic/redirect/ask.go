@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -24,20 +24,20 @@ func (p Protocol) Payload(first []byte) []byte {
 
 // Question returns the body of the POST request to the user's callback. from is the client's
 // current node, if any. first holds the client's initial bytes in wire format.
-func (n *Notice) Question(p Protocol, pool roost.PoolID, from roost.NodeID, first []byte) []byte {
+func (n *Notice) Question(p Protocol, pool core.PoolID, from core.NodeID, first []byte) []byte {
 	when := "move"
 	if n.AtStart {
 		when = "start"
 	}
 	body, _ := json.Marshal(struct { // marshaling these types cannot fail
-		When     string       `json:"when"`
-		Protocol string       `json:"protocol"`
-		Pool     roost.PoolID `json:"pool"`
-		Key      string       `json:"key"`
-		First    []byte       `json:"first_bytes"`
-		From     roost.NodeID `json:"from,omitempty"`
-		Targets  []Target     `json:"targets"`
-		Balancer string       `json:"balancer"`
+		When     string      `json:"when"`
+		Protocol string      `json:"protocol"`
+		Pool     core.PoolID `json:"pool"`
+		Key      string      `json:"key"`
+		First    []byte      `json:"first_bytes"`
+		From     core.NodeID `json:"from,omitempty"`
+		Targets  []Target    `json:"targets"`
+		Balancer string      `json:"balancer"`
 	}{when, p.String(), pool, n.Key, append([]byte{}, p.Payload(first)...), from, []Target{n.To}, n.Balancer})
 	return body
 }

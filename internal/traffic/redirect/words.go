@@ -6,20 +6,20 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Target is a node's address as seen by clients.
 type Target struct {
-	Name    roost.NodeID `json:"name"`
-	Host    string       `json:"host"`
-	Port    uint16       `json:"port"`
-	Address string       `json:"address"` // host:port, with brackets around an IPv6 address
+	Name    core.NodeID `json:"name"`
+	Host    string      `json:"host"`
+	Port    uint16      `json:"port"`
+	Address string      `json:"address"` // host:port, with brackets around an IPv6 address
 }
 
 // TargetOf returns the target for the named port of a node. It returns false if clients cannot be
 // redirected there, because the node lacks the port or uses a Unix socket.
-func TargetOf(n *roost.NodeView, port string) (Target, bool) {
+func TargetOf(n *core.NodeView, port string) (Target, bool) {
 	addr := n.AddrOf(port)
 	colon := strings.LastIndexByte(addr, ':')
 	number, err := strconv.ParseUint(addr[colon+1:], 10, 16)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func notice() *Notice {
@@ -57,8 +57,8 @@ func TestTargetOfUsesPublicHostAndNamedPort(t *testing.T) {
 		{"10.0.0.1:80", "", "", "10.0.0.1:80"}, {"[fd00::1]:80", "", "mqtt", "[fd00::1]:1883"}, {"10.0.0.1:80", "b.test", "mqtt", "b.test:1883"},
 		{"10.0.0.1:80", "fd00::2", "", "[fd00::2]:80"}, {"10.0.0.1:80", "", "other", ""}, {"unix:/a:1", "b", "", ""}, {"a:1", "b\r\nc", "", ""},
 	} {
-		ports := roost.PortsOf(&roost.Node{Addr: c[0], Public: c[1]}, map[string]uint16{"mqtt": 1883})
-		if to, ok := TargetOf(&roost.NodeView{Addr: c[0], Ports: ports}, c[2]); ok != (c[3] != "") || ok && to.Address != c[3] {
+		ports := core.PortsOf(&core.Node{Addr: c[0], Public: c[1]}, map[string]uint16{"mqtt": 1883})
+		if to, ok := TargetOf(&core.NodeView{Addr: c[0], Ports: ports}, c[2]); ok != (c[3] != "") || ok && to.Address != c[3] {
 			t.Errorf("%q: %+v, %v", c, to, ok)
 		}
 	}

@@ -10,19 +10,19 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Restricts reports whether the route refuses some or all clients.
-func Restricts(rt *roost.Route) bool { return rt.Allow != nil || refusesAll(rt) }
+func Restricts(rt *core.Route) bool { return rt.Allow != nil || refusesAll(rt) }
 
-func refusesAll(rt *roost.Route) bool { return rt.Reply != nil && rt.Reply.Status >= 400 }
+func refusesAll(rt *core.Route) bool { return rt.Reply != nil && rt.Reply.Status >= 400 }
 
-func refuses(rt *roost.Route, client netip.Addr) bool { return refusesAll(rt) || !Allows(rt, client) }
+func refuses(rt *core.Route, client netip.Addr) bool { return refusesAll(rt) || !Allows(rt, client) }
 
 // Allows reports whether the route's allow list admits the client. A client on a unix socket has no
 // address, and is in no network.
-func Allows(rt *roost.Route, client netip.Addr) bool {
+func Allows(rt *core.Route, client netip.Addr) bool {
 	if rt.Allow == nil {
 		return true
 	}
@@ -33,12 +33,12 @@ func Allows(rt *roost.Route, client netip.Addr) bool {
 // checkLaterRestrictions returns the route for a request that has matched rt. That is a later route
 // that refuses the client if a node could read the path as outside of rt's pattern and inside of
 // that route's. For example, /admin%2Fx matches /{page}, but resembles /admin/*.
-func checkLaterRestrictions(lv *roost.ListenerView, rt *roost.Route, r *roost.Request, host string) *roost.Route {
+func checkLaterRestrictions(lv *core.ListenerView, rt *core.Route, r *core.Request, host string) *core.Route {
 	if rt.Match.Text == "" || !strings.ContainsAny(r.Path, `%;\`) || refuses(rt, r.Client) {
 		return rt
 	}
 	dotted := hasDots(r.Path)
-	splits := func(seg roost.Segment) bool {
+	splits := func(seg core.Segment) bool {
 		if seg.Capture < 0 || seg.Rest {
 			return false
 		}
@@ -64,7 +64,7 @@ func checkLaterRestrictions(lv *roost.ListenerView, rt *roost.Route, r *roost.Re
 	return rt
 }
 
-func resemblesAny(m *roost.Match, path string) bool {
+func resemblesAny(m *core.Match, path string) bool {
 	dotted := hasDots(path)
 	for i := range m.PathCount() {
 		if resembles(m.PathAt(i).Path, path, dotted) {
@@ -77,7 +77,7 @@ func resemblesAny(m *roost.Match, path string) bool {
 // resembles reports whether some node could take a normalized path for one that matches pattern.
 // Segments are compared by position as long as all nodes agree on the position. From then on, it is
 // enough that the pattern's literals occur in order.
-func resembles(pattern []roost.Segment, path string, dotted bool) bool {
+func resembles(pattern []core.Segment, path string, dotted bool) bool {
 	s := splitter[string]{rest: path, adrift: dotted}
 	for i := range pattern {
 		switch seg := &pattern[i]; {

@@ -10,13 +10,13 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // routeFor returns a route that is named after its patterns.
-func routeFor(t testing.TB, patterns ...string) *roost.Route {
+func routeFor(t testing.TB, patterns ...string) *core.Route {
 	t.Helper()
-	rt := &roost.Route{Name: strings.Join(patterns, " ")}
+	rt := &core.Route{Name: strings.Join(patterns, " ")}
 	for _, p := range patterns {
 		if err := AddPattern(&rt.Match, p); err != nil {
 			t.Fatal(err)
@@ -25,13 +25,13 @@ func routeFor(t testing.TB, patterns ...string) *roost.Route {
 	return rt
 }
 
-func restricted(rt *roost.Route) *roost.Route {
+func restricted(rt *core.Route) *core.Route {
 	rt.Allow = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	return rt
 }
 
-func listenerWith(routes ...*roost.Route) *roost.ListenerView {
-	return &roost.ListenerView{Routes: append(routes, &roost.Route{Name: "last"}), Settings: roost.ListenerSettings{Restricted: true}}
+func listenerWith(routes ...*core.Route) *core.ListenerView {
+	return &core.ListenerView{Routes: append(routes, &core.Route{Name: "last"}), Settings: core.ListenerSettings{Restricted: true}}
 }
 
 func TestRestrictedRouteMatchesOtherSpellings(t *testing.T) {
@@ -68,7 +68,7 @@ func TestAllowedClientsMatchOnlyThePatternItself(t *testing.T) {
 
 func TestEarlierRouteIsNoWayAroundARestriction(t *testing.T) {
 	closed := routeFor(t, "/rooms/*")
-	closed.Reply = &roost.Reply{Status: 404}
+	closed.Reply = &core.Reply{Status: 404}
 	lv := listenerWith(routeFor(t, "/admin/public/*"), routeFor(t, "/{page}"), routeFor(t, "/rooms/{alias}"), restricted(routeFor(t, "/admin/*")), closed)
 	for target, want := range map[string]string{
 		"/admin/public/a%2Fb": "/admin/public/*", "/admin/public/%252e%252e/x": "/admin/*", "/admin/public/..%2Fx": "/admin/*",
@@ -94,7 +94,7 @@ func TestNoReadingOfAPathGetsAroundARestriction(t *testing.T) {
 	}
 	pieces := []string{"/", "/", "/", "/a", "/b", "/x", "/A", "a", "b", "/..", "/.", "%2F", "%252F", `\`, "%5C", ";", ";p", "%3B", "%3F", "%2e", "%252e"}
 	rapid.Check(t, func(t *rapid.T) {
-		rt := restricted(&roost.Route{})
+		rt := restricted(&core.Route{})
 		AddPattern(&rt.Match, rapid.SampledFrom([]string{"/a/*", "/a", "/a/b", "/a/{x}/b/*", "/{x}/a", "/(a|b)/x"}).Draw(t, "pattern"))
 		for range 50 {
 			target := "/" + strings.Join(rapid.SliceOfN(rapid.SampledFrom(pieces), 0, 6).Draw(t, "target"), "")
@@ -102,7 +102,7 @@ func TestNoReadingOfAPathGetsAroundARestriction(t *testing.T) {
 			for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(readings)-1), 0, 6).Draw(t, "readings") {
 				seen = readings[i](seen)
 			}
-			_, reaches := matchesPath(rt.Match.Path, seen, new([roost.MaxCaptures]string))
+			_, reaches := matchesPath(rt.Match.Path, seen, new([core.MaxCaptures]string))
 			if reaches && Match(listenerWith(rt), request("GET", "h", target, nil)) != rt {
 				t.Fatalf("%s is not refused, but a node may read it as %s", target, seen)
 			}
@@ -113,8 +113,8 @@ func TestNoReadingOfAPathGetsAroundARestriction(t *testing.T) {
 func TestOnlyRoutesThatNameTheListenerPrecedeItsRedirect(t *testing.T) {
 	named := routeFor(t, "/.well-known/*", "/admin/*")
 	named.NamesListener = true
-	lv := listenerWith(&roost.Route{Name: "all"}, restricted(routeFor(t, "/admin/*")), named)
-	for target, want := range map[string]*roost.Route{"/.well-known/x": named, "/x": nil, "/admin/x": nil} {
+	lv := listenerWith(&core.Route{Name: "all"}, restricted(routeFor(t, "/admin/*")), named)
+	for target, want := range map[string]*core.Route{"/.well-known/x": named, "/x": nil, "/admin/x": nil} {
 		if got := MatchBeforeRedirect(lv, request("GET", "h", target, nil)); got != want {
 			t.Errorf("%s: got %+v", target, got)
 		}
@@ -123,7 +123,7 @@ func TestOnlyRoutesThatNameTheListenerPrecedeItsRedirect(t *testing.T) {
 
 func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 	rt := routeFor(t, "/(r0|v3)/{user}/{room}", "/x/{room}")
-	rt.Match.Query = []roost.FieldMatch{{Name: "since", Absent: true}, {Name: "a b", Exact: "c d"}, {Name: "any"}}
+	rt.Match.Query = []core.FieldMatch{{Name: "since", Absent: true}, {Name: "a b", Exact: "c d"}, {Name: "any"}}
 	const query = "?a+b=c%20d&any"
 	for target, want := range map[string]string{
 		"/r0/u/r" + query: "u r", "/v3/u/r" + query: "u r", "/x/r" + query: " r",
@@ -141,7 +141,7 @@ func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 		a, b string
 		want bool
 	}{{"/(a|b)/*", "/a/x /b", true}, {"/a /b", "/b", true}, {"/(a|b)", "/(b|c)", false}, {"/a", "/a /b", false}, {"/{x}", "/(a|b)", true}} {
-		order := NewOrder([]*roost.Route{routeFor(t, strings.Fields(c.a)...), routeFor(t, strings.Fields(c.b)...)})
+		order := NewOrder([]*core.Route{routeFor(t, strings.Fields(c.a)...), routeFor(t, strings.Fields(c.b)...)})
 		got := false
 		for range order.Before(1, "") {
 			got = true
@@ -153,7 +153,7 @@ func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 }
 
 func TestDecodeAndLowerGiveOneKeyForEverySpelling(t *testing.T) {
-	rt, _ := compile(t, roost.Match{Text: "/p/{pad...}"}, "query:pad", "{pad}")
+	rt, _ := compile(t, core.Match{Text: "/p/{pad...}"}, "query:pad", "{pad}")
 	for i := range rt.Keys {
 		rt.Keys[i].Decode, rt.Keys[i].Lower = true, true
 	}

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Bind returns a copy of rt whose header fields refer to slots in want, a listener's list of field
 // names. It also returns want, extended by any names that were missing. Call it for each of a
 // listener's routes in turn. If the slots run out, the error names a field that did not fit.
-func Bind(rt *roost.Route, want []string) (*roost.Route, []string, error) {
+func Bind(rt *core.Route, want []string) (*core.Route, []string, error) {
 	b := binder{want: want}
 	bound := *rt
 	bound.Match.Fields = slices.Clone(rt.Match.Fields)
@@ -26,7 +26,7 @@ func Bind(rt *roost.Route, want []string) (*roost.Route, []string, error) {
 }
 
 // BindHeaders is like Bind, for the header rules of a listener.
-func BindHeaders(h roost.HeaderRules, want []string) (roost.HeaderRules, []string, error) {
+func BindHeaders(h core.HeaderRules, want []string) (core.HeaderRules, []string, error) {
 	b := binder{want: want}
 	h = b.headers(h)
 	return h, b.want, b.err
@@ -41,15 +41,15 @@ func (b *binder) slot(name string) int {
 	if i := slices.Index(b.want, name); i >= 0 {
 		return i
 	}
-	if len(b.want) == roost.MaxWant {
-		b.err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, roost.MaxWant)
+	if len(b.want) == core.MaxWant {
+		b.err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, core.MaxWant)
 		return 0
 	}
 	b.want = append(b.want, name)
 	return len(b.want) - 1
 }
 
-func (b *binder) ops(ops []roost.KeyOp) []roost.KeyOp {
+func (b *binder) ops(ops []core.KeyOp) []core.KeyOp {
 	ops = slices.Clone(ops)
 	for i := range ops {
 		if ops[i].Field != "" {
@@ -59,11 +59,11 @@ func (b *binder) ops(ops []roost.KeyOp) []roost.KeyOp {
 	return ops
 }
 
-func (b *binder) headers(h roost.HeaderRules) roost.HeaderRules {
-	return roost.HeaderRules{Request: b.rules(h.Request), Response: b.rules(h.Response)}
+func (b *binder) headers(h core.HeaderRules) core.HeaderRules {
+	return core.HeaderRules{Request: b.rules(h.Request), Response: b.rules(h.Response)}
 }
 
-func (b *binder) rules(rules []roost.HeaderRule) []roost.HeaderRule {
+func (b *binder) rules(rules []core.HeaderRule) []core.HeaderRule {
 	rules = slices.Clone(rules)
 	for i := range rules {
 		values := slices.Clone(rules[i].Values)

@@ -3,7 +3,7 @@ package route
 import (
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // MaxBodyScan is the number of bytes of a request body that are searched for a key. Anthropic's API
@@ -19,19 +19,19 @@ type BodyScan struct {
 }
 
 // ReadsBody reports whether the route may take its key from a request body.
-func ReadsBody(rt *roost.Route) bool {
-	return rt.Reads(roost.FromJSON) || rt.Reads(roost.FromConversation)
+func ReadsBody(rt *core.Route) bool {
+	return rt.Reads(core.FromJSON) || rt.Reads(core.FromConversation)
 }
 
 // Reset prepares b for the body of a request that matched rt.
-func (b *BodyScan) Reset(rt *roost.Route) {
+func (b *BodyScan) Reset(rt *core.Route) {
 	b.scan, b.read = jsonScan{paths: b.scan.paths[:0]}, 0
 	for i := range rt.Keys {
 		for j := range rt.Keys[i].Ops {
 			switch op := &rt.Keys[i].Ops[j]; {
-			case op.From == roost.FromJSON && b.search(op.Name) == nil:
+			case op.From == core.FromJSON && b.search(op.Name) == nil:
 				b.addSearch(op.Name)
-			case op.From == roost.FromConversation:
+			case op.From == core.FromConversation:
 				if b.chat == nil {
 					b.chat = new(chatSearch)
 				}
@@ -75,9 +75,9 @@ func (b *BodyScan) Stop() { b.scan.stop() }
 // Open returns the number of parts that the rest of the body may still yield.
 func (b *BodyScan) Open() int { return b.scan.open }
 
-// Value implements roost.BodyValues.
-func (b *BodyScan) Value(op *roost.KeyOp) []byte {
-	if op.From == roost.FromConversation {
+// Value implements core.BodyValues.
+func (b *BodyScan) Value(op *core.KeyOp) []byte {
+	if op.From == core.FromConversation {
 		if b.chat.found {
 			return b.chat.key[:]
 		}
@@ -88,11 +88,11 @@ func (b *BodyScan) Value(op *roost.KeyOp) []byte {
 }
 
 // awaits reports whether the rest of the body may yield op. If b is nil, no body was read yet.
-func (b *BodyScan) awaits(op *roost.KeyOp) bool {
+func (b *BodyScan) awaits(op *core.KeyOp) bool {
 	switch op.From {
-	case roost.FromConversation:
+	case core.FromConversation:
 		return b == nil || b.scan.chat != nil
-	case roost.FromJSON:
+	case core.FromJSON:
 		return b == nil || !b.search(op.Name).ended
 	}
 	return false
@@ -100,7 +100,7 @@ func (b *BodyScan) awaits(op *roost.KeyOp) bool {
 
 // NeedsMoreBody reports whether more of the body could change the key that Extract finds. b is
 // r.Body, or nil before the scan has begun.
-func NeedsMoreBody(rt *roost.Route, r *roost.Request, b *BodyScan, scratch []byte, now int64) bool {
+func NeedsMoreBody(rt *core.Route, r *core.Request, b *BodyScan, scratch []byte, now int64) bool {
 	for i := range rt.Keys {
 		p := &rt.Keys[i]
 		for j := range p.Ops {
@@ -118,12 +118,12 @@ func NeedsMoreBody(rt *roost.Route, r *roost.Request, b *BodyScan, scratch []byt
 }
 
 // appendBodyValue appends a json: or conversation part.
-func appendBodyValue(dst []byte, op *roost.KeyOp, r *roost.Request) (_ []byte, ok bool) {
+func appendBodyValue(dst []byte, op *core.KeyOp, r *core.Request) (_ []byte, ok bool) {
 	switch {
 	case r.Body != nil:
 		v := r.Body.Value(op)
 		return appendBytes(dst, v), len(v) > 0
-	case op.From == roost.FromJSON && r.First != "":
+	case op.From == core.FromJSON && r.First != "":
 		dst, ok, _ = appendJSON(dst, firstMessage(r), op.Name)
 	}
 	return dst, ok

@@ -11,11 +11,11 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
-func bodyRoute(t testing.TB, keys ...string) *roost.Route {
-	rt := &roost.Route{}
+func bodyRoute(t testing.TB, keys ...string) *core.Route {
+	rt := &core.Route{}
 	for _, key := range keys {
 		rt.Keys = append(rt.Keys, messageRoute(t, key).Keys[0])
 	}
@@ -24,10 +24,10 @@ func bodyRoute(t testing.TB, keys ...string) *roost.Route {
 
 // keyOfBody writes body to a scan in pieces of the given sizes, for as long as the key needs more.
 // It returns the key and the number of bytes written.
-func keyOfBody(rt *roost.Route, body string, size func() int) (string, int) {
+func keyOfBody(rt *core.Route, body string, size func() int) (string, int) {
 	var b BodyScan
 	b.Reset(rt)
-	r, n := &roost.Request{Body: &b}, 0
+	r, n := &core.Request{Body: &b}, 0
 	for n < len(body) && NeedsMoreBody(rt, r, &b, nil, 0) {
 		piece := []byte(body[n:min(len(body), n+size())])
 		b.Write(piece)
@@ -42,7 +42,7 @@ func keyOfBody(rt *roost.Route, body string, size func() int) (string, int) {
 func always(n int) func() int { return func() int { return n } }
 
 // keyInAnyPieces fails if the key of body depends on how the body is split.
-func keyInAnyPieces(t *testing.T, rt *roost.Route, body string, seed uint64) string {
+func keyInAnyPieces(t *testing.T, rt *core.Route, body string, seed uint64) string {
 	t.Helper()
 	want, _ := keyOfBody(rt, body, always(len(body)))
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -58,7 +58,7 @@ func hashOf(text string) string {
 	if text == "" {
 		return ""
 	}
-	hash := roost.Hash{Algo: roost.SipHash13}
+	hash := core.Hash{Algo: core.SipHash13}
 	return fmt.Sprintf("%016x", uint64(hash.Sum([]byte(text[:min(len(text), 4096)]))))
 }
 
@@ -107,7 +107,7 @@ var conversations = [][2]string{
 }
 
 func TestConversationKeys(t *testing.T) {
-	for _, rt := range []*roost.Route{bodyRoute(t, "conversation"), bodyRoute(t, "json:messages.0.content.0.x", "json:id", "conversation")} {
+	for _, rt := range []*core.Route{bodyRoute(t, "conversation"), bodyRoute(t, "json:messages.0.content.0.x", "json:id", "conversation")} {
 		for _, c := range conversations {
 			if got := keyInAnyPieces(t, rt, c[0], 1); got != hashOf(c[1]) {
 				t.Errorf("%.200s: got %q, want the hash of %.20q", c[0], got, c[1])
@@ -126,7 +126,7 @@ func TestConversationMayNameACapture(t *testing.T) {
 	if isSource("conversation") {
 		t.Error("the name is reserved")
 	}
-	if p, err := ParseKey("{conversation}", Scope{Captures: []string{"conversation"}}); err != nil || p.Ops[0].From != roost.FromCapture {
+	if p, err := ParseKey("{conversation}", Scope{Captures: []string{"conversation"}}); err != nil || p.Ops[0].From != core.FromCapture {
 		t.Errorf("got %+v, %v", p, err)
 	}
 }
@@ -185,7 +185,7 @@ func agentBody() []byte {
 
 func findKeyIn(t testing.TB, body []byte, keys ...string) func() {
 	var b BodyScan
-	rt, r, scratch := bodyRoute(t, keys...), &roost.Request{Body: &b}, make([]byte, 0, roost.MaxKey)
+	rt, r, scratch := bodyRoute(t, keys...), &core.Request{Body: &b}, make([]byte, 0, core.MaxKey)
 	return func() {
 		b.Reset(rt)
 		b.Write(body)
@@ -290,7 +290,7 @@ func modelPath(v any, path string) (value string, found bool) {
 			case string, json.Number, bool:
 				value = fmt.Sprint(m.value)
 			}
-			return value[:min(len(value), roost.MaxKey)], true
+			return value[:min(len(value), core.MaxKey)], true
 		}
 		if rest, ok := strings.CutPrefix(path, m.name+"."); ok && rest != "" {
 			if value, found = modelPath(m.value, rest); found {
@@ -369,13 +369,13 @@ func FuzzBodyKeys(f *testing.F) {
 		d := json.NewDecoder(strings.NewReader(body))
 		d.UseNumber()
 		tree := decodeInOrder(d)
-		if want, _ := modelPath(tree, path); value != want && !strings.Contains(want, "\ufffd") && len(want) < roost.MaxKey {
+		if want, _ := modelPath(tree, path); value != want && !strings.Contains(want, "\ufffd") && len(want) < core.MaxKey {
 			t.Errorf("json:%s is %q, want %q", path, value, want)
 		}
 		if text, ok := modelConversation(tree); ok && chat != hashOf(text) {
 			t.Errorf("conversation is %q, want the hash of %q", chat, text)
 		}
-		if want := value + chat; value != "" && chat != "" && both != want[:min(len(want), roost.MaxKey)] {
+		if want := value + chat; value != "" && chat != "" && both != want[:min(len(want), core.MaxKey)] {
 			t.Errorf("one scan for both parts finds %q, want %q", both, want)
 		}
 	})

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -200,7 +200,7 @@ func (s *scanner) claim(depth int) bool {
 		s.found = claimText
 		before := len(s.dst)
 		ok := s.str(&s.dst, nil)
-		if len(s.dst) == before && before < roost.MaxKey {
+		if len(s.dst) == before && before < core.MaxKey {
 			s.found = claimOther
 		}
 		return ok

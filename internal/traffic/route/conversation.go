@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // conversationPrefix is the number of bytes of the first user message that identify a conversation.
@@ -164,7 +164,7 @@ func (c *chatSearch) endContent() {
 	if c.role == roleUser && c.n > 0 {
 		// SipHash with a zero key. SHA-256 would double the cost of the search, and a collision only
 		// sends two conversations to one node.
-		hash := roost.Hash{Algo: roost.SipHash13}
+		hash := core.Hash{Algo: core.SipHash13}
 		var sum [8]byte
 		binary.BigEndian.PutUint64(sum[:], uint64(hash.Sum(c.text[:c.n])))
 		hex.Encode(c.key[:], sum[:])

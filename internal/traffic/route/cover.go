@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Order finds routes that are shadowed by earlier ones. It is built from an ordered list of routes
 // of one or more listeners.
 type Order struct {
-	routes  []*roost.Route
+	routes  []*core.Route
 	literal []string // each route's path prefix before its first capture or star
 	places  map[orderKey][]int
 }
@@ -21,7 +21,7 @@ type Order struct {
 type orderKey struct{ host, path string }
 
 // NewOrder returns the Order of routes.
-func NewOrder(routes []*roost.Route) *Order {
+func NewOrder(routes []*core.Route) *Order {
 	o := &Order{routes: routes, literal: make([]string, len(routes)), places: map[orderKey][]int{}}
 	for i, rt := range routes {
 		o.literal[i] = commonPrefix(&rt.Match)
@@ -40,9 +40,9 @@ func NewOrder(routes []*roost.Route) *Order {
 }
 
 // commonPrefix returns the literal segments with which all patterns of m begin.
-func commonPrefix(m *roost.Match) (prefix string) {
+func commonPrefix(m *core.Match) (prefix string) {
 	for i, seg := range m.Path {
-		if seg.Rest || seg.Capture >= 0 || seg.Choice || slices.ContainsFunc(m.Paths, func(p roost.Pattern) bool { return i >= len(p.Path) || p.Path[i] != seg }) {
+		if seg.Rest || seg.Capture >= 0 || seg.Choice || slices.ContainsFunc(m.Paths, func(p core.Pattern) bool { return i >= len(p.Path) || p.Path[i] != seg }) {
 			break
 		}
 		prefix += "/" + seg.Literal
@@ -74,7 +74,7 @@ func (o *Order) Before(i int, host string) iter.Seq[int] {
 
 // Covering returns the first of routes that matches all requests that m matches, or nil. If m has
 // several hosts, only the first is considered.
-func Covering(routes []*roost.Route, m *roost.Match) *roost.Route {
+func Covering(routes []*core.Route, m *core.Match) *core.Route {
 	for _, rt := range routes {
 		if (matchesHost(rt.Match.Host, m.Host) || matchesAny(rt.Match.Hosts, m.Host)) && covers(&rt.Match, m) {
 			return rt
@@ -84,11 +84,11 @@ func Covering(routes []*roost.Route, m *roost.Match) *roost.Route {
 }
 
 // covers reports whether a matches every request that b matches, ignoring hosts.
-func covers(a, b *roost.Match) bool {
+func covers(a, b *core.Match) bool {
 	return coversMethods(a.Methods, b.Methods) && coversFields(a.Fields, b.Fields) && coversFields(a.Query, b.Query) && coversPaths(a, b)
 }
 
-func coversPaths(a, b *roost.Match) bool {
+func coversPaths(a, b *core.Match) bool {
 	if a.Text == "" || b.Text == "" {
 		return a.Text == ""
 	}
@@ -113,7 +113,7 @@ func coversMethods(a, b []string) bool {
 	return len(a) == 0 || len(b) > 0
 }
 
-func coversFields(a, b []roost.FieldMatch) bool {
+func coversFields(a, b []core.FieldMatch) bool {
 next:
 	for i := range a {
 		for j := range b {
@@ -126,8 +126,8 @@ next:
 	return true
 }
 
-func coversPath(a, b []roost.Segment) bool {
-	star := func(s *roost.Segment) bool { return s.Rest && s.Capture < 0 }
+func coversPath(a, b []core.Segment) bool {
+	star := func(s *core.Segment) bool { return s.Rest && s.Capture < 0 }
 	for i := range a {
 		switch {
 		case i >= len(b):
@@ -147,7 +147,7 @@ func coversPath(a, b []roost.Segment) bool {
 	return len(a) == len(b)
 }
 
-func coversLiteral(a, b *roost.Segment) bool {
+func coversLiteral(a, b *core.Segment) bool {
 	if !a.Choice {
 		return !b.Choice && a.Literal == b.Literal
 	}

@@ -6,17 +6,17 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 )
 
 // Extract returns the key of a request that matched rt, from the first of rt.Keys that yields one.
-// The key is appended to scratch[:0], which never grows if it has room for roost.MaxKey bytes. now
+// The key is appended to scratch[:0], which never grows if it has room for core.MaxKey bytes. now
 // is in Unix seconds.
 //
 // ok is false if the key is missing or empty. The caller must then apply rt.OnMissing, except for
 // client_ip, which Extract applies itself.
-func Extract(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (key []byte, ok bool) {
+func Extract(rt *core.Route, r *core.Request, scratch []byte, now int64) (key []byte, ok bool) {
 	key, index, ok := ExtractValue(rt, r, scratch, now)
 	if ok && index >= 0 {
 		if group := ListedGroup(&rt.Keys[index], key); group != "" {
@@ -28,13 +28,13 @@ func Extract(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (key 
 
 // ExtractValue is like Extract, but performs no lookups. index identifies the program in rt.Keys
 // that yielded the value, or is -1.
-func ExtractValue(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (value []byte, index int, ok bool) {
+func ExtractValue(rt *core.Route, r *core.Request, scratch []byte, now int64) (value []byte, index int, ok bool) {
 	for i := range rt.Keys {
 		if value, ok = runProgram(&rt.Keys[i], r, scratch[:0], now); ok {
 			return value, i, true
 		}
 	}
-	if rt.OnMissing == roost.MissingClientIP {
+	if rt.OnMissing == core.MissingClientIP {
 		value, ok = appendClientIP(scratch[:0], r)
 		return value, -1, ok
 	}
@@ -42,21 +42,21 @@ func ExtractValue(rt *roost.Route, r *roost.Request, scratch []byte, now int64) 
 }
 
 // ListedGroup returns the group that the program's look_up file lists for value, or "".
-func ListedGroup(p *roost.KeyProgram, value []byte) string {
+func ListedGroup(p *core.KeyProgram, value []byte) string {
 	if p.Lookup == nil {
 		return ""
 	}
 	group := p.Lookup.Groups[string(value)]
-	return group[:min(len(group), roost.MaxKey)]
+	return group[:min(len(group), core.MaxKey)]
 }
 
-func runProgram(p *roost.KeyProgram, r *roost.Request, dst []byte, now int64) (key []byte, ok bool) {
+func runProgram(p *core.KeyProgram, r *core.Request, dst []byte, now int64) (key []byte, ok bool) {
 	for i := range p.Ops {
 		op, start := &p.Ops[i], len(dst)
 		if dst, ok = appendPart(dst, op, r, now); !ok {
 			return nil, false
 		}
-		if p.Decode && op.From != roost.FromQuery && op.From != roost.FromLiteral {
+		if p.Decode && op.From != core.FromQuery && op.From != core.FromLiteral {
 			dst = decodeFrom(dst, start)
 		}
 	}
@@ -103,9 +103,9 @@ func toLower(key []byte) []byte {
 
 // StickyCookie returns the name of the cookie that on_missing_key: set_cookie sets, or "". It is
 // the first key that consists of a whole cookie.
-func StickyCookie(rt *roost.Route) string {
+func StickyCookie(rt *core.Route) string {
 	for i := range rt.Keys {
-		if k := &rt.Keys[i]; len(k.Ops) == 1 && k.Ops[0].From == roost.FromCookie && k.Regexp == nil && k.Lookup == nil {
+		if k := &rt.Keys[i]; len(k.Ops) == 1 && k.Ops[0].From == core.FromCookie && k.Regexp == nil && k.Lookup == nil {
 			return k.Ops[0].Name
 		}
 	}
@@ -119,62 +119,62 @@ func isText(key []byte) bool {
 }
 
 // appendPart appends the value of one part of a key. ok is false if the part has no value.
-func appendPart(dst []byte, op *roost.KeyOp, r *roost.Request, now int64) (_ []byte, ok bool) {
+func appendPart(dst []byte, op *core.KeyOp, r *core.Request, now int64) (_ []byte, ok bool) {
 	switch op.From {
-	case roost.FromLiteral:
+	case core.FromLiteral:
 		return appendText(dst, op.Name)
-	case roost.FromPath:
+	case core.FromPath:
 		return appendText(dst, r.Path)
-	case roost.FromCapture:
+	case core.FromCapture:
 		return appendText(dst, r.Captures[op.Index])
-	case roost.FromSegment:
+	case core.FromSegment:
 		return appendText(dst, segment(r.Path, op.Index))
-	case roost.FromHost:
+	case core.FromHost:
 		return appendLower(dst, Hostname(r.Host))
-	case roost.FromMethod:
+	case core.FromMethod:
 		return appendText(dst, r.Method)
-	case roost.FromQuery:
+	case core.FromQuery:
 		return appendDecoded(dst, query(r.Query, op.Name))
-	case roost.FromField:
+	case core.FromField:
 		return appendText(dst, field(r, op.Index))
-	case roost.FromCookie:
+	case core.FromCookie:
 		return appendText(dst, cookie(field(r, op.Index), op.Name))
-	case roost.FromJWT:
+	case core.FromJWT:
 		t := token(op, r)
 		if op.Verify != nil && !op.Verify.Verify(t, now) {
 			return dst, false
 		}
 		return appendClaim(dst, t, op.Name)
-	case roost.FromClientIP:
+	case core.FromClientIP:
 		return appendClientIP(dst, r)
-	case roost.FromSNI:
+	case core.FromSNI:
 		return appendLower(dst, strings.TrimSuffix(r.SNI, "."))
-	case roost.FromCert:
+	case core.FromCert:
 		return appendCertName(dst, r.Cert, op.Name)
-	case roost.FromBytes:
+	case core.FromBytes:
 		return appendFirstBytes(dst, r.First, op)
-	case roost.FromMQTT:
+	case core.FromMQTT:
 		return appendText(dst, mqttField(firstMessage(r), op))
-	case roost.FromJSON, roost.FromConversation:
+	case core.FromJSON, core.FromConversation:
 		return appendBodyValue(dst, op, r)
-	case roost.FromProxyTLV:
+	case core.FromProxyTLV:
 		v, _ := proxyproto.TLVs(r.TLVs).Find(op.Index)
 		return appendText(dst, v)
 	}
 	return dst, false
 }
 
-// appendText appends s, truncating the key at roost.MaxKey. It reports false if s is empty.
+// appendText appends s, truncating the key at core.MaxKey. It reports false if s is empty.
 func appendText(dst []byte, s string) ([]byte, bool) {
-	return append(dst, s[:min(len(s), roost.MaxKey-len(dst))]...), s != ""
+	return append(dst, s[:min(len(s), core.MaxKey-len(dst))]...), s != ""
 }
 
 func appendBytes(dst, b []byte) []byte {
-	return append(dst, b[:min(len(b), roost.MaxKey-len(dst))]...)
+	return append(dst, b[:min(len(b), core.MaxKey-len(dst))]...)
 }
 
 func appendByte(dst []byte, c byte) []byte {
-	if len(dst) < roost.MaxKey {
+	if len(dst) < core.MaxKey {
 		dst = append(dst, c)
 	}
 	return dst
@@ -191,7 +191,7 @@ func appendLower(dst []byte, s string) ([]byte, bool) {
 
 // appendClientIP appends the client's address without its zone. An IPv4-mapped address is written
 // as IPv4. Clients on unix sockets have no address.
-func appendClientIP(dst []byte, r *roost.Request) ([]byte, bool) {
+func appendClientIP(dst []byte, r *core.Request) ([]byte, bool) {
 	if !r.Client.IsValid() {
 		return dst, false
 	}
@@ -204,7 +204,7 @@ func appendClientIP(dst []byte, r *roost.Request) ([]byte, bool) {
 
 // appendCertName appends a name from the client's certificate. If there are several, it uses the
 // first.
-func appendCertName(dst []byte, c *roost.CertNames, name string) ([]byte, bool) {
+func appendCertName(dst []byte, c *core.CertNames, name string) ([]byte, bool) {
 	if c == nil {
 		return dst, false
 	}
@@ -234,7 +234,7 @@ func first(names []string) string {
 	return names[0]
 }
 
-func field(r *roost.Request, slot int) string {
+func field(r *core.Request, slot int) string {
 	if r.Has&(1<<slot) == 0 {
 		return ""
 	}
@@ -318,11 +318,11 @@ func cookie(raw, name string) string {
 
 // token returns the request's JWT. A JWT has only unreserved characters, so a query parameter needs
 // no decoding.
-func token(op *roost.KeyOp, r *roost.Request) string {
+func token(op *core.KeyOp, r *core.Request) string {
 	switch op.Token.From {
-	case roost.FromCookie:
+	case core.FromCookie:
 		return cookie(field(r, op.Index), op.Token.Name)
-	case roost.FromQuery:
+	case core.FromQuery:
 		return query(r.Query, op.Token.Name)
 	}
 	const scheme = "Bearer "

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func jwtOf(claims string) string {
@@ -92,12 +92,12 @@ func TestEverySourceYieldsItsPartOfTheRequest(t *testing.T) {
 	} {
 		text, token, _ := strings.Cut(key, " at ")
 		text, regex, _ := strings.Cut(text, " ~ ")
-		rt, want2 := keyed(t, roost.Match{Text: "/r/{app}/{fn...}"}, text, token, regex)
+		rt, want2 := keyed(t, core.Match{Text: "/r/{app}/{fn...}"}, text, token, regex)
 		r := request("POST", "Example.COM:8080", target, want2, fields...)
 		r.SNI = "SNI.example.com."
-		r.Cert = &roost.CertNames{CommonName: "device-7", Orgs: []string{"acme", "more"}, DNS: []string{"Seven.example.org", "b"},
+		r.Cert = &core.CertNames{CommonName: "device-7", Orgs: []string{"acme", "more"}, DNS: []string{"Seven.example.org", "b"},
 			URIs: []string{"spiffe://example.org/Device/7"}, Emails: []string{"seven@example.org"}, SPIFFE: "example.org/Device/7"}
-		if Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r) == nil {
+		if Match(&core.ListenerView{Routes: []*core.Route{rt}}, r) == nil {
 			t.Fatal("the route does not match")
 		}
 		got, ok := Extract(rt, r, nil, 0)
@@ -112,11 +112,11 @@ func TestEverySourceYieldsItsPartOfTheRequest(t *testing.T) {
 
 func TestUnverifiedCertificateYieldsNoKey(t *testing.T) {
 	for _, name := range []string{"cn", "o", "ou", "dns", "uri", "email", "spiffe"} {
-		rt, want := keyed(t, roost.Match{Text: "/"}, "cert:"+name, "", "")
-		for _, names := range []*roost.CertNames{nil, {}} {
+		rt, want := keyed(t, core.Match{Text: "/"}, "cert:"+name, "", "")
+		for _, names := range []*core.CertNames{nil, {}} {
 			r := request("GET", "lb", "/", want)
 			r.Cert = names
-			if Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r) == nil {
+			if Match(&core.ListenerView{Routes: []*core.Route{rt}}, r) == nil {
 				t.Fatal("the route does not match")
 			}
 			if key, ok := Extract(rt, r, nil, 0); ok {
@@ -126,7 +126,7 @@ func TestUnverifiedCertificateYieldsNoKey(t *testing.T) {
 	}
 }
 
-func keyed(t testing.TB, m roost.Match, text, token, regex string) (*roost.Route, []string) {
+func keyed(t testing.TB, m core.Match, text, token, regex string) (*core.Route, []string) {
 	t.Helper()
 	segs, err := ParsePattern(m.Text)
 	if err != nil {
@@ -150,7 +150,7 @@ func keyed(t testing.TB, m roost.Match, text, token, regex string) (*roost.Route
 			t.Fatal(err)
 		}
 	}
-	rt, want, err := Bind(&roost.Route{Match: m, Keys: []roost.KeyProgram{p}}, nil)
+	rt, want, err := Bind(&core.Route{Match: m, Keys: []core.KeyProgram{p}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,8 +158,8 @@ func keyed(t testing.TB, m roost.Match, text, token, regex string) (*roost.Route
 }
 
 func TestTheFirstKeyPresentWins(t *testing.T) {
-	rt, want := compile(t, roost.Match{}, "header:X-Org", "query:org", "path[0]")
-	lv := &roost.ListenerView{Routes: []*roost.Route{rt}}
+	rt, want := compile(t, core.Match{}, "header:X-Org", "query:org", "path[0]")
+	lv := &core.ListenerView{Routes: []*core.Route{rt}}
 	for _, c := range []struct{ target, field, want string }{
 		{"/p?org=q", "X-Org: h", "h"}, {"/p?org=q", "X-Org: ", "q"}, {"/p?org=", "", "p"}, {"/", "", "none"},
 	} {
@@ -176,18 +176,18 @@ func TestTheFirstKeyPresentWins(t *testing.T) {
 }
 
 func TestMissingKeyMayFallBackToClientAddress(t *testing.T) {
-	rt, _ := compile(t, roost.Match{}, "query:no")
+	rt, _ := compile(t, core.Match{}, "query:no")
 	r := request("GET", "", "/", nil)
-	Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r)
+	Match(&core.ListenerView{Routes: []*core.Route{rt}}, r)
 	for client, want := range map[string]string{"192.0.2.7": "192.0.2.7", "::ffff:192.0.2.7": "192.0.2.7", "fe80::1%eth0": "fe80::1", "": "none"} {
 		r.Client = netip.Addr{}
 		if client != "" {
 			r.Client = netip.MustParseAddr(client)
 		}
-		for _, on := range []roost.OnMissing{roost.MissingBalance, roost.MissingReject, roost.MissingClientIP} {
+		for _, on := range []core.OnMissing{core.MissingBalance, core.MissingReject, core.MissingClientIP} {
 			rt.OnMissing = on
 			got, ok := Extract(rt, r, nil, 0)
-			if on != roost.MissingClientIP || client == "" {
+			if on != core.MissingClientIP || client == "" {
 				if ok || got != nil {
 					t.Errorf("on_missing_key %v gave %q", on, got)
 				}
@@ -199,14 +199,14 @@ func TestMissingKeyMayFallBackToClientAddress(t *testing.T) {
 }
 
 func TestKeysAreTruncatedAndScratchBufferNeverGrows(t *testing.T) {
-	long := strings.Repeat("x", roost.MaxKey)
+	long := strings.Repeat("x", core.MaxKey)
 	for _, text := range []string{"path", "query:q", "{path}{query:q}{client_ip}{method}{jwt:c}", "{path}{path}{path}", "jwt:c"} {
-		rt, want := compile(t, roost.Match{}, text)
+		rt, want := compile(t, core.Match{}, text)
 		r := request("GET", "", "/"+long+"?q="+long, want, "Authorization: "+jwtOf(`{"c":"`+long+`"}`))
-		Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r)
-		scratch := make([]byte, 0, roost.MaxKey)
+		Match(&core.ListenerView{Routes: []*core.Route{rt}}, r)
+		scratch := make([]byte, 0, core.MaxKey)
 		key, ok := Extract(rt, r, scratch, 0)
-		if !ok || len(key) != roost.MaxKey || &key[0] != &scratch[:1][0] {
+		if !ok || len(key) != core.MaxKey || &key[0] != &scratch[:1][0] {
 			t.Errorf("%s: %v, %d bytes in a scratch of %d", text, ok, len(key), cap(key))
 		}
 	}
@@ -272,7 +272,7 @@ func TestUnknownWordErrorListsKnownWords(t *testing.T) {
 }
 
 func TestRoutesOfOneListenerShareFieldSlots(t *testing.T) {
-	a, want := compile(t, roost.Match{Fields: []roost.FieldMatch{{Name: "x-a"}}}, "{header:X-B}{cookie:c}", "jwt:x")
+	a, want := compile(t, core.Match{Fields: []core.FieldMatch{{Name: "x-a"}}}, "{header:X-B}{cookie:c}", "jwt:x")
 	if got := strings.Join(want, " "); got != "x-a x-b cookie authorization" {
 		t.Errorf("slots: %s", got)
 	}
@@ -287,7 +287,7 @@ func TestRoutesOfOneListenerShareFieldSlots(t *testing.T) {
 		t.Errorf("binding again changed the first: %+v", a)
 	}
 	var full []string
-	for i := range roost.MaxWant {
+	for i := range core.MaxWant {
 		full = append(full, fmt.Sprintf("x-%d", i))
 	}
 	if _, _, err := Bind(a, full); err == nil || !strings.Contains(err.Error(), "cannot use field") {
@@ -313,12 +313,12 @@ func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
 		"{app}/{fn}", "path", "host", "path[-1]", "header:X-Org", "query:a b", "cookie:c", "client_ip", "sni", "jwt:nested.room", "cert:cn", "cert:dns",
 		"{header:X-Org}-{query:room}-{cookie:c}-{jwt:org}-{client_ip}",
 	} {
-		rt, want := compile(t, roost.Match{Text: "/r/{app}/{fn...}"}, "query:missing", text)
-		lv := &roost.ListenerView{Routes: []*roost.Route{rt}, Want: want}
+		rt, want := compile(t, core.Match{Text: "/r/{app}/{fn...}"}, "query:missing", text)
+		lv := &core.ListenerView{Routes: []*core.Route{rt}, Want: want}
 		r := request("GET", "EXAMPLE.com:80", "/r/app/f%2Fn?room=1&a%20b=x", want, "X-Org: acme", "Cookie: a=b; c=d",
 			"Authorization: Bearer "+jwtOf(`{"org":"acme","nested":{"room":17}}`))
-		r.SNI, r.Cert = "Example.com", &roost.CertNames{CommonName: "device-7", DNS: []string{"seven.example.org"}}
-		scratch := make([]byte, 0, roost.MaxKey)
+		r.SNI, r.Cert = "Example.com", &core.CertNames{CommonName: "device-7", DNS: []string{"seven.example.org"}}
+		scratch := make([]byte, 0, core.MaxKey)
 		if n := testing.AllocsPerRun(100, func() {
 			if _, ok := Extract(Match(lv, r), r, scratch, 0); !ok {
 				t.Fatal("no key")
@@ -328,7 +328,7 @@ func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
 		}
 	}
 	r := request("GET", "", "/%61%zz", nil)
-	if n := testing.AllocsPerRun(100, func() { Match(&roost.ListenerView{}, r) }); n != 1 {
+	if n := testing.AllocsPerRun(100, func() { Match(&core.ListenerView{}, r) }); n != 1 {
 		t.Errorf("a path to be rewritten: %v allocations", n)
 	}
 }
@@ -340,11 +340,11 @@ func BenchmarkMatchAndExtract(b *testing.B) {
 		{"", "jwt:org_id", "/"},
 	} {
 		b.Run(strings.Trim(c.pattern+" "+c.key, " "), func(b *testing.B) {
-			rt, want := compile(b, roost.Match{Text: c.pattern}, c.key)
-			lv := &roost.ListenerView{Routes: []*roost.Route{rt}, Want: want}
+			rt, want := compile(b, core.Match{Text: c.pattern}, c.key)
+			lv := &core.ListenerView{Routes: []*core.Route{rt}, Want: want}
 			r := request("GET", "example.com", c.target, want, "Authorization: Bearer "+
 				jwtOf(`{"iss":"https://idp.example.com/","sub":"user-17","aud":["a","b"],"exp":1900000000,"org_id":"acme","scope":"read write"}`))
-			scratch := make([]byte, 0, roost.MaxKey)
+			scratch := make([]byte, 0, core.MaxKey)
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, ok := Extract(Match(lv, r), r, scratch, 0); !ok {

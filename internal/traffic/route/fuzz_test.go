@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func FuzzPattern(f *testing.F) {
@@ -25,25 +25,25 @@ func FuzzPattern(f *testing.F) {
 		if segs == nil {
 			return
 		}
-		rt := &roost.Route{Match: roost.Match{Text: text, Path: segs}}
+		rt := &core.Route{Match: core.Match{Text: text, Path: segs}}
 		if !takesAll(rt, rt) {
 			t.Fatalf("%q does not cover itself", text)
 		}
-		lv := &roost.ListenerView{Routes: []*roost.Route{rt}}
+		lv := &core.ListenerView{Routes: []*core.Route{rt}}
 		if last := segs[len(segs)-1]; last.Rest && last.Capture < 0 {
 			return // it takes more than itself
 		}
 		// A pattern without captures takes itself, and nothing else but its other encodings.
 		if len(Captures(segs)) == 0 {
-			if Match(lv, &roost.Request{Target: strings.ReplaceAll(text, "%", "%25")}) != nil && strings.Contains(text, "%") {
+			if Match(lv, &core.Request{Target: strings.ReplaceAll(text, "%", "%25")}) != nil && strings.Contains(text, "%") {
 				t.Fatalf("%q takes what is encoded twice", text)
 			}
-			r := &roost.Request{Target: text}
+			r := &core.Request{Target: text}
 			if Match(lv, r) == nil && !strings.ContainsFunc(text, func(c rune) bool { return c >= 0x80 }) {
 				t.Fatalf("%q does not take itself, as %q", text, r.Path)
 			}
 		}
-		Match(lv, &roost.Request{Target: path})
+		Match(lv, &core.Request{Target: path})
 	})
 }
 
@@ -75,11 +75,11 @@ func FuzzKey(f *testing.F) {
 		if len(p.Ops) == 0 || len(p.Ops) > 2*maxParts+1 || p.Text != text {
 			t.Fatalf("%q: %+v", text, p)
 		}
-		rt, want, err := Bind(&roost.Route{Keys: []roost.KeyProgram{p}}, nil)
-		if err != nil && len(want) < roost.MaxWant {
+		rt, want, err := Bind(&core.Route{Keys: []core.KeyProgram{p}}, nil)
+		if err != nil && len(want) < core.MaxWant {
 			t.Fatal(err)
 		}
-		Extract(rt, &roost.Request{Method: "GET", Path: "/a/b"}, nil, 0)
+		Extract(rt, &core.Request{Method: "GET", Path: "/a/b"}, nil, 0)
 	})
 }
 
@@ -101,14 +101,14 @@ func FuzzExtract(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		one, want, err := Bind(&roost.Route{Match: roost.Match{Path: segs, Text: "/r/{app}/{fn...}"}, Keys: []roost.KeyProgram{p}}, nil)
+		one, want, err := Bind(&core.Route{Match: core.Match{Path: segs, Text: "/r/{app}/{fn...}"}, Keys: []core.KeyProgram{p}}, nil)
 		if err != nil {
 			return
 		}
 		rest := *one
-		rest.Match = roost.Match{}
-		lv := &roost.ListenerView{Routes: []*roost.Route{one, &rest}}
-		run := func(r *roost.Request, scratch []byte) (string, bool) {
+		rest.Match = core.Match{}
+		lv := &core.ListenerView{Routes: []*core.Route{one, &rest}}
+		run := func(r *core.Request, scratch []byte) (string, bool) {
 			r.Method, r.Target, r.Host, r.SNI = "GET", target, host, host
 			r.Has = 0
 			for i, w := range want {
@@ -119,13 +119,13 @@ func FuzzExtract(f *testing.F) {
 				}
 			}
 			key, ok := Extract(Match(lv, r), r, scratch, 0)
-			if len(key) > roost.MaxKey || ok != (len(key) > 0) {
+			if len(key) > core.MaxKey || ok != (len(key) > 0) {
 				t.Fatalf("%d bytes of key, %v", len(key), ok)
 			}
 			return string(key), ok
 		}
-		a, okA := run(&roost.Request{}, nil)
-		dirty := &roost.Request{Path: "x", Query: "y", Captures: [roost.MaxCaptures]string{"1", "2", "3"}}
+		a, okA := run(&core.Request{}, nil)
+		dirty := &core.Request{Path: "x", Query: "y", Captures: [core.MaxCaptures]string{"1", "2", "3"}}
 		b, okB := run(dirty, []byte("left over from the request before"))
 		if a != b || okA != okB {
 			t.Fatalf("one request, two keys: %q %v, %q %v", a, okA, b, okB)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // maxValue limits the text of a header value. Content security policies are the longest in
@@ -16,65 +16,65 @@ const maxValue = 8 << 10
 
 // ParseHeaderRule compiles the name of a header rule, which has a leading + if the rule appends.
 // Errors are of type *SyntaxError.
-func ParseHeaderRule(text string) (roost.HeaderRule, error) {
+func ParseHeaderRule(text string) (core.HeaderRule, error) {
 	name, appends := strings.CutPrefix(text, "+")
 	off := len(text) - len(name)
 	switch {
 	case name == "":
-		return roost.HeaderRule{}, errorAt(off, "the header has no name")
+		return core.HeaderRule{}, errorAt(off, "the header has no name")
 	case name[0] == '-':
-		return roost.HeaderRule{}, errorAt(off, `to remove a header, write %s: ""`, name[1:])
+		return core.HeaderRule{}, errorAt(off, `to remove a header, write %s: ""`, name[1:])
 	}
 	if err := checkToken("header", name, off); err != nil {
-		return roost.HeaderRule{}, err
+		return core.HeaderRule{}, err
 	}
 	for _, own := range []string{"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "content-length",
 		"upgrade", "http2-settings", "expect", "sec-websocket-key", "sec-websocket-accept"} {
 		if SameField(name, own) {
-			return roost.HeaderRule{}, errorAt(off, "%s cannot be changed, because it controls framing or the connection; Roost writes it itself, also for WebSockets", name)
+			return core.HeaderRule{}, errorAt(off, "%s cannot be changed, because it controls framing or the connection; Roost writes it itself, also for WebSockets", name)
 		}
 	}
-	return roost.HeaderRule{Name: name, Append: appends}, nil
+	return core.HeaderRule{Name: name, Append: appends}, nil
 }
 
 // ParseValue compiles a header value. It is literal text, with the placeholders of a key and with
 // {request_id} and {scheme}. Errors are of type *SyntaxError.
-func ParseValue(text string, sc Scope) (roost.Template, error) {
+func ParseValue(text string, sc Scope) (core.Template, error) {
 	if len(text) > maxValue {
-		return roost.Template{}, errorAt(maxValue, "a header value has at most %d bytes", maxValue)
+		return core.Template{}, errorAt(maxValue, "a header value has at most %d bytes", maxValue)
 	}
 	if i := strings.IndexFunc(text, func(r rune) bool { return r < 0x80 && isControl(byte(r)) }); i >= 0 {
-		return roost.Template{}, errorAt(i, "a header value cannot contain line breaks or control characters")
+		return core.Template{}, errorAt(i, "a header value cannot contain line breaks or control characters")
 	}
 	ops, err := parseBraces(text, 0, "value", sc.valueSource)
-	return roost.Template{Text: text, Ops: ops}, err
+	return core.Template{Text: text, Ops: ops}, err
 }
 
-func (sc Scope) valueSource(name string, off int) (roost.KeyOp, error) {
+func (sc Scope) valueSource(name string, off int) (core.KeyOp, error) {
 	switch {
 	case slices.Contains(sc.Captures, name):
 	case SameField(name, "request_id"):
-		return roost.KeyOp{From: roost.FromRequestID}, nil
+		return core.KeyOp{From: core.FromRequestID}, nil
 	case equalFold(name, "scheme"):
-		return roost.KeyOp{From: roost.FromScheme}, nil
+		return core.KeyOp{From: core.FromScheme}, nil
 	case strings.HasPrefix(strings.TrimSpace(name), `"`):
-		return roost.KeyOp{}, errorAt(off-1, "braces enclose a part of the request; write {{ and }} for braces in the value")
+		return core.KeyOp{}, errorAt(off-1, "braces enclose a part of the request; write {{ and }} for braces in the value")
 	}
 	op, err := sc.source(name, off, true)
 	if se, ok := errors.AsType[*SyntaxError](err); ok && se.Got == name {
 		se.Known = append(se.Known, "request_id", "scheme")
 	}
-	if err == nil && (op.From == roost.FromBytes || op.From == roost.FromMQTT || op.From == roost.FromJSON || op.From == roost.FromConversation) {
+	if err == nil && (op.From == core.FromBytes || op.From == core.FromMQTT || op.From == core.FromJSON || op.From == core.FromConversation) {
 		return op, errorAt(off, "a header cannot use {%s}, because it is not in the request's head", name)
 	}
 	return op, err
 }
 
 // UsesSource reports whether a value of the rules has a part from the given source.
-func UsesSource(h *roost.HeaderRules, from roost.KeySource) bool {
+func UsesSource(h *core.HeaderRules, from core.KeySource) bool {
 	for _, rule := range slices.Concat(h.Request, h.Response) {
 		for _, value := range rule.Values {
-			if slices.ContainsFunc(value.Ops, func(op roost.KeyOp) bool { return op.From == from }) {
+			if slices.ContainsFunc(value.Ops, func(op core.KeyOp) bool { return op.From == from }) {
 				return true
 			}
 		}
@@ -84,8 +84,8 @@ func UsesSource(h *roost.HeaderRules, from roost.KeySource) bool {
 
 // Facts holds what header values can use.
 type Facts struct {
-	Request *roost.Request
-	ID      *roost.RequestID
+	Request *core.Request
+	ID      *core.RequestID
 	Scheme  string // as the client used it, possibly towards a trusted proxy
 	Now     int64  // Unix seconds
 }
@@ -94,7 +94,7 @@ type Facts struct {
 //
 // A rule that sets a field removes the existing ones even if it has no value for this request, so
 // that a client cannot supply its own.
-func EditFields(dst []byte, start int, rules []roost.HeaderRule, f *Facts) []byte {
+func EditFields(dst []byte, start int, rules []core.HeaderRule, f *Facts) []byte {
 	if start < len(dst) {
 		dst = RemoveFields(dst, start, rules)
 	}
@@ -119,7 +119,7 @@ next:
 }
 
 // RemoveFields removes the field lines in dst[start:] that the rules set or remove.
-func RemoveFields(dst []byte, start int, rules []roost.HeaderRule) []byte {
+func RemoveFields(dst []byte, start int, rules []core.HeaderRule) []byte {
 	kept := start
 	for at := start; at < len(dst); {
 		line := dst[at : at+bytes.IndexByte(dst[at:], '\n')+1]
@@ -134,7 +134,7 @@ func RemoveFields(dst []byte, start int, rules []roost.HeaderRule) []byte {
 	return dst[:kept]
 }
 
-func isReplaced(line []byte, rules []roost.HeaderRule) bool {
+func isReplaced(line []byte, rules []core.HeaderRule) bool {
 	for i := range rules {
 		if n := len(rules[i].Name); n < len(line) && line[n] == ':' && !rules[i].Append && SameField(line[:n], rules[i].Name) {
 			return true
@@ -159,25 +159,25 @@ func SameField[T string | []byte](a T, b string) bool {
 
 // appendValue appends the value of t. It appends nothing and reports false if a part is missing,
 // would be truncated, or contains a line break or another control character.
-func appendValue(dst []byte, t *roost.Template, f *Facts) (_ []byte, ok bool) {
+func appendValue(dst []byte, t *core.Template, f *Facts) (_ []byte, ok bool) {
 	start := len(dst)
 	for i := range t.Ops {
 		at := len(dst)
 		switch op := &t.Ops[i]; op.From {
-		case roost.FromLiteral:
+		case core.FromLiteral:
 			dst = append(dst, op.Name...)
-		case roost.FromScheme:
+		case core.FromScheme:
 			dst = append(dst, f.Scheme...)
-		case roost.FromRequestID:
+		case core.FromRequestID:
 			dst = f.ID.AppendTo(dst)
-		case roost.FromClientIP:
+		case core.FromClientIP:
 			dst = AppendAddr(dst, f.Request.Client)
-		case roost.FromField: // may be longer than a key, and the parser has checked it
+		case core.FromField: // may be longer than a key, and the parser has checked it
 			dst = append(dst, field(f.Request, op.Index)...)
 		default:
-			dst = slices.Grow(dst, roost.MaxKey)
+			dst = slices.Grow(dst, core.MaxKey)
 			part, ok := appendPart(dst[at:], op, f.Request, f.Now)
-			if ok && len(part) < roost.MaxKey && !slices.ContainsFunc(part, isControl) {
+			if ok && len(part) < core.MaxKey && !slices.ContainsFunc(part, isControl) {
 				dst = append(dst, part...)
 			}
 		}

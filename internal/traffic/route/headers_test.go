@@ -6,18 +6,18 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // rules compiles lines of the form "Name: value | value".
-func rules(t testing.TB, lines ...string) (all []roost.HeaderRule) {
+func rules(t testing.TB, lines ...string) (all []core.HeaderRule) {
 	t.Helper()
 	for _, line := range lines {
 		name, values, _ := strings.Cut(line, ":")
 		rule, err := ParseHeaderRule(name)
 		for text := range strings.SplitSeq(values, "|") {
 			if text = strings.TrimSpace(text); text != "" && err == nil {
-				var value roost.Template
+				var value core.Template
 				value, err = ParseValue(text, Scope{})
 				rule.Values = append(rule.Values, value)
 			}
@@ -30,17 +30,17 @@ func rules(t testing.TB, lines ...string) (all []roost.HeaderRule) {
 	return all
 }
 
-func edit(all []roost.HeaderRule, target string, fields ...string) string {
-	h, want, _ := BindHeaders(roost.HeaderRules{Request: all}, nil)
+func edit(all []core.HeaderRule, target string, fields ...string) string {
+	h, want, _ := BindHeaders(core.HeaderRules{Request: all}, nil)
 	r := request("GET", "example.com", target, want, fields...)
-	Match(&roost.ListenerView{}, r)
+	Match(&core.ListenerView{}, r)
 	const start = "GET / HTTP/1.1\r\n"
 	head := start + strings.Join(append(fields, ""), "\r\n")
-	return string(EditFields([]byte(head), len(start), h.Request, &Facts{Request: r, ID: &roost.RequestID{Given: "id"}, Scheme: "https"})[len(start):])
+	return string(EditFields([]byte(head), len(start), h.Request, &Facts{Request: r, ID: &core.RequestID{Given: "id"}, Scheme: "https"})[len(start):])
 }
 
 func TestHeaderRulesSetRemoveAndAppend(t *testing.T) {
-	long := strings.Repeat("x", roost.MaxKey)
+	long := strings.Repeat("x", core.MaxKey)
 	for _, c := range []struct{ rule, target, fields, want string }{
 		{"X-Debug:", "/", "A: 1, x_debug: 1, X-DEBUG: 2, X-Debugger: 3", "A: 1, X-Debugger: 3"},
 		{"X-A: {scheme} {client_ip} {request_id} {{}}", "/", "x-a: forged, B: 2", "B: 2, X-A: https 192.0.2.7 id {}"},
@@ -71,8 +71,8 @@ func FuzzHeaderValue(f *testing.F) {
 		if err != nil || valueErr != nil {
 			return
 		}
-		rule.Values = []roost.Template{value}
-		if got := edit([]roost.HeaderRule{rule}, target); strings.ContainsAny(strings.TrimSuffix(got, "\r\n"), "\r\n\x00") {
+		rule.Values = []core.Template{value}
+		if got := edit([]core.HeaderRule{rule}, target); strings.ContainsAny(strings.TrimSuffix(got, "\r\n"), "\r\n\x00") {
 			t.Fatalf("got %q", got)
 		}
 	})
@@ -81,7 +81,7 @@ func FuzzHeaderValue(f *testing.F) {
 func TestAddressesAndIDsAreFormattedAsByTheStandardLibrary(t *testing.T) {
 	for n := range 256 {
 		a := netip.AddrFrom4([4]byte{byte(n), 0, 10, byte(255 - n)})
-		id := roost.RequestID{Random: [16]byte{0: byte(n), 5: 0x9a, 15: byte(255 - n)}}
+		id := core.RequestID{Random: [16]byte{0: byte(n), 5: 0x9a, 15: byte(255 - n)}}
 		if got, want := string(id.AppendTo(AppendAddr(nil, a))), a.String()+hex.EncodeToString(id.Random[:]); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}

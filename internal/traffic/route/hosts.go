@@ -3,7 +3,7 @@ package route
 import (
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 
 // IndexHosts builds a host index for a listener's routes. It returns nil if there are too few hosts
 // for an index to help.
-func IndexHosts(routes []*roost.Route) *roost.HostIndex {
+func IndexHosts(routes []*core.Route) *core.HostIndex {
 	hosts := 0
 	for _, rt := range routes {
 		hosts += rt.Match.HostCount()
@@ -30,8 +30,8 @@ func IndexHosts(routes []*roost.Route) *roost.HostIndex {
 	return indexHosts(routes, hosts)
 }
 
-func indexHosts(routes []*roost.Route, hosts int) *roost.HostIndex {
-	x := &roost.HostIndex{Names: make(map[string]roost.RouteSpan, hosts), Places: make([]uint32, len(routes))}
+func indexHosts(routes []*core.Route, hosts int) *core.HostIndex {
+	x := &core.HostIndex{Names: make(map[string]core.RouteSpan, hosts), Places: make([]uint32, len(routes))}
 	several := map[string][]uint32{}    // route indexes for hosts named by more than one route
 	others := make([]bool, len(routes)) // by route index: belongs in x.Others
 	for i, rt := range routes {
@@ -46,7 +46,7 @@ func indexHosts(routes []*roost.Route, hosts int) *roost.HostIndex {
 			}
 			first, known := x.Names[host]
 			if !known {
-				x.Names[host] = roost.RouteSpan{From: place, To: place + 1}
+				x.Names[host] = core.RouteSpan{From: place, To: place + 1}
 				continue
 			}
 			if several[host] == nil {
@@ -55,10 +55,10 @@ func indexHosts(routes []*roost.Route, hosts int) *roost.HostIndex {
 			several[host] = append(several[host], place)
 		}
 	}
-	add := func(places []uint32) roost.RouteSpan {
+	add := func(places []uint32) core.RouteSpan {
 		from := uint32(len(x.Places))
 		x.Places = append(x.Places, places...)
-		return roost.RouteSpan{From: from, To: uint32(len(x.Places))}
+		return core.RouteSpan{From: from, To: uint32(len(x.Places))}
 	}
 	for host, places := range several {
 		x.Names[host] = add(places)
@@ -82,7 +82,7 @@ func indexable(host string) bool {
 
 // takeStars records the lengths of wildcard names in x.Stars. Wildcards that are nested too deeply
 // are removed from the index, and their routes are marked in others.
-func takeStars(x *roost.HostIndex, others []bool) {
+func takeStars(x *core.HostIndex, others []bool) {
 	for host := range x.Names {
 		if after := len(host) - 1; host[0] == '*' {
 			x.Stars[after/64] |= 1 << (after % 64)
@@ -106,13 +106,13 @@ func takeStars(x *roost.HostIndex, others []bool) {
 // candidates holds the routes that may match a request, based on its host.
 type candidates struct {
 	places []uint32
-	spans  [maxNested + 2]roost.RouteSpan // remaining routes; those in the first span still need a host check
+	spans  [maxNested + 2]core.RouteSpan // remaining routes; those in the first span still need a host check
 	n      int
 }
 
 // find looks up a host. It returns false if more names match than c can hold, which never happens
 // with a finished index.
-func (c *candidates) find(x *roost.HostIndex, host string) (fits bool) {
+func (c *candidates) find(x *core.HostIndex, host string) (fits bool) {
 	c.places = x.Places
 	c.add(x.Others)
 	var buf [maxIndexed + 1]byte
@@ -143,7 +143,7 @@ func (c *candidates) find(x *roost.HostIndex, host string) (fits bool) {
 	return true
 }
 
-func (c *candidates) add(s roost.RouteSpan) {
+func (c *candidates) add(s core.RouteSpan) {
 	c.spans[c.n] = s
 	c.n++
 }

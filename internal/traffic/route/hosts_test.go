@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // The index finds what a look at all routes finds, the captures included, whatever the routes are made of.
@@ -20,8 +20,8 @@ func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 		return rapid.SampledFrom([]string{"", "", "*."}).Draw(t, "star") + host.Draw(t, "host")
 	})
 	paths := rapid.SampledFrom([]string{"", "", "", "/*", "/{x}", "/{x}/{y...}", "/a", "/a/*", "/a/{z}"})
-	route := rapid.Custom(func(t *rapid.T) *roost.Route {
-		var m roost.Match
+	route := rapid.Custom(func(t *rapid.T) *core.Route {
+		var m core.Match
 		if all := rapid.SliceOfN(pattern, 0, 4).Draw(t, "hosts"); len(all) > 0 {
 			m.Host, m.Hosts = all[0], all[1:]
 		}
@@ -34,16 +34,16 @@ func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 			}
 		}
 		m.Methods = rapid.SampledFrom([][]string{nil, nil, nil, {"GET"}, {"PUT", "POST"}}).Draw(t, "methods")
-		m.Fields = rapid.SampledFrom([][]roost.FieldMatch{nil, nil, nil, {{Name: "f"}}, {{Name: "f", Exact: "1"}}}).Draw(t, "fields")
-		return &roost.Route{Match: m}
+		m.Fields = rapid.SampledFrom([][]core.FieldMatch{nil, nil, nil, {{Name: "f"}}, {{Name: "f", Exact: "1"}}}).Draw(t, "fields")
+		return &core.Route{Match: m}
 	})
 	odd := rapid.SampledFrom([]string{"", ".", ".a", "*.a", "*a", "a..", "a.a.", "[::1]:80", "[::1", "::1", strings.Repeat("a.", 200) + "a", strings.Repeat("x", 254) + ".a"})
 	rapid.Check(t, func(t *rapid.T) {
 		routes := rapid.SliceOfN(route, 0, 12).Draw(t, "routes")
-		walked := &roost.ListenerView{Routes: routes}
-		indexed := &roost.ListenerView{Routes: routes, ByHost: indexHosts(routes, 0)}
+		walked := &core.ListenerView{Routes: routes}
+		indexed := &core.ListenerView{Routes: routes, ByHost: indexHosts(routes, 0)}
 		for range 8 {
-			r := roost.Request{Method: rapid.SampledFrom([]string{"GET", "HEAD", "PUT"}).Draw(t, "method")}
+			r := core.Request{Method: rapid.SampledFrom([]string{"GET", "HEAD", "PUT"}).Draw(t, "method")}
 			r.Host = rapid.OneOf(host, host, rapid.Map(host, strings.ToUpper), odd).Draw(t, "host") + rapid.SampledFrom([]string{"", "", ".", ":80"}).Draw(t, "end")
 			r.Target = rapid.SampledFrom([]string{"/", "/a", "/a/b", "/b/c/d", "/a/../b", "*"}).Draw(t, "target")
 			if rapid.Bool().Draw(t, "field") {
@@ -61,45 +61,45 @@ func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 
 // Patterns that ParseHost never returns, and more names with stars inside each other than an index takes, are compared.
 func TestUnindexableHostsStillMatch(t *testing.T) {
-	var nested roost.Match
+	var nested core.Match
 	for i := range 2 * maxNested {
 		nested.Hosts = append(nested.Hosts, "*."+strings.Repeat("a.", i)+"a")
 	}
 	nested.Host, nested.Hosts = nested.Hosts[0], nested.Hosts[1:]
 	long := strings.Repeat("x", 300)
-	routes := []*roost.Route{{Match: roost.Match{Host: "*foo"}}, {Match: roost.Match{Host: "Upper"}}, {Match: roost.Match{Host: long}},
-		{Match: roost.Match{Host: "b", Hosts: []string{""}, Methods: []string{"PUT"}}}, {Match: nested}}
-	lv := &roost.ListenerView{Routes: routes, ByHost: indexHosts(routes, 0)}
+	routes := []*core.Route{{Match: core.Match{Host: "*foo"}}, {Match: core.Match{Host: "Upper"}}, {Match: core.Match{Host: long}},
+		{Match: core.Match{Host: "b", Hosts: []string{""}, Methods: []string{"PUT"}}}, {Match: nested}}
+	lv := &core.ListenerView{Routes: routes, ByHost: indexHosts(routes, 0)}
 	for host, want := range map[string]int{"xfoo": 0, "upper": 1, long: 2, "b": -1, "b.a": 4, strings.Repeat("a.", 3*maxNested) + "a": 4, "a": -1} {
-		got := Match(lv, &roost.Request{Method: "GET", Host: host})
+		got := Match(lv, &core.Request{Method: "GET", Host: host})
 		if want < 0 && got != nil || want >= 0 && got != routes[want] {
 			t.Errorf("%s: %+v", host, got)
 		}
 	}
-	if got := Match(lv, &roost.Request{Method: "PUT", Host: "any"}); got != routes[3] {
+	if got := Match(lv, &core.Request{Method: "PUT", Host: "any"}); got != routes[3] {
 		t.Errorf("any host: %+v", got)
 	}
 }
 
 // applications returns the routes of n applications, each with two hosts, behind one for all hosts and before one for the rest.
-func applications(n int) []*roost.Route {
+func applications(n int) []*core.Route {
 	path, err := ParsePattern("/.well-known/acme-challenge/{token}")
 	if err != nil {
 		panic(err)
 	}
-	routes := []*roost.Route{{Match: roost.Match{Text: "/.well-known/acme-challenge/{token}", Path: path}}}
+	routes := []*core.Route{{Match: core.Match{Text: "/.well-known/acme-challenge/{token}", Path: path}}}
 	for i := range n {
 		host := fmt.Sprintf("app%d.example.com", i)
-		routes = append(routes, &roost.Route{Match: roost.Match{Host: host, Hosts: []string{"www." + host}}})
+		routes = append(routes, &core.Route{Match: core.Match{Host: host, Hosts: []string{"www." + host}}})
 	}
-	return append(routes, &roost.Route{Match: roost.Match{Host: "*.example.com"}})
+	return append(routes, &core.Route{Match: core.Match{Host: "*.example.com"}})
 }
 
 func TestFindingAHostAllocatesNothing(t *testing.T) {
 	routes := applications(300)
-	lv := &roost.ListenerView{Routes: routes, ByHost: IndexHosts(routes)}
+	lv := &core.ListenerView{Routes: routes, ByHost: IndexHosts(routes)}
 	for _, host := range []string{"app299.example.com", "WWW.App1.Example.com:443", "other.example.com", "example.org", strings.Repeat("a.", 1000) + "example.com"} {
-		r := &roost.Request{Method: "GET", Host: host, Target: "/index.html"}
+		r := &core.Request{Method: "GET", Host: host, Target: "/index.html"}
 		if n := testing.AllocsPerRun(100, func() { Match(lv, r) }); n != 0 {
 			t.Errorf("%s: %v allocations", host, n)
 		}
@@ -109,10 +109,10 @@ func TestFindingAHostAllocatesNothing(t *testing.T) {
 func BenchmarkMatchHosts(b *testing.B) {
 	for _, n := range []int{1, 3, 7, 14, 300, 10_000} {
 		routes := applications(n)
-		for how, index := range map[string]*roost.HostIndex{"walk": nil, "index": indexHosts(routes, 0)} {
+		for how, index := range map[string]*core.HostIndex{"walk": nil, "index": indexHosts(routes, 0)} {
 			b.Run(fmt.Sprintf("%s/%d", how, n), func(b *testing.B) {
-				lv := &roost.ListenerView{Routes: routes, ByHost: index}
-				r := &roost.Request{Method: "GET", Target: "/index.html"}
+				lv := &core.ListenerView{Routes: routes, ByHost: index}
+				r := &core.Request{Method: "GET", Target: "/index.html"}
 				hosts := make([]string, 64)
 				for i := range hosts {
 					hosts[i] = fmt.Sprintf("app%d.example.com", i*7919%n)

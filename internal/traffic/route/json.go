@@ -5,7 +5,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -13,8 +13,8 @@ const (
 	maxJSONDepth = 64
 	// maxJSONSteps limits the bytes that are parsed one by one, which costs a hundred times as much
 	// as skipping them. A request to a language model needs a few thousand, and no message of
-	// roost.MaxMessage bytes reaches the limit.
-	maxJSONSteps = 4 * roost.MaxMessage
+	// core.MaxMessage bytes reaches the limit.
+	maxJSONSteps = 4 * core.MaxMessage
 )
 
 // jsonScan runs several searches in one pass over a JSON text that arrives in pieces. It reads each
@@ -492,7 +492,7 @@ func (s *jsonScan) numberByte(b []byte) int {
 // same name wins. Array elements are named 0, 1 and so on.
 type pathSearch struct {
 	path  string
-	value []byte // the value is appended, up to a total of roost.MaxKey bytes
+	value []byte // the value is appended, up to a total of core.MaxKey bytes
 
 	depth  int // depth of the innermost container on the path
 	levels [maxJSONDepth + 1]pathLevel
@@ -549,7 +549,7 @@ func (p *pathSearch) beginValue(c byte, inArray bool) interest {
 
 func (p *pathSearch) add(text []byte) {
 	p.value, p.nonEmpty = appendBytes(p.value, text), true
-	if len(p.value) == roost.MaxKey {
+	if len(p.value) == core.MaxKey {
 		p.end()
 	}
 }

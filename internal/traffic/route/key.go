@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -39,9 +39,9 @@ func isSource(name string) bool {
 
 // Scope holds the context that a key's text may refer to, apart from the request itself.
 type Scope struct {
-	Captures []string       // capture names of the route's path pattern, by slot
-	Token    *roost.KeyOp   // location of the JWT, from ParseToken; nil for the Authorization field
-	Verify   roost.Verifier // verifies the JWT; if nil, it is used unverified
+	Captures []string      // capture names of the route's path pattern, by slot
+	Token    *core.KeyOp   // location of the JWT, from ParseToken; nil for the Authorization field
+	Verify   core.Verifier // verifies the JWT; if nil, it is used unverified
 }
 
 // ParseKey compiles the text of a key. Text without braces names a single source:
@@ -74,19 +74,19 @@ type Scope struct {
 //
 // The program refers to header fields by name until Bind assigns them slots. Errors are of type
 // *SyntaxError.
-func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
-	p := roost.KeyProgram{Text: text}
+func ParseKey(text string, sc Scope) (core.KeyProgram, error) {
+	p := core.KeyProgram{Text: text}
 	if len(text) > MaxText {
 		return p, errorAt(MaxText, "a key expression can have at most %d bytes", MaxText)
 	}
 	if !strings.ContainsAny(text, "{}") {
 		op, err := sc.source(text, 0, false)
-		p.Ops = []roost.KeyOp{op}
+		p.Ops = []core.KeyOp{op}
 		return p, err
 	}
 	var err error
-	p.Ops, err = parseBraces(text, 0, "key", func(name string, off int) (roost.KeyOp, error) { return sc.source(name, off, true) })
-	if err == nil && !slices.ContainsFunc(p.Ops, func(op roost.KeyOp) bool { return op.From != roost.FromLiteral }) {
+	p.Ops, err = parseBraces(text, 0, "key", func(name string, off int) (core.KeyOp, error) { return sc.source(name, off, true) })
+	if err == nil && !slices.ContainsFunc(p.Ops, func(op core.KeyOp) bool { return op.From != core.FromLiteral }) {
 		err = errorAt(0, "the key uses no part of the request, so every request would have the same key")
 	}
 	return p, err
@@ -94,11 +94,11 @@ func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 
 // parseBraces compiles a text with placeholders in braces. The text starts at offset off, and what
 // names it in errors. source compiles one placeholder.
-func parseBraces(text string, off int, what string, source func(name string, off int) (roost.KeyOp, error)) (ops []roost.KeyOp, _ error) {
+func parseBraces(text string, off int, what string, source func(name string, off int) (core.KeyOp, error)) (ops []core.KeyOp, _ error) {
 	var literal strings.Builder
 	flush := func() {
 		if literal.Len() > 0 {
-			ops = append(ops, roost.KeyOp{From: roost.FromLiteral, Name: literal.String()})
+			ops = append(ops, core.KeyOp{From: core.FromLiteral, Name: literal.String()})
 			literal.Reset()
 		}
 	}
@@ -137,12 +137,12 @@ func parseBraces(text string, off int, what string, source func(name string, off
 }
 
 // source compiles one source, which starts at offset off in the key's text.
-func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
+func (sc Scope) source(text string, off int, braces bool) (core.KeyOp, error) {
 	if i := slices.Index(sc.Captures, text); i >= 0 {
 		if !braces {
-			return roost.KeyOp{}, errorAt(off, `%s is a capture; write "{%[1]s}"`, text)
+			return core.KeyOp{}, errorAt(off, `%s is a capture; write "{%[1]s}"`, text)
 		}
-		return roost.KeyOp{From: roost.FromCapture, Index: i, Name: text}, nil
+		return core.KeyOp{From: core.FromCapture, Index: i, Name: text}, nil
 	}
 	switch head, _, _ := strings.Cut(text, "["); {
 	case len(head) == len(text): // no bracket
@@ -156,39 +156,39 @@ func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
 	if word == "header" || word == "cookie" {
 		arg = strings.TrimLeft(arg, " ") // these names cannot contain spaces
 	}
-	op, argOff := roost.KeyOp{Name: arg}, off+len(text)-len(arg)
+	op, argOff := core.KeyOp{Name: arg}, off+len(text)-len(arg)
 	switch word {
 	case "path":
-		op.From = roost.FromPath
+		op.From = core.FromPath
 	case "host":
-		op.From = roost.FromHost
+		op.From = core.FromHost
 	case "method":
-		op.From = roost.FromMethod
+		op.From = core.FromMethod
 	case "client_ip":
-		op.From = roost.FromClientIP
+		op.From = core.FromClientIP
 	case "sni":
-		op.From = roost.FromSNI
+		op.From = core.FromSNI
 	case "conversation":
-		op.From = roost.FromConversation
+		op.From = core.FromConversation
 	case "header":
 		name, err := parseField(arg, argOff)
-		op.From, op.Field = roost.FromField, name
+		op.From, op.Field = core.FromField, name
 		return op, err
 	case "query":
-		op.From = roost.FromQuery
+		op.From = core.FromQuery
 		return op, checkName(word, arg, argOff)
 	case "cookie":
-		op.From, op.Field = roost.FromCookie, "cookie"
+		op.From, op.Field = core.FromCookie, "cookie"
 		return op, checkToken(word, arg, argOff)
 	case "jwt":
-		op.From, op.Verify = roost.FromJWT, sc.Verify
-		op.Field, op.Token.From = "authorization", roost.FromField
+		op.From, op.Verify = core.FromJWT, sc.Verify
+		op.Field, op.Token.From = "authorization", core.FromField
 		if sc.Token != nil {
-			op.Field, op.Token = sc.Token.Field, roost.Token{From: sc.Token.From, Name: sc.Token.Name}
+			op.Field, op.Token = sc.Token.Field, core.Token{From: sc.Token.From, Name: sc.Token.Name}
 		}
 		return op, checkName(word, arg, argOff)
 	case "cert":
-		op.From = roost.FromCert
+		op.From = core.FromCert
 		return op, checkCertName(arg, argOff)
 	case "bytes_until":
 		return parseDelimiter(arg, argOff)
@@ -224,19 +224,19 @@ func (sc Scope) unknownSource(text string, off int, braces bool) error {
 }
 
 // parseIndex parses path[N].
-func parseIndex(text string, off int) (roost.KeyOp, error) {
+func parseIndex(text string, off int) (core.KeyOp, error) {
 	const open = len("path[")
 	digits, tail, ok := strings.Cut(text[open:], "]")
 	n, err := strconv.Atoi(digits)
 	switch {
 	case !ok:
-		return roost.KeyOp{}, errorAt(off+open-1, "this bracket is never closed")
+		return core.KeyOp{}, errorAt(off+open-1, "this bracket is never closed")
 	case tail != "":
-		return roost.KeyOp{}, errorAt(off+open+len(digits)+1, "unexpected text after path[...]")
+		return core.KeyOp{}, errorAt(off+open+len(digits)+1, "unexpected text after path[...]")
 	case err != nil || n < -maxSegment || n > maxSegment:
-		return roost.KeyOp{}, errorAt(off+open, "%q is not a segment index; path[0] is the first, path[-1] the last, and the limit is %d", digits, maxSegment)
+		return core.KeyOp{}, errorAt(off+open, "%q is not a segment index; path[0] is the first, path[-1] the last, and the limit is %d", digits, maxSegment)
 	}
-	return roost.KeyOp{From: roost.FromSegment, Index: n}, nil
+	return core.KeyOp{From: core.FromSegment, Index: n}, nil
 }
 
 // checkCertName checks the argument of cert:NAME.
@@ -283,22 +283,22 @@ func parseField(name string, off int) (string, error) {
 
 // ParseToken compiles the location of a JWT in requests: header:NAME, cookie:NAME or query:NAME. In
 // a header field, the token may have the prefix "Bearer ".
-func ParseToken(text string) (*roost.KeyOp, error) {
+func ParseToken(text string) (*core.KeyOp, error) {
 	op, err := Scope{}.source(text, 0, false)
 	if err != nil {
 		return nil, err
 	}
-	if op.From != roost.FromField && op.From != roost.FromCookie && op.From != roost.FromQuery {
+	if op.From != core.FromField && op.From != core.FromCookie && op.From != core.FromQuery {
 		return nil, errorAt(0, "a token must come from header:NAME, cookie:NAME or query:NAME")
 	}
-	if op.From == roost.FromField {
+	if op.From == core.FromField {
 		op.Name = "" // the field's whole value is the token
 	}
 	return &op, nil
 }
 
 // ParseRegexp compiles a regular expression (RE2 syntax) for KeyProgram.Regexp.
-func ParseRegexp(text string) (roost.Matcher, error) {
+func ParseRegexp(text string) (core.Matcher, error) {
 	if len(text) > MaxText {
 		return nil, errorAt(MaxText, "a regular expression has at most %d bytes", MaxText)
 	}

@@ -3,20 +3,20 @@ package route
 import (
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Match returns the first of the listener's routes that matches r, or nil. It sets r.Path and
 // r.Query from r.Target, and sets r.Captures and r.Pattern for the returned route.
 //
 // A route that refuses the client also matches other spellings of its paths; see resembles.
-func Match(lv *roost.ListenerView, r *roost.Request) *roost.Route {
+func Match(lv *core.ListenerView, r *core.Request) *core.Route {
 	return (&matcher{}).run(lv, r)
 }
 
 // MatchBeforeRedirect is like Match, for a request that the listener would redirect to HTTPS. It
 // returns only a route that names the listener, and only if no earlier route refuses the client.
-func MatchBeforeRedirect(lv *roost.ListenerView, r *roost.Request) *roost.Route {
+func MatchBeforeRedirect(lv *core.ListenerView, r *core.Request) *core.Route {
 	if rt := (&matcher{beforeRedirect: true}).run(lv, r); rt != nil && rt.NamesListener {
 		return rt
 	}
@@ -29,7 +29,7 @@ type matcher struct {
 	dotted         bool // the path has a dot segment, which no pattern matches
 }
 
-func (s *matcher) run(lv *roost.ListenerView, r *roost.Request) (rt *roost.Route) {
+func (s *matcher) run(lv *core.ListenerView, r *core.Request) (rt *core.Route) {
 	r.Path, r.Query, _ = strings.Cut(r.Target, "?")
 	r.Path = normalize(r.Path)
 	host := Hostname(r.Host)
@@ -47,7 +47,7 @@ func (s *matcher) run(lv *roost.ListenerView, r *roost.Request) (rt *roost.Route
 	return rt
 }
 
-func (s *matcher) linear(lv *roost.ListenerView, r *roost.Request, host string) *roost.Route {
+func (s *matcher) linear(lv *core.ListenerView, r *core.Request, host string) *core.Route {
 	for _, rt := range lv.Routes {
 		m := &rt.Match
 		if (matchesHost(m.Host, host) || m.Hosts != nil && matchesAny(m.Hosts, host)) && s.matchesRest(rt, r) {
@@ -58,7 +58,7 @@ func (s *matcher) linear(lv *roost.ListenerView, r *roost.Request, host string) 
 }
 
 // indexed uses the host index to find the same route that a linear search would.
-func (s *matcher) indexed(lv *roost.ListenerView, r *roost.Request, host string) *roost.Route {
+func (s *matcher) indexed(lv *core.ListenerView, r *core.Request, host string) *core.Route {
 	var c candidates
 	c.find(lv.ByHost, host)
 	for {
@@ -77,7 +77,7 @@ func (s *matcher) indexed(lv *roost.ListenerView, r *roost.Request, host string)
 }
 
 // matchesRest matches everything except the host. On success it sets r.Captures.
-func (s *matcher) matchesRest(rt *roost.Route, r *roost.Request) bool {
+func (s *matcher) matchesRest(rt *core.Route, r *core.Request) bool {
 	m := &rt.Match
 	if s.beforeRedirect && !rt.NamesListener && !refuses(rt, r.Client) ||
 		!matchesMethod(m.Methods, r.Method) || !matchesFields(m.Fields, r) || m.Query != nil && !matchesQuery(m.Query, r.Query) {
@@ -101,7 +101,7 @@ func (s *matcher) matchesRest(rt *roost.Route, r *roost.Request) bool {
 
 // matchesPaths matches r.Path against each pattern of m. On success it sets r.Captures and
 // r.Pattern.
-func matchesPaths(m *roost.Match, r *roost.Request) bool {
+func matchesPaths(m *core.Match, r *core.Request) bool {
 	if n, ok := matchesPath(m.Path, r.Path, &r.Captures); ok {
 		clear(r.Captures[n:])
 		r.Pattern = 0
@@ -165,7 +165,7 @@ func matchesMethod(methods []string, method string) bool {
 	return len(methods) == 0
 }
 
-func matchesFields(fields []roost.FieldMatch, r *roost.Request) bool {
+func matchesFields(fields []core.FieldMatch, r *core.Request) bool {
 	for i := range fields {
 		f := &fields[i]
 		if has := r.Has&(1<<f.Want) != 0; has == f.Absent || f.Exact != "" && r.Want[f.Want] != f.Exact {
@@ -175,7 +175,7 @@ func matchesFields(fields []roost.FieldMatch, r *roost.Request) bool {
 	return true
 }
 
-func matchesQuery(params []roost.FieldMatch, raw string) bool {
+func matchesQuery(params []core.FieldMatch, raw string) bool {
 	for i := range params {
 		p := &params[i]
 		if value, has := findParam(raw, p.Name); has == p.Absent || p.Exact != "" && !decodesTo(value, p.Exact) {
@@ -188,7 +188,7 @@ func matchesQuery(params []roost.FieldMatch, raw string) bool {
 // matchesPath matches path against pattern and fills captures in order. n is the number of
 // captures, and is valid only if ok is true. A single-segment capture is never empty, but {name...}
 // may be. A trailing star also matches the path before its slash.
-func matchesPath(pattern []roost.Segment, path string, captures *[roost.MaxCaptures]string) (n int, ok bool) {
+func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCaptures]string) (n int, ok bool) {
 	rest, more := strings.CutPrefix(path, "/")
 	for i := range pattern {
 		seg := &pattern[i]

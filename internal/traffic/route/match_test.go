@@ -10,13 +10,13 @@ import (
 
 	"pgregory.net/rapid"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // compile makes a route of texts, as package config does, for a listener that wants nothing else.
-func compile(t testing.TB, m roost.Match, keys ...string) (*roost.Route, []string) {
+func compile(t testing.TB, m core.Match, keys ...string) (*core.Route, []string) {
 	t.Helper()
-	rt := &roost.Route{Name: "test", Match: m}
+	rt := &core.Route{Name: "test", Match: m}
 	var err error
 	if m.Text != "" {
 		rt.Match.Path, err = ParsePattern(m.Text)
@@ -39,8 +39,8 @@ func compile(t testing.TB, m roost.Match, keys ...string) (*roost.Route, []strin
 }
 
 // request fills the wanted fields as an engine does: of several fields of one name the first counts.
-func request(method, host, target string, want []string, fields ...string) *roost.Request {
-	r := &roost.Request{Method: method, Host: host, Target: target, Client: netip.MustParseAddr("192.0.2.7")}
+func request(method, host, target string, want []string, fields ...string) *core.Request {
+	r := &core.Request{Method: method, Host: host, Target: target, Client: netip.MustParseAddr("192.0.2.7")}
 	for _, f := range fields {
 		name, value, _ := strings.Cut(f, ": ")
 		for i, w := range want {
@@ -172,11 +172,11 @@ func TestPatternsMatchWholeSegments(t *testing.T) {
 		{"", "*", ""},
 		{"", "/a/../b", ""},
 	} {
-		rt, want := compile(t, roost.Match{Text: c.pattern})
+		rt, want := compile(t, core.Match{Text: c.pattern})
 		r := request("GET", "", c.path, want)
 		r.Captures[3] = "left over"
 		got := "no"
-		if Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r) != nil {
+		if Match(&core.ListenerView{Routes: []*core.Route{rt}}, r) != nil {
 			got = strings.Join(r.Captures[:len(Captures(rt.Match.Path))], "|")
 			if r.Captures[3] != "" {
 				t.Errorf("%q on %q left %q in a capture that the route does not have", c.pattern, c.path, r.Captures[3])
@@ -193,9 +193,9 @@ func TestEveryPartOfAMatchMustHold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rt, want := compile(t, roost.Match{Host: host, Text: "/x", Methods: []string{"GET", "POST"},
-		Fields: []roost.FieldMatch{{Name: "x-a"}, {Name: "x-b", Exact: "1"}}})
-	lv := &roost.ListenerView{Routes: []*roost.Route{rt}, Want: want}
+	rt, want := compile(t, core.Match{Host: host, Text: "/x", Methods: []string{"GET", "POST"},
+		Fields: []core.FieldMatch{{Name: "x-a"}, {Name: "x-b", Exact: "1"}}})
+	lv := &core.ListenerView{Routes: []*core.Route{rt}, Want: want}
 	for _, c := range []struct {
 		method, host, target, fields string
 		want                         bool
@@ -219,11 +219,11 @@ func TestEveryPartOfAMatchMustHold(t *testing.T) {
 }
 
 func TestTheFirstRouteThatMatchesWins(t *testing.T) {
-	a, _ := compile(t, roost.Match{Text: "/{x}/{y}/a"})
-	b, _ := compile(t, roost.Match{Text: "/{only}/{rest...}"})
-	c, _ := compile(t, roost.Match{})
-	lv := &roost.ListenerView{Routes: []*roost.Route{a, b, c}}
-	for target, want := range map[string]*roost.Route{"/1/2/a": a, "/1/2/b": b, "/1": c, "*": c} {
+	a, _ := compile(t, core.Match{Text: "/{x}/{y}/a"})
+	b, _ := compile(t, core.Match{Text: "/{only}/{rest...}"})
+	c, _ := compile(t, core.Match{})
+	lv := &core.ListenerView{Routes: []*core.Route{a, b, c}}
+	for target, want := range map[string]*core.Route{"/1/2/a": a, "/1/2/b": b, "/1": c, "*": c} {
 		r := request("GET", "", target, nil)
 		if got := Match(lv, r); got != want {
 			t.Errorf("%s went to %q", target, got.Match.Text)
@@ -232,7 +232,7 @@ func TestTheFirstRouteThatMatchesWins(t *testing.T) {
 			t.Errorf("captures of %s: %q", target, r.Captures)
 		}
 	}
-	if got := Match(&roost.ListenerView{}, request("GET", "", "/", nil)); got != nil {
+	if got := Match(&core.ListenerView{}, request("GET", "", "/", nil)); got != nil {
 		t.Errorf("no routes, yet %v", got)
 	}
 }
@@ -309,9 +309,9 @@ func TestMatchAgreesWithAModelOfRegularExpressions(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
-		rt := &roost.Route{Match: roost.Match{Text: text, Path: segs, Host: hostPattern}}
-		r := &roost.Request{Target: target, Host: reqHost}
-		got := Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r) != nil
+		rt := &core.Route{Match: core.Match{Text: text, Path: segs, Host: hostPattern}}
+		r := &core.Request{Target: target, Host: reqHost}
+		got := Match(&core.ListenerView{Routes: []*core.Route{rt}}, r) != nil
 
 		tw := newModel(text, hostPattern)
 		if n := modelNormal(target); r.Path != n {
@@ -341,8 +341,8 @@ func TestMatchAgreesWithAModelOfRegularExpressions(t *testing.T) {
 }
 
 // takesAll reports whether b gets no request after a.
-func takesAll(a, b *roost.Route) bool {
-	o := NewOrder([]*roost.Route{a, b})
+func takesAll(a, b *core.Route) bool {
+	o := NewOrder([]*core.Route{a, b})
 	taken := func(host string) bool {
 		for range o.Before(1, host) {
 			return true
@@ -358,8 +358,8 @@ func takesAll(a, b *roost.Route) bool {
 
 func TestShadowedRouteIsNeverReached(t *testing.T) {
 	segment := rapid.SampledFrom([]string{"a", "b", "", "{c}"})
-	draw := func(t *rapid.T, name string) roost.Match {
-		var m roost.Match
+	draw := func(t *rapid.T, name string) core.Match {
+		var m core.Match
 		if rapid.Bool().Draw(t, name+" has path") {
 			parts := rapid.SliceOfN(segment, 1, 3).Draw(t, name)
 			for i := range parts {
@@ -378,18 +378,18 @@ func TestShadowedRouteIsNeverReached(t *testing.T) {
 			m.Host, m.Hosts = hosts.Draw(t, name+" host"), rapid.SliceOfN(hosts, 0, 2).Draw(t, name+" hosts")
 		}
 		m.Methods = rapid.SampledFrom([][]string{nil, nil, {"GET"}, {"HEAD"}, {"GET", "PUT"}}).Draw(t, name+" methods")
-		m.Fields = rapid.SampledFrom([][]roost.FieldMatch{nil, nil, {{Name: "f"}}, {{Name: "f", Exact: "1"}}}).Draw(t, name+" fields")
+		m.Fields = rapid.SampledFrom([][]core.FieldMatch{nil, nil, {{Name: "f"}}, {{Name: "f", Exact: "1"}}}).Draw(t, name+" fields")
 		return m
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		a, b := &roost.Route{Match: draw(t, "a")}, &roost.Route{Match: draw(t, "b")}
+		a, b := &core.Route{Match: draw(t, "a")}, &core.Route{Match: draw(t, "b")}
 		if !takesAll(a, a) {
 			t.Fatalf("%+v does not cover itself", a.Match)
 		}
 		if !takesAll(a, b) {
 			return
 		}
-		r := &roost.Request{
+		r := &core.Request{
 			Method: rapid.SampledFrom([]string{"GET", "HEAD", "PUT", "POST"}).Draw(t, "method"),
 			Host:   rapid.SampledFrom([]string{"h", "x.h", "y.x.h", "z"}).Draw(t, "host"),
 			Target: "/" + strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "z", ""}), 0, 4).Draw(t, "target"), "/"),
@@ -397,7 +397,7 @@ func TestShadowedRouteIsNeverReached(t *testing.T) {
 		if rapid.Bool().Draw(t, "field") {
 			r.Has, r.Want[0] = 1, rapid.SampledFrom([]string{"", "1"}).Draw(t, "value")
 		}
-		if Match(&roost.ListenerView{Routes: []*roost.Route{a, b}}, r) == b {
+		if Match(&core.ListenerView{Routes: []*core.Route{a, b}}, r) == b {
 			t.Fatalf("%+v covers %+v, yet %q reached it", a.Match, b.Match, r.Target)
 		}
 	})
@@ -413,8 +413,8 @@ func TestCoversDetectsShadowedPatterns(t *testing.T) {
 		{"/a/*", "/a", true}, {"/a/*", "/a/{r...}", true}, {"/a/{r...}", "/a/*", false}, {"/*", "/{r...}", true}, {"/{r...}", "/*", true},
 		{"/a/*", "/{x}", false}, {"/a", "/a/*", false},
 	} {
-		a, _ := compile(t, roost.Match{Text: c.a})
-		b, _ := compile(t, roost.Match{Text: c.b})
+		a, _ := compile(t, core.Match{Text: c.a})
+		b, _ := compile(t, core.Match{Text: c.b})
 		if got := takesAll(a, b); got != c.want {
 			t.Errorf("%q covers %q: %v", c.a, c.b, got)
 		}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/mqtt"
 )
 
@@ -18,10 +18,10 @@ const (
 )
 
 // parseMQTT parses the argument of mqtt:FIELD.
-func parseMQTT(arg string, off int) (roost.KeyOp, error) {
+func parseMQTT(arg string, off int) (core.KeyOp, error) {
 	fields := []string{mqttClientID: "client_id", mqttUsername: "username", mqttWillTopic: "will_topic", mqttUserProperty: "user_property"}
 	field, name, named := strings.Cut(arg, ":")
-	op := roost.KeyOp{From: roost.FromMQTT, Index: slices.Index(fields, strings.ReplaceAll(strings.ToLower(field), "-", "_")), Name: name}
+	op := core.KeyOp{From: core.FromMQTT, Index: slices.Index(fields, strings.ReplaceAll(strings.ToLower(field), "-", "_")), Name: name}
 	switch {
 	case op.Index < 0:
 		msg := fmt.Sprintf("%q is not a field of MQTT's CONNECT; use one of mqtt:%s:NAME", field, strings.Join(fields, ", mqtt:"))
@@ -34,17 +34,17 @@ func parseMQTT(arg string, off int) (roost.KeyOp, error) {
 	return op, nil
 }
 
-func parseJSON(arg string, off int) (roost.KeyOp, error) {
+func parseJSON(arg string, off int) (core.KeyOp, error) {
 	if strings.HasPrefix(arg, "$.") || strings.HasPrefix(arg, ".") {
-		return roost.KeyOp{}, errorAt(off, "a JSON path must begin with a member name; write for example json:params.org")
+		return core.KeyOp{}, errorAt(off, "a JSON path must begin with a member name; write for example json:params.org")
 	}
-	return roost.KeyOp{From: roost.FromJSON, Name: arg}, checkName("json", arg, off)
+	return core.KeyOp{From: core.FromJSON, Name: arg}, checkName("json", arg, off)
 }
 
-// firstMessage returns r.First, truncated to roost.MaxMessage.
-func firstMessage(r *roost.Request) string { return r.First[:min(len(r.First), roost.MaxMessage)] }
+// firstMessage returns r.First, truncated to core.MaxMessage.
+func firstMessage(r *core.Request) string { return r.First[:min(len(r.First), core.MaxMessage)] }
 
-func mqttField(message string, op *roost.KeyOp) string {
+func mqttField(message string, op *core.KeyOp) string {
 	c, _ := mqtt.ReadConnect(message)
 	switch op.Index {
 	case mqttClientID:

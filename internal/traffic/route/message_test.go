@@ -7,24 +7,24 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const connect5 = "\x10\x26\x00\x04MQTT\x05\x86\x00\x3c\x09\x26\x00\x03org\x00\x01o\x00\x02id\x00\x00\x01w\x00\x00\x00\x06Acme/7"
 
-func messageRoute(t testing.TB, key string) *roost.Route {
+func messageRoute(t testing.TB, key string) *core.Route {
 	p, err := ParseKey(key, Scope{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &roost.Route{Keys: []roost.KeyProgram{p}}
+	return &core.Route{Keys: []core.KeyProgram{p}}
 }
 
 // keyOfEverySplit fails if a part of the message is enough for another key.
-func keyOfEverySplit(t *testing.T, rt *roost.Route, message string) string {
-	want, _ := Extract(rt, &roost.Request{First: message}, nil, 0)
+func keyOfEverySplit(t *testing.T, rt *core.Route, message string) string {
+	want, _ := Extract(rt, &core.Request{First: message}, nil, 0)
 	for n := range min(len(message), 300) {
-		r := &roost.Request{First: message[:n]}
+		r := &core.Request{First: message[:n]}
 		if got, _ := Extract(rt, r, nil, 0); !NeedsMoreBytes(rt, r, nil, 0) && string(got) != string(want) {
 			t.Fatalf("%q has the key %q, and %q has %q", r.First, got, message, want)
 		}
@@ -44,9 +44,9 @@ func TestKeysInMessages(t *testing.T) {
 		{"json:a", `{"b":1}{"a":1}`, ""},
 		{"json:a", `{"b":1 "a":1}`, ""},
 		{"json:a", strings.Repeat("[", 100), ""},
-		{"json:a", strings.Repeat(" ", roost.MaxMessage) + `{"a":1}`, ""},
+		{"json:a", strings.Repeat(" ", core.MaxMessage) + `{"a":1}`, ""},
 	} {
-		rt, r, scratch := messageRoute(t, c[0]), &roost.Request{First: c[1]}, make([]byte, 0, roost.MaxKey)
+		rt, r, scratch := messageRoute(t, c[0]), &core.Request{First: c[1]}, make([]byte, 0, core.MaxKey)
 		if got := keyOfEverySplit(t, rt, c[1]); got != c[2] || NeedsMoreBytes(rt, r, nil, 0) {
 			t.Errorf("%s of %.60q: %q, or it waits", c[0], c[1], got)
 		}
@@ -63,9 +63,9 @@ func TestKeysInMessages(t *testing.T) {
 
 // groupOfConnect finds a key by a field, a regular expression and a file.
 func groupOfConnect(t testing.TB, groups map[string]string, want string) func() {
-	rt, r, scratch := messageRoute(t, "mqtt:username"), &roost.Request{First: connect5}, make([]byte, 0, roost.MaxKey)
+	rt, r, scratch := messageRoute(t, "mqtt:username"), &core.Request{First: connect5}, make([]byte, 0, core.MaxKey)
 	rt.Keys[0].Regexp, _ = ParseRegexp("^([^/]+)/")
-	rt.Keys[0].Lookup = &roost.Lookup{Groups: groups}
+	rt.Keys[0].Lookup = &core.Lookup{Groups: groups}
 	return func() {
 		if key, _ := Extract(rt, r, scratch, 0); string(key) != want {
 			t.Fatalf("%q, want %q", key, want)
@@ -82,9 +82,9 @@ func TestGroupFromMQTTConnectAllocatesNothing(t *testing.T) {
 }
 
 func TestLookUpTrimsOnlyText(t *testing.T) {
-	rt := &roost.Route{Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromBytes, End: 4}}, Lookup: &roost.Lookup{}}}}
+	rt := &core.Route{Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromBytes, End: 4}}, Lookup: &core.Lookup{}}}}
 	for first, want := range map[string]string{"ab \r": "ab", "\x00\x01\x02\x20": "\x00\x01\x02\x20", "\x20\xffa\t": "\x20\xffa\t"} {
-		if key, _ := Extract(rt, &roost.Request{First: first}, make([]byte, 0, roost.MaxKey), 0); string(key) != want {
+		if key, _ := Extract(rt, &core.Request{First: first}, make([]byte, 0, core.MaxKey), 0); string(key) != want {
 			t.Errorf("%q gives the key %q", first, key)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // SyntaxError describes an error in a pattern or key, and its position.
@@ -32,7 +32,7 @@ const MaxText = 1024
 // (a|b) or a capture {name}. The last segment may also be {name...}, which captures the rest of the path, or *, which
 // matches the preceding path and everything below it. Literals may be percent-encoded or not.
 // Errors are of type *SyntaxError.
-func ParsePattern(text string) ([]roost.Segment, error) {
+func ParsePattern(text string) ([]core.Segment, error) {
 	if !strings.HasPrefix(text, "/") {
 		return nil, missingSlash(text)
 	}
@@ -42,7 +42,7 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 	if len(text) > MaxText {
 		return nil, errorAt(MaxText, "a path pattern has at most %d bytes", MaxText)
 	}
-	var segs []roost.Segment
+	var segs []core.Segment
 	captures := 0
 	for off, more := 1, true; more; {
 		var part string
@@ -59,8 +59,8 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 		}
 		seg.Capture = -1
 		if seg.Name != "" {
-			if captures == roost.MaxCaptures {
-				return nil, errorAt(off, "a path pattern has at most %d captures", roost.MaxCaptures)
+			if captures == core.MaxCaptures {
+				return nil, errorAt(off, "a path pattern has at most %d captures", core.MaxCaptures)
 			}
 			seg.Capture = captures
 			captures++
@@ -92,10 +92,10 @@ func missingSlash(text string) error {
 // expression. It is read-only.
 var foreignSyntax = regexp.MustCompile(`^\[{1,2}(?:\.{3})?\w+\]{1,2}$|^:\w+[(?*+]|^<.*>$|\(\?|\[\^|\]\+|\.\+|\\[dws]|.\$$`)
 
-func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segment, err error) {
+func parseSegment(part string, off int, before []core.Segment) (seg core.Segment, err error) {
 	switch name := strings.Trim(part, ":<>"); {
 	case part == "*" || part == "**":
-		return roost.Segment{Rest: true}, nil
+		return core.Segment{Rest: true}, nil
 	case isName(name) && (part == ":"+name || part == "<"+name+">"): // syntax of Express, Rails and Flask
 		part = "{" + name + "}"
 	case strings.HasPrefix(part, "{"):
@@ -138,20 +138,20 @@ func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segme
 }
 
 // parseChoice parses the alternatives between the parentheses of a segment.
-func parseChoice(list string, off int) (roost.Segment, error) {
+func parseChoice(list string, off int) (core.Segment, error) {
 	choices := strings.Split(list, "|")
 	for i, text := range choices {
 		if text == "" {
-			return roost.Segment{}, errorAt(off, "an alternative cannot be empty; write a list of paths instead")
+			return core.Segment{}, errorAt(off, "an alternative cannot be empty; write a list of paths instead")
 		}
 		var err error
 		choices[i], err = parseLiteral(text, off)
 		if err != nil {
-			return roost.Segment{}, err
+			return core.Segment{}, err
 		}
 		off += len(text) + 1
 	}
-	return roost.Segment{Literal: strings.Join(choices, "|"), Choice: true}, nil
+	return core.Segment{Literal: strings.Join(choices, "|"), Choice: true}, nil
 }
 
 func parseLiteral(part string, off int) (string, error) {
@@ -186,9 +186,9 @@ func parseLiteral(part string, off int) (string, error) {
 }
 
 // Captures lists the capture names of a pattern and its alternatives, by slot.
-func Captures(pattern []roost.Segment, alternatives ...roost.Pattern) []string {
+func Captures(pattern []core.Segment, alternatives ...core.Pattern) []string {
 	var names []string
-	for _, p := range append([]roost.Pattern{{Path: pattern}}, alternatives...) {
+	for _, p := range append([]core.Pattern{{Path: pattern}}, alternatives...) {
 		for _, seg := range p.Path {
 			if seg.Capture >= len(names) {
 				names = append(names, seg.Name)
@@ -199,7 +199,7 @@ func Captures(pattern []roost.Segment, alternatives ...roost.Pattern) []string {
 }
 
 // AddPattern compiles a path pattern and adds it to those of m. Errors are of type *SyntaxError.
-func AddPattern(m *roost.Match, text string) error {
+func AddPattern(m *core.Match, text string) error {
 	segs, err := ParsePattern(text)
 	if err != nil {
 		return err
@@ -217,10 +217,10 @@ func AddPattern(m *roost.Match, text string) error {
 			seg.Capture = slices.Index(names, seg.Name)
 		}
 	}
-	if len(names) > roost.MaxCaptures {
-		return errorAt(0, "the paths of a route have at most %d different captures", roost.MaxCaptures)
+	if len(names) > core.MaxCaptures {
+		return errorAt(0, "the paths of a route have at most %d different captures", core.MaxCaptures)
 	}
-	m.Paths = append(m.Paths, roost.Pattern{Path: segs, Text: text})
+	m.Paths = append(m.Paths, core.Pattern{Path: segs, Text: text})
 	return nil
 }
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/mqtt"
 )
@@ -14,7 +14,7 @@ import (
 const maxDelimiter = 16
 
 // NeedsMoreBytes reports whether more of r.First could change the key that Extract finds.
-func NeedsMoreBytes(rt *roost.Route, r *roost.Request, scratch []byte, now int64) bool {
+func NeedsMoreBytes(rt *core.Route, r *core.Request, scratch []byte, now int64) bool {
 	for i := range rt.Keys {
 		p := &rt.Keys[i]
 		if needsMoreBytes(p, r.First, scratch) {
@@ -29,24 +29,24 @@ func NeedsMoreBytes(rt *roost.Route, r *roost.Request, scratch []byte, now int64
 	return false
 }
 
-func needsMoreBytes(p *roost.KeyProgram, first string, scratch []byte) bool {
-	if len(first) >= roost.MaxMessage {
+func needsMoreBytes(p *core.KeyProgram, first string, scratch []byte) bool {
+	if len(first) >= core.MaxMessage {
 		return false
 	}
 	for i := range p.Ops {
 		switch op := &p.Ops[i]; {
-		case op.From == roost.FromMQTT:
+		case op.From == core.FromMQTT:
 			if _, v := mqtt.ReadConnect(first); v == mqtt.More {
 				return true
 			}
-		case op.From == roost.FromJSON:
+		case op.From == core.FromJSON:
 			if _, _, more := appendJSON(scratch[:0], first, op.Name); more {
 				return true
 			}
-		case op.From != roost.FromBytes:
+		case op.From != core.FromBytes:
 		case op.End > 0 && len(first) < op.End:
 			return true
-		case op.End == 0 && len(first) < roost.MaxFirst && !strings.Contains(first, op.Name):
+		case op.End == 0 && len(first) < core.MaxFirst && !strings.Contains(first, op.Name):
 			return true
 		}
 	}
@@ -54,8 +54,8 @@ func needsMoreBytes(p *roost.KeyProgram, first string, scratch []byte) bool {
 }
 
 // appendFirstBytes appends a part of a raw connection's first bytes.
-func appendFirstBytes(dst []byte, first string, op *roost.KeyOp) ([]byte, bool) {
-	first = first[:min(len(first), roost.MaxFirst)]
+func appendFirstBytes(dst []byte, first string, op *core.KeyOp) ([]byte, bool) {
+	first = first[:min(len(first), core.MaxFirst)]
 	end := op.End
 	if end == 0 {
 		end = strings.Index(first, op.Name)
@@ -67,7 +67,7 @@ func appendFirstBytes(dst []byte, first string, op *roost.KeyOp) ([]byte, bool) 
 }
 
 // parseRange parses bytes[FROM:TO], which works like a slice expression.
-func parseRange(text string, off int) (roost.KeyOp, error) {
+func parseRange(text string, off int) (core.KeyOp, error) {
 	const open = len("bytes[")
 	inner, tail, closed := strings.Cut(text[open:], "]")
 	lo, hi, colon := strings.Cut(inner, ":")
@@ -75,19 +75,19 @@ func parseRange(text string, off int) (roost.KeyOp, error) {
 	to, err2 := strconv.ParseUint(hi, 10, 16)
 	switch {
 	case !closed:
-		return roost.KeyOp{}, errorAt(off+open-1, "this bracket is never closed")
+		return core.KeyOp{}, errorAt(off+open-1, "this bracket is never closed")
 	case tail != "":
-		return roost.KeyOp{}, errorAt(off+open+len(inner)+1, "unexpected text after bytes[...]")
+		return core.KeyOp{}, errorAt(off+open+len(inner)+1, "unexpected text after bytes[...]")
 	case !colon || err1 != nil || err2 != nil:
-		return roost.KeyOp{}, errorAt(off+open, "%q is not a range of bytes; bytes[0:8] are the first eight", inner)
-	case from >= to || to > roost.MaxFirst:
-		return roost.KeyOp{}, errorAt(off+open, "a byte range must end after its start, and at %d at most", roost.MaxFirst)
+		return core.KeyOp{}, errorAt(off+open, "%q is not a range of bytes; bytes[0:8] are the first eight", inner)
+	case from >= to || to > core.MaxFirst:
+		return core.KeyOp{}, errorAt(off+open, "a byte range must end after its start, and at %d at most", core.MaxFirst)
 	}
-	return roost.KeyOp{From: roost.FromBytes, Index: int(from), End: int(to)}, nil
+	return core.KeyOp{From: core.FromBytes, Index: int(from), End: int(to)}, nil
 }
 
 // parseDelimiter parses the delimiter of bytes_until.
-func parseDelimiter(arg string, off int) (roost.KeyOp, error) {
+func parseDelimiter(arg string, off int) (core.KeyOp, error) {
 	var b []byte
 	for i := 0; i < len(arg); i++ {
 		c := arg[i]
@@ -111,34 +111,34 @@ func parseDelimiter(arg string, off int) (roost.KeyOp, error) {
 			}
 		}
 		if !ok {
-			return roost.KeyOp{}, errorAt(off+i, `a backslash must begin \r, \n, \t, \0, \\ or \xHH`)
+			return core.KeyOp{}, errorAt(off+i, `a backslash must begin \r, \n, \t, \0, \\ or \xHH`)
 		}
 		b = append(b, c)
 		i += n
 	}
 	if len(b) == 0 || len(b) > maxDelimiter {
-		return roost.KeyOp{}, errorAt(off, `a delimiter has 1 to %d bytes; write for example bytes_until:\n`, maxDelimiter)
+		return core.KeyOp{}, errorAt(off, `a delimiter has 1 to %d bytes; write for example bytes_until:\n`, maxDelimiter)
 	}
-	return roost.KeyOp{From: roost.FromBytes, Name: string(b)}, nil
+	return core.KeyOp{From: core.FromBytes, Name: string(b)}, nil
 }
 
 // parseTLV parses the argument of proxy_tlv:TYPE.
-func parseTLV(arg string, off int) (roost.KeyOp, error) {
+func parseTLV(arg string, off int) (core.KeyOp, error) {
 	names := []string{"alpn", "authority", "unique_id", "ssl_cn", "aws"}
 	types := []int{proxyproto.TypeALPN, proxyproto.TypeAuthority, proxyproto.TypeUniqueID, proxyproto.SSLCommonName, proxyproto.AWSEndpoint}
 	for i, name := range names {
 		if name == arg {
-			return roost.KeyOp{From: roost.FromProxyTLV, Index: types[i]}, nil
+			return core.KeyOp{From: core.FromProxyTLV, Index: types[i]}, nil
 		}
 	}
 	n, err := strconv.ParseUint(arg, 0, 8)
 	if err != nil || n == 0 {
-		return roost.KeyOp{}, &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a TLV type; use one of %s, or a number from 1 to 0xFF", arg, strings.Join(names, ", ")), Got: arg, Known: names}
+		return core.KeyOp{}, &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a TLV type; use one of %s, or a number from 1 to 0xFF", arg, strings.Join(names, ", ")), Got: arg, Known: names}
 	}
-	return roost.KeyOp{From: roost.FromProxyTLV, Index: int(n)}, nil
+	return core.KeyOp{From: core.FromProxyTLV, Index: int(n)}, nil
 }
 
 // NeedsHello reports whether a route for raw connections uses the TLS server name.
-func NeedsHello(rt *roost.Route) bool {
-	return rt.Reads(roost.FromSNI) || rt.Match.Host != ""
+func NeedsHello(rt *core.Route) bool {
+	return rt.Reads(core.FromSNI) || rt.Match.Host != ""
 }

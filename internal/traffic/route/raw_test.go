@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // rawRoute is a route of raw connections by keys.
-func rawRoute(t testing.TB, keys ...string) *roost.Route {
+func rawRoute(t testing.TB, keys ...string) *core.Route {
 	t.Helper()
-	rt := &roost.Route{}
+	rt := &core.Route{}
 	for _, text := range keys {
 		k, err := ParseKey(text, Scope{})
 		if err != nil {
@@ -33,7 +33,7 @@ func TestKeysOfRawConnections(t *testing.T) {
 		{`bytes_until:\0\\`, "user\x00\\db", "user"},
 		{"bytes_until:ab", "ab", ""},
 		{"bytes_until: ", "one two", "one"},
-		{"bytes_until:;", strings.Repeat("x", roost.MaxFirst) + ";", ""},
+		{"bytes_until:;", strings.Repeat("x", core.MaxFirst) + ";", ""},
 		{"{bytes[0:1]}/{bytes_until:;}", "ab;", "a/ab"},
 		{"proxy_tlv:authority", "", "a"},
 		{"proxy_tlv:2", "", "a"},
@@ -42,7 +42,7 @@ func TestKeysOfRawConnections(t *testing.T) {
 		{"proxy_tlv:ssl_cn", "", "d7"},
 		{"proxy_tlv:alpn", "", ""},
 	} {
-		key, ok := Extract(rawRoute(t, c.key), &roost.Request{First: c.first, TLVs: tlvs}, nil, 0)
+		key, ok := Extract(rawRoute(t, c.key), &core.Request{First: c.first, TLVs: tlvs}, nil, 0)
 		if string(key) != c.want || ok != (c.want != "") {
 			t.Errorf("%s of %q: %q, %v", c.key, c.first, key, ok)
 		}
@@ -53,14 +53,14 @@ func TestKeysOfRawConnections(t *testing.T) {
 func FuzzShort(f *testing.F) {
 	f.Add("ab;cd", uint8(2), uint8(2), uint8(5))
 	f.Add("a\nb", uint8(1), uint8(0), uint8(1))
-	f.Add(strings.Repeat("x", roost.MaxFirst+2), uint8(200), uint8(1), uint8(1))
+	f.Add(strings.Repeat("x", core.MaxFirst+2), uint8(200), uint8(1), uint8(1))
 	f.Fuzz(func(t *testing.T, first string, cut, from, length uint8) {
 		rt := rawRoute(t, `bytes_until:\n`, "bytes_until:;;")
-		rt.Keys = append(rt.Keys, roost.KeyProgram{Ops: []roost.KeyOp{{From: roost.FromBytes, Index: int(from), End: int(from) + int(length) + 1}}})
-		all, okAll := Extract(rt, &roost.Request{First: first}, nil, 0)
-		part := &roost.Request{First: first[:min(int(cut), len(first))]}
+		rt.Keys = append(rt.Keys, core.KeyProgram{Ops: []core.KeyOp{{From: core.FromBytes, Index: int(from), End: int(from) + int(length) + 1}}})
+		all, okAll := Extract(rt, &core.Request{First: first}, nil, 0)
+		part := &core.Request{First: first[:min(int(cut), len(first))]}
 		if NeedsMoreBytes(rt, part, nil, 0) {
-			if len(part.First) >= roost.MaxFirst {
+			if len(part.First) >= core.MaxFirst {
 				t.Fatal("more than MaxFirst is asked for")
 			}
 			return

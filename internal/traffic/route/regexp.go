@@ -5,7 +5,7 @@ import (
 	"regexp/syntax"
 	"unicode/utf8"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // expression is a regular expression that can find its group in a short text without allocating,
@@ -20,7 +20,7 @@ type expression struct {
 // allows about 400 bytes for ^([^/]+)/. Larger searches use package regexp.
 const maxSteps = 4096
 
-func compileExpression(text string) (roost.Matcher, error) {
+func compileExpression(text string) (core.Matcher, error) {
 	re, err := regexp.Compile(text)
 	if err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func compileExpression(text string) (roost.Matcher, error) {
 
 // findGroup returns the first group of the first match, or all of the match if the expression has
 // no group.
-func findGroup(m roost.Matcher, text []byte) []byte {
+func findGroup(m core.Matcher, text []byte) []byte {
 	if e, ok := m.(*expression); ok && len(e.program.Inst)*(len(text)+1) <= maxSteps {
 		return e.findGroup(text)
 	}

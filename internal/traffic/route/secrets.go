@@ -4,18 +4,18 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ReadsSecrets reports whether a key of the route could be used to impersonate a client. That is
 // the case if the key comes from a cookie, a token, or a value whose name suggests a credential.
-func ReadsSecrets(r *roost.Route) bool {
+func ReadsSecrets(r *core.Route) bool {
 	for i := range r.Keys {
 		for j := range r.Keys[i].Ops {
 			switch op := &r.Keys[i].Ops[j]; op.From {
-			case roost.FromCookie, roost.FromJWT:
+			case core.FromCookie, core.FromJWT:
 				return true
-			case roost.FromField, roost.FromQuery, roost.FromJSON, roost.FromMQTT, roost.FromCapture:
+			case core.FromField, core.FromQuery, core.FromJSON, core.FromMQTT, core.FromCapture:
 				if namesSecret(op.Field) || namesSecret(op.Name) {
 					return true
 				}
@@ -27,7 +27,7 @@ func ReadsSecrets(r *roost.Route) bool {
 
 // IsSecretParam reports whether the query parameter with the given raw name may hold a credential:
 // its name suggests so, or the route reads a JWT from it. r may be nil.
-func IsSecretParam(r *roost.Route, raw string) bool {
+func IsSecretParam(r *core.Route, raw string) bool {
 	var buf [64]byte
 	name := buf[:0]
 	for rest := raw; rest != "" && len(name) < len(buf); {
@@ -40,7 +40,7 @@ func IsSecretParam(r *roost.Route, raw string) bool {
 	}
 	for i := 0; r != nil && i < len(r.Keys); i++ {
 		for j := range r.Keys[i].Ops {
-			if t := &r.Keys[i].Ops[j].Token; t.From == roost.FromQuery && decodesTo(raw, t.Name) {
+			if t := &r.Keys[i].Ops[j].Token; t.From == core.FromQuery && decodesTo(raw, t.Name) {
 				return true
 			}
 		}
@@ -57,9 +57,9 @@ func IsSecretField(name string) bool {
 }
 
 // HasSecretCapture reports whether IsSecretSegment is true for any segment.
-func HasSecretCapture(r *roost.Route) bool {
+func HasSecretCapture(r *core.Route) bool {
 	for n := 0; r != nil && n < r.Match.PathCount(); n++ {
-		if slices.ContainsFunc(r.Match.PathAt(n).Path, func(seg roost.Segment) bool { return namesSecret(seg.Name) }) {
+		if slices.ContainsFunc(r.Match.PathAt(n).Path, func(seg core.Segment) bool { return namesSecret(seg.Name) }) {
 			return true
 		}
 	}
@@ -68,7 +68,7 @@ func HasSecretCapture(r *roost.Route) bool {
 
 // IsSecretSegment reports whether a pattern of the route captures the i-th segment of a path under
 // a name that suggests a credential. r may be nil.
-func IsSecretSegment(r *roost.Route, i int) bool {
+func IsSecretSegment(r *core.Route, i int) bool {
 	for n := 0; r != nil && n < r.Match.PathCount(); n++ {
 		pattern := r.Match.PathAt(n).Path
 		if seg := &pattern[min(i, len(pattern)-1)]; (i < len(pattern) || seg.Rest) && namesSecret(seg.Name) {

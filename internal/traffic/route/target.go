@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // ParseRewrite compiles the new target for the requests that m matches: a path, which may be
 // followed by a query. In it, * and {CAPTURE} stand for what they matched. Errors are of type
 // *SyntaxError.
-func ParseRewrite(text string, m *roost.Match) (*roost.Template, error) {
+func ParseRewrite(text string, m *core.Match) (*core.Template, error) {
 	if !strings.HasPrefix(text, "/") {
 		return nil, errorAt(0, "a new path begins with a slash; /* removes the part that the route's path matched before its *")
 	}
@@ -24,7 +24,7 @@ func ParseRewrite(text string, m *roost.Match) (*roost.Template, error) {
 
 // ParseLocation is like ParseRewrite, for the destination of a redirect. That may also be a URL, in
 // which {scheme} and {host} are those of the request.
-func ParseLocation(text string, m *roost.Match) (*roost.Template, error) {
+func ParseLocation(text string, m *core.Match) (*core.Template, error) {
 	if strings.HasPrefix(text, "/") {
 		return parseTarget(text, 0, nil, m)
 	}
@@ -43,20 +43,20 @@ func ParseLocation(text string, m *roost.Match) (*roost.Template, error) {
 		}
 		return nil, errorAt(i, "this character is not allowed in a host")
 	}
-	origin, err := parseBraces(text[:end], 0, "URL", func(name string, off int) (roost.KeyOp, error) {
+	origin, err := parseBraces(text[:end], 0, "URL", func(name string, off int) (core.KeyOp, error) {
 		switch name {
 		case "scheme":
-			return roost.KeyOp{From: roost.FromScheme}, nil
+			return core.KeyOp{From: core.FromScheme}, nil
 		case "host":
-			return roost.KeyOp{From: roost.FromHost}, nil
+			return core.KeyOp{From: core.FromHost}, nil
 		}
-		return roost.KeyOp{}, errorAt(off, fixedSite)
+		return core.KeyOp{}, errorAt(off, fixedSite)
 	})
 	if err != nil {
 		return nil, err
 	}
 	if !strings.HasPrefix(text[end:], "/") {
-		origin = append(origin, roost.KeyOp{Name: "/"})
+		origin = append(origin, core.KeyOp{Name: "/"})
 	}
 	return parseTarget(text, end, origin, m)
 }
@@ -65,7 +65,7 @@ func ParseLocation(text string, m *roost.Match) (*roost.Template, error) {
 const inQuery = 1
 
 // parseTarget compiles text[off:], and appends the result to ops.
-func parseTarget(text string, off int, ops []roost.KeyOp, m *roost.Match) (*roost.Template, error) {
+func parseTarget(text string, off int, ops []core.KeyOp, m *core.Match) (*core.Template, error) {
 	if len(text) > MaxText {
 		return nil, errorAt(MaxText, "a target has at most %d bytes", MaxText)
 	}
@@ -76,7 +76,7 @@ func parseTarget(text string, off int, ops []roost.KeyOp, m *roost.Match) (*roos
 	for more, rest := true, target; more; {
 		var part string
 		part, rest, more = strings.Cut(rest, "*")
-		parsed, err := parseBraces(part, off, "target", func(name string, off int) (roost.KeyOp, error) { return targetCapture(name, off, m) })
+		parsed, err := parseBraces(part, off, "target", func(name string, off int) (core.KeyOp, error) { return targetCapture(name, off, m) })
 		if err != nil {
 			return nil, err
 		}
@@ -84,28 +84,28 @@ func parseTarget(text string, off int, ops []roost.KeyOp, m *roost.Match) (*roos
 		if !more {
 			break
 		}
-		if lacking := patternWithout(m, func(seg roost.Segment) bool { return seg.Rest }); lacking != "" {
+		if lacking := patternWithout(m, func(seg core.Segment) bool { return seg.Rest }); lacking != "" {
 			return nil, errorAt(off-1, "* stands for the rest of the path, but the pattern %s does not end in *", lacking)
 		}
-		if slices.Contains(ops, roost.KeyOp{From: roost.FromRest}) {
+		if slices.Contains(ops, core.KeyOp{From: core.FromRest}) {
 			return nil, errorAt(off-1, "* may appear only once")
 		}
-		ops = append(ops, roost.KeyOp{From: roost.FromRest})
+		ops = append(ops, core.KeyOp{From: core.FromRest})
 	}
 	separator := "?"
 	if strings.Contains(target, "?") {
 		separator = "&"
 	}
-	ops = append(ops, roost.KeyOp{From: roost.FromRawQuery, Name: separator})
+	ops = append(ops, core.KeyOp{From: core.FromRawQuery, Name: separator})
 	if hasFragment {
 		if i := strings.IndexAny(fragment, "{}*"); i >= 0 {
 			return nil, errorAt(len(text)-len(fragment)+i, "a fragment cannot have placeholders")
 		}
-		ops = append(ops, roost.KeyOp{Name: "#" + fragment})
+		ops = append(ops, core.KeyOp{Name: "#" + fragment})
 	}
 	literals := ""
 	for i := range ops {
-		if op := &ops[i]; op.From == roost.FromLiteral {
+		if op := &ops[i]; op.From == core.FromLiteral {
 			op.Name = escapeNonASCII(op.Name)
 			literals += op.Name
 		} else if strings.Contains(literals, "?") {
@@ -115,7 +115,7 @@ func parseTarget(text string, off int, ops []roost.KeyOp, m *roost.Match) (*roos
 	if path, _, _ := strings.Cut(literals, "?"); strings.HasPrefix(text, "/") && (hasDots(path) || strings.HasPrefix(path, "///")) {
 		return nil, errorAt(0, `with empty placeholders, the target would have a "." or ".." segment, or begin with two slashes`)
 	}
-	return &roost.Template{Text: text, Ops: ops}, nil
+	return &core.Template{Text: text, Ops: ops}, nil
 }
 
 // checkTargetText checks the literal text of a target, which starts at offset off.
@@ -154,21 +154,21 @@ func escapeNonASCII(s string) string {
 
 func appendEscape(dst []byte, c byte) []byte { return append(dst, '%', upperHex[c>>4], upperHex[c&15]) }
 
-func targetCapture(name string, off int, m *roost.Match) (roost.KeyOp, error) {
+func targetCapture(name string, off int, m *core.Match) (core.KeyOp, error) {
 	names := Captures(m.Path, m.Paths...)
 	name = strings.TrimSuffix(name, "...")
 	slot := slices.Index(names, name)
 	if slot < 0 {
-		return roost.KeyOp{}, &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a capture of the route's path", name), Got: name, Known: names}
+		return core.KeyOp{}, &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a capture of the route's path", name), Got: name, Known: names}
 	}
-	if lacking := patternWithout(m, func(seg roost.Segment) bool { return seg.Capture == slot }); lacking != "" {
-		return roost.KeyOp{}, errorAt(off, "the pattern %s has no capture {%s}", lacking, name)
+	if lacking := patternWithout(m, func(seg core.Segment) bool { return seg.Capture == slot }); lacking != "" {
+		return core.KeyOp{}, errorAt(off, "the pattern %s has no capture {%s}", lacking, name)
 	}
-	return roost.KeyOp{From: roost.FromCapture, Index: slot, Name: name}, nil
+	return core.KeyOp{From: core.FromCapture, Index: slot, Name: name}, nil
 }
 
 // patternWithout returns the text of a pattern of m in which no segment satisfies f, or "".
-func patternWithout(m *roost.Match, f func(roost.Segment) bool) string {
+func patternWithout(m *core.Match, f func(core.Segment) bool) string {
 	for i := range m.PathCount() {
 		if p := m.PathAt(i); !slices.ContainsFunc(p.Path, f) {
 			return p.Text
@@ -182,14 +182,14 @@ func patternWithout(m *roost.Match, f func(roost.Segment) bool) string {
 //
 // ok is false if the result would be unsafe: a dot segment could leave the new prefix, and a client
 // would take two leading slashes for the start of a host.
-func AppendTarget(dst []byte, t *roost.Template, m *roost.Match, r *roost.Request, scheme string) (_ []byte, ok bool) {
+func AppendTarget(dst []byte, t *core.Template, m *core.Match, r *core.Request, scheme string) (_ []byte, ok bool) {
 	start := len(dst)
 	dst, at := AppendUnchecked(dst, t, m, r, scheme)
 	path := dst[at:]
 	if end := bytes.IndexAny(path, "?#"); end >= 0 {
 		path = path[:end]
 	}
-	lacksHost := r.Host == "" && slices.Contains(t.Ops, roost.KeyOp{From: roost.FromHost})
+	lacksHost := r.Host == "" && slices.Contains(t.Ops, core.KeyOp{From: core.FromHost})
 	if lacksHost || len(path) > 1 && (path[1] == '/' || path[1] == '\\') || hasDots(path) {
 		return dst[:start], false
 	}
@@ -198,7 +198,7 @@ func AppendTarget(dst []byte, t *roost.Template, m *roost.Match, r *roost.Reques
 
 // IsPlainPath reports whether every rewrite of a request's path is safe, so that AppendUnchecked
 // suffices. That holds for most paths.
-func IsPlainPath(r *roost.Request) bool {
+func IsPlainPath(r *core.Request) bool {
 	for i, c := range []byte(r.Target) {
 		switch {
 		case c > '\\': // most bytes are lower-case letters
@@ -217,30 +217,30 @@ func IsPlainPath(r *roost.Request) bool {
 
 // AppendUnchecked is like AppendTarget, for a request whose result is known to be safe. path is the
 // index in the result at which the path begins.
-func AppendUnchecked(dst []byte, t *roost.Template, m *roost.Match, r *roost.Request, scheme string) (_ []byte, path int) {
+func AppendUnchecked(dst []byte, t *core.Template, m *core.Match, r *core.Request, scheme string) (_ []byte, path int) {
 	raw := strings.TrimSuffix(r.Target[:len(r.Target)-len(r.Query)], "?")
 	pattern := m.PathAt(int(r.Pattern)).Path
 	start := len(dst)
 	for i := range t.Ops {
 		switch op := &t.Ops[i]; op.From {
-		case roost.FromLiteral:
+		case core.FromLiteral:
 			dst = append(dst, op.Name...)
-		case roost.FromScheme:
+		case core.FromScheme:
 			dst = append(dst, scheme...)
-		case roost.FromHost:
+		case core.FromHost:
 			dst = append(dst, WithoutPort(r.Host)...)
-		case roost.FromRawQuery:
+		case core.FromRawQuery:
 			if r.Query != "" {
 				dst = append(append(dst, op.Name[0]), r.Query...)
 			}
-		case roost.FromRest:
+		case core.FromRest:
 			rest, found := rawSegments(raw, max(len(pattern)-1, 0))
 			if !found && op.End != inQuery && len(dst) > start+1 { // /a/* has matched /a, so /b/* yields /b
 				dst = bytes.TrimSuffix(dst, []byte("/"))
 			}
 			dst = appendRaw(dst, rest, op.End == inQuery)
-		case roost.FromCapture:
-			at := slices.IndexFunc(pattern, func(seg roost.Segment) bool { return seg.Capture == op.Index })
+		case core.FromCapture:
+			at := slices.IndexFunc(pattern, func(seg core.Segment) bool { return seg.Capture == op.Index })
 			part, _ := rawSegments(raw, at)
 			if !pattern[at].Rest {
 				part, _, _ = strings.Cut(part, "/")

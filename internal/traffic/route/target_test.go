@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func TestTargetsKeepWhatTheyMatched(t *testing.T) {
@@ -68,7 +68,7 @@ func FuzzTarget(f *testing.F) {
 		f.Add("", "/new/*", target)
 	}
 	f.Fuzz(func(t *testing.T, pattern, text, target string) {
-		rt := &roost.Route{}
+		rt := &core.Route{}
 		invalid := func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' } // the HTTP parsers reject or escape these
 		if pattern != "" && AddPattern(&rt.Match, pattern) != nil || !strings.HasPrefix(target, "/") || strings.ContainsFunc(target, invalid) {
 			return

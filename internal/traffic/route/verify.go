@@ -11,7 +11,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -31,7 +31,7 @@ type VerifyKey struct {
 	Material any
 }
 
-// Keys verifies JWTs. It implements roost.Verifier.
+// Keys verifies JWTs. It implements core.Verifier.
 //
 // A verification takes about 0.1 ms (ES256, BenchmarkVerifyES256). Every request of the route
 // incurs that cost, including those with forged tokens.
@@ -75,7 +75,7 @@ func NewKeys(keys []VerifyKey) (*Keys, error) {
 
 // Fingerprint identifies the keys without revealing any secret.
 func (ks *Keys) Fingerprint() string {
-	var all roost.Secret
+	var all core.Secret
 	for _, k := range ks.keys {
 		material, secret := k.Material.([]byte)
 		if !secret {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const now = 1_800_000_000
@@ -210,7 +210,7 @@ func TestForgedTokenYieldsNoKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rt, want, err := Bind(&roost.Route{Keys: []roost.KeyProgram{p}}, nil)
+	rt, want, err := Bind(&core.Route{Keys: []core.KeyProgram{p}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/queue"
 )
 
@@ -34,7 +34,7 @@ const (
 
 // Options configures an Exporter. All fields are required.
 type Options struct {
-	Settings func() roost.Tracing // called for each batch
+	Settings func() core.Tracing // called for each batch
 	Version  string
 	Instance string // identifies this balancer
 	Log      *slog.Logger
@@ -71,7 +71,7 @@ func New(o Options) *Exporter {
 }
 
 // Add queues a finished exchange. It is called on the request path, and retains neither r nor t.
-func (e *Exporter) Add(r *roost.Record, t *roost.Trace, listener string) {
+func (e *Exporter) Add(r *core.Record, t *core.Trace, listener string) {
 	c := e.queue.Claim()
 	if c == nil {
 		e.queueFull.Add(1 + uint64(r.Tries))

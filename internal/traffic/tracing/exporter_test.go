@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 )
 
@@ -34,8 +34,8 @@ func every(ctx context.Context, interval time.Duration, f func()) {
 }
 
 func exporter(c collector, log io.Writer) *Exporter {
-	e := New(Options{Every: every, Log: slog.New(slog.NewTextHandler(log, nil)), Settings: func() roost.Tracing {
-		return roost.Tracing{Endpoint: "http://collector.test/v1/traces?key=secret", ServiceName: "roost"}
+	e := New(Options{Every: every, Log: slog.New(slog.NewTextHandler(log, nil)), Settings: func() core.Tracing {
+		return core.Tracing{Endpoint: "http://collector.test/v1/traces?key=secret", ServiceName: "roost"}
 	}})
 	e.client.Transport = c
 	return e
@@ -44,7 +44,7 @@ func exporter(c collector, log io.Writer) *Exporter {
 // add queues n exchanges of two spans each.
 func add(e *Exporter, n int) {
 	for range n {
-		e.Add(&roost.Record{TraceID: roost.TraceID{1}, Method: "GET", Tries: 1, Status: 200}, &roost.Trace{}, "web")
+		e.Add(&core.Record{TraceID: core.TraceID{1}, Method: "GET", Tries: 1, Status: 200}, &core.Trace{}, "web")
 	}
 }
 

@@ -1,10 +1,10 @@
 package tracing
 
-import "roost"
+import "roost/internal/core"
 
 // grpc adds the attributes of a gRPC call, and returns the name of its status. It does nothing and
 // returns "" if there is no status.
-func (a *attributes) grpc(status roost.GRPCStatus) string {
+func (a *attributes) grpc(status core.GRPCStatus) string {
 	if status == 0 {
 		return ""
 	}

@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -44,7 +44,7 @@ func (e *statusError) retryable() bool {
 
 // send posts a batch, retrying errors that may be temporary. It returns the number of spans that
 // the collector rejected.
-func (e *Exporter) send(ctx context.Context, to *roost.Tracing, body []byte) (rejected uint64, err error) {
+func (e *Exporter) send(ctx context.Context, to *core.Tracing, body []byte) (rejected uint64, err error) {
 	for try, pause := 1, firstPause; ; try, pause = try+1, 2*pause {
 		if rejected, err = e.post(ctx, to, body); err == nil || try == maxPosts {
 			return rejected, err
@@ -64,7 +64,7 @@ func (e *Exporter) send(ctx context.Context, to *roost.Tracing, body []byte) (re
 	}
 }
 
-func (e *Exporter) post(ctx context.Context, to *roost.Tracing, body []byte) (rejected uint64, err error) {
+func (e *Exporter) post(ctx context.Context, to *core.Tracing, body []byte) (rejected uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.Endpoint, bytes.NewReader(body))

@@ -14,14 +14,14 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // exchange is an entry of the queue. Its strings are constants or belong to a configuration or a
 // table, so they are safe to retain.
 type exchange struct {
-	roost.Trace
-	id                    roost.TraceID
+	core.Trace
+	id                    core.TraceID
 	start, end, queued    int64
 	listener, route, pool string
 	method, proto, reason string
@@ -30,7 +30,7 @@ type exchange struct {
 	aborted               bool
 }
 
-func (x *exchange) fill(r *roost.Record, t *roost.Trace, listener string) {
+func (x *exchange) fill(r *core.Record, t *core.Trace, listener string) {
 	*x = exchange{Trace: *t, id: r.TraceID, start: r.Start, end: r.Start + r.Nanos, queued: r.Queued, listener: listener, pool: string(r.Pool),
 		method: knownMethod(r.Method), proto: r.Proto, reason: r.Reason, status: r.Status, tries: r.Tries, aborted: r.Aborted}
 	if r.Route != nil {
@@ -81,7 +81,7 @@ func (x *exchange) serverSpan() *tracepb.Span {
 	call := a.grpc(grpc)
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_SERVER,
 		Name: strings.TrimSpace(cmp.Or(x.method, "HTTP") + " " + x.route), StartTimeUnixNano: uint64(x.start), EndTimeUnixNano: uint64(x.end), Attributes: a}
-	if x.Parent != (roost.SpanID{}) {
+	if x.Parent != (core.SpanID{}) {
 		span.ParentSpanId = x.Parent[:]
 	}
 	switch {
@@ -114,7 +114,7 @@ func (x *exchange) clientSpan(try int) *tracepb.Span {
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: at.Span[:], ParentSpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_CLIENT,
 		Name: cmp.Or(x.method, "HTTP"), StartTimeUnixNano: uint64(at.Start), EndTimeUnixNano: uint64(cmp.Or(at.End, x.end)), Attributes: a}
 	switch {
-	case at.Fault != roost.NoFault:
+	case at.Fault != core.NoFault:
 		setError(span, at.Fault.String())
 	case at.Status >= 400:
 		setError(span, strconv.Itoa(int(at.Status)))
@@ -131,7 +131,7 @@ func setError(span *tracepb.Span, kind string) {
 
 // encode returns the request body. TracesData has the same encoding as the collector's
 // ExportTraceServiceRequest.
-func (b *batch) encode(settings *roost.Tracing, version, instance string) ([]byte, error) {
+func (b *batch) encode(settings *core.Tracing, version, instance string) ([]byte, error) {
 	resource := map[string]string{"service.version": version, "service.instance.id": instance}
 	maps.Copy(resource, settings.Resource)
 	resource["service.name"] = settings.ServiceName

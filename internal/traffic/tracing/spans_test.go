@@ -7,7 +7,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
-	"roost"
+	"roost/internal/core"
 )
 
 func attribute(all []*commonpb.KeyValue, key string) string {
@@ -21,7 +21,7 @@ func attribute(all []*commonpb.KeyValue, key string) string {
 
 func TestGRPCStatusSetsSpanStatus(t *testing.T) {
 	for _, c := range []struct {
-		own, node                        roost.GRPCStatus
+		own, node                        core.GRPCStatus
 		status, serverError, clientError string
 	}{
 		{0, 0, "", "", ""},
@@ -31,7 +31,7 @@ func TestGRPCStatusSetsSpanStatus(t *testing.T) {
 		{14 + 1, 0, "UNAVAILABLE", "UNAVAILABLE", ""},
 	} {
 		x := exchange{status: 200, tries: 1}
-		x.GRPC, x.Attempts[0] = c.own, roost.AttemptSpan{Status: 200, GRPC: c.node}
+		x.GRPC, x.Attempts[0] = c.own, core.AttemptSpan{Status: 200, GRPC: c.node}
 		server, client := x.serverSpan().Attributes, x.clientSpan(0).Attributes
 		if attribute(server, "rpc.response.status_code") != c.status || attribute(server, "error.type") != c.serverError || attribute(client, "error.type") != c.clientError {
 			t.Errorf("%+v: server %v, client %v", c, server, client)
@@ -40,7 +40,7 @@ func TestGRPCStatusSetsSpanStatus(t *testing.T) {
 }
 
 func TestResourceAttributesAreExported(t *testing.T) {
-	body, err := new(batch).encode(&roost.Tracing{ServiceName: "edge", Resource: map[string]string{"team": "a", "service.instance.id": "pod-1"}}, "v1", "lb1")
+	body, err := new(batch).encode(&core.Tracing{ServiceName: "edge", Resource: map[string]string{"team": "a", "service.instance.id": "pod-1"}}, "v1", "lb1")
 	var sent tracepb.TracesData
 	if err != nil || proto.Unmarshal(body, &sent) != nil {
 		t.Fatal(err)

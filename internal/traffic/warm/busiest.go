@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
@@ -25,12 +25,12 @@ const (
 // Counts decay over time, and the smallest are dropped every second, as in lossy counting (Manku
 // and Motwani, 2002).
 type busiest struct {
-	keys    map[roost.KeyHash]*busyKey
+	keys    map[core.KeyHash]*busyKey
 	all     load
 	fresh   float64 // requests since the last call of age
 	seconds float64 // time covered by the earlier counts, decayed like them
 
-	route  *roost.Route // the last route seen; secret caches ReadsSecrets for it
+	route  *core.Route // the last route seen; secret caches ReadsSecrets for it
 	secret bool
 }
 
@@ -46,7 +46,7 @@ func (l *load) sampled() bool { return l.requests > l.timings*1.01 }
 
 type busyKey struct {
 	load
-	hash        roost.KeyHash
+	hash        core.KeyHash
 	name        string
 	cut, secret bool
 }
@@ -89,7 +89,7 @@ func (b *busiest) age(seconds float64, keep int) {
 		keys = keys[:keep]
 	}
 	b.all.fade(by)
-	b.keys = make(map[roost.KeyHash]*busyKey, len(keys))
+	b.keys = make(map[core.KeyHash]*busyKey, len(keys))
 	for _, k := range keys {
 		if k.fade(by); k.timings > 0.1 { // a single request is kept for 11 s
 			b.keys[k.hash] = k.busyKey
@@ -101,7 +101,7 @@ func (b *busiest) age(seconds float64, keep int) {
 }
 
 // frequent returns the keys that are busy enough to be tracked regardless of the key sample.
-func (b *busiest) frequent() (keys []roost.KeyHash) {
+func (b *busiest) frequent() (keys []core.KeyHash) {
 	for _, k := range b.keys {
 		if k.timings >= minTimings {
 			keys = append(keys, k.hash)

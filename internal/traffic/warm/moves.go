@@ -4,15 +4,15 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // keyMove records that one key moved to a new home.
 type keyMove struct {
-	key      roost.KeyHash
+	key      core.KeyHash
 	cause    Cause
-	node     roost.NodeRef // node that caused the move, or NoNode
-	from, to roost.NodeRef
+	node     core.NodeRef // node that caused the move, or NoNode
+	from, to core.NodeRef
 	seen     second // when the key was last seen at its old home
 }
 
@@ -20,13 +20,13 @@ type keyMove struct {
 type move struct {
 	pool        *pool
 	cause       Cause
-	node        roost.NodeRef
+	node        core.NodeRef
 	first, last int64
 	from, to    []tally // sorted by node
 }
 
 type tally struct {
-	node roost.NodeRef
+	node core.NodeRef
 	keys float32
 }
 
@@ -37,15 +37,15 @@ func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
 	switch ex := p.view.Table.Exception(v.key); {
 	case m.cause != "":
 		set(&p.returns, h.home, 0)
-	case ex != nil && ex.Cause == roost.Pin && !(wasOut && h.moved != 0 && h.from == v.node):
-		m.cause, m.node = Pinned, roost.NoNode
+	case ex != nil && ex.Cause == core.Pin && !(wasOut && h.moved != 0 && h.from == v.node):
+		m.cause, m.node = Pinned, core.NoNode
 	case wasOut && (back == 0 || h.seenHome <= back || h.moved != 0 && h.moved <= back && h.from == v.node):
 		m.cause, m.node = Returned, v.node
 		if back == 0 {
 			p.returns[v.node] = now
 		}
 	default:
-		m.cause, m.node = Placed, roost.NoNode
+		m.cause, m.node = Placed, core.NoNode
 	}
 	if m.cause == Returned || h.moved.within(time.Hour, now) && h.from == v.node && m.cause == Placed {
 		h.moved = 0 // the key is back at its previous home
@@ -78,7 +78,7 @@ func (t *Tracker) moveOf(p *pool, k keyMove, now int64) *move {
 		if m.cause == k.cause && (now-m.last < int64(time.Minute) || k.seen <= secondOf(m.first)) {
 			return m
 		}
-		if k.node != roost.NoNode {
+		if k.node != core.NoNode {
 			break // a later move has a different cause for this node
 		}
 	}
@@ -89,8 +89,8 @@ func (t *Tracker) dropMoves(p *pool) {
 	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return m.pool == p })
 }
 
-func addKeys(to []tally, node roost.NodeRef, keys float32) []tally {
-	i, found := slices.BinarySearchFunc(to, node, func(t tally, node roost.NodeRef) int { return int(t.node) - int(node) })
+func addKeys(to []tally, node core.NodeRef, keys float32) []tally {
+	i, found := slices.BinarySearchFunc(to, node, func(t tally, node core.NodeRef) int { return int(t.node) - int(node) })
 	if !found {
 		to = slices.Insert(to, i, tally{node: node})
 	}

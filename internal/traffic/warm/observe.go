@@ -1,26 +1,26 @@
 package warm
 
-import "roost"
+import "roost/internal/core"
 
 // visit records that a node served a key.
 type visit struct {
-	pool *roost.PoolLive
-	key  roost.KeyHash
-	node roost.NodeRef
-	why  roost.Why // WhyNone for a connection that is still open, rather than a request
+	pool *core.PoolLive
+	key  core.KeyHash
+	node core.NodeRef
+	why  core.Why // WhyNone for a connection that is still open, rather than a request
 }
 
 // byMemory reports whether the pool's memory chose the node, and not its table.
-func (v *visit) byMemory() bool { return v.why == roost.WhyRemembered || v.why == roost.WhyLeastBusy }
+func (v *visit) byMemory() bool { return v.why == core.WhyRemembered || v.why == core.WhyLeastBusy }
 
 // maxName is the number of bytes kept of a busy key. It is more than fits on a line of output.
 const maxName = 128
 
 // timing is a sampled request, used to find the busiest keys.
 type timing struct {
-	pool   *roost.PoolLive
-	route  *roost.Route
-	key    roost.KeyHash
+	pool   *core.PoolLive
+	route  *core.Route
+	key    core.KeyHash
 	nanos  int64
 	oneIn  uint32
 	length int32 // length of the untruncated key
@@ -29,7 +29,7 @@ type timing struct {
 
 // Observe counts a finished exchange or a new long connection, given its last attempt. It does
 // nothing if t is nil.
-func (t *Tracker) Observe(a *roost.Attempt, r *roost.Record, rnd uint64, now int64) {
+func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now int64) {
 	if t == nil || a.Key == 0 || r.Moved {
 		return
 	}
@@ -49,19 +49,19 @@ func (t *Tracker) Observe(a *roost.Attempt, r *roost.Record, rnd uint64, now int
 	}
 	if at, word := t.recent.find(r.Route.Pool, a.Key, a.Node, now); at == nil && p != t.unknown {
 		p.cameHome.Add(weight)
-	} else if t.queueVisit(visit{a.Pool, a.Key, a.Node, max(a.Why, roost.WhyHome)}) && at != nil {
+	} else if t.queueVisit(visit{a.Pool, a.Key, a.Node, max(a.Why, core.WhyHome)}) && at != nil {
 		at.Store(word)
 	}
 }
 
 // Keep records that a connection for the key is still open at the node. It returns false if the
 // queue is full, in which case the caller must try again later.
-func (t *Tracker) Keep(pool roost.PoolRef, live *roost.PoolLive, key roost.KeyHash, node roost.NodeRef, now int64) bool {
+func (t *Tracker) Keep(pool core.PoolRef, live *core.PoolLive, key core.KeyHash, node core.NodeRef, now int64) bool {
 	if t.find(pool, live).sample.Load().weightOf(key) == 0 {
 		return true
 	}
 	if at, word := t.recent.find(pool, key, node, now); at != nil {
-		if !t.queueVisit(visit{live, key, node, roost.WhyNone}) {
+		if !t.queueVisit(visit{live, key, node, core.WhyNone}) {
 			return false
 		}
 		at.Store(word)
@@ -69,7 +69,7 @@ func (t *Tracker) Keep(pool roost.PoolRef, live *roost.PoolLive, key roost.KeyHa
 	return true
 }
 
-func (t *Tracker) find(ref roost.PoolRef, live *roost.PoolLive) *pool {
+func (t *Tracker) find(ref core.PoolRef, live *core.PoolLive) *pool {
 	if pools := *t.byRef.Load(); int(ref) < len(pools) && pools[ref] != nil && pools[ref].live == live {
 		return pools[ref]
 	}

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // second is a Unix time in seconds, plus one. Zero means never.
@@ -17,19 +17,19 @@ func (s second) within(d time.Duration, now second) bool {
 	return s != 0 && time.Duration(int32(now-s))*time.Second <= d
 }
 
-func (s second) warm(now second) bool { return s.within(roost.WarmFor, now) }
+func (s second) warm(now second) bool { return s.within(core.WarmFor, now) }
 
 // pool holds the tracking state for one pool's keys.
 type pool struct {
 	// Read by the request path.
-	live      *roost.PoolLive
+	live      *core.PoolLive
 	sample    atomic.Pointer[sample]
 	timeOneIn atomic.Uint32
 
-	view      *roost.PoolView
-	keys      map[roost.KeyHash]history
+	view      *core.PoolView
+	keys      map[core.KeyHash]history
 	others    map[pair]stay
-	returns   map[roost.NodeRef]second // nodes that keys had to leave, and when the first key returned
+	returns   map[core.NodeRef]second // nodes that keys had to leave, and when the first key returned
 	counts    Counts
 	busiest   busiest
 	widenedAt second
@@ -43,12 +43,12 @@ type pool struct {
 type history struct {
 	seen, seenHome second
 	moved          second
-	home, from     roost.NodeRef
+	home, from     core.NodeRef
 }
 
 type pair struct {
-	key  roost.KeyHash
-	node roost.NodeRef
+	key  core.KeyHash
+	node core.NodeRef
 }
 
 // stay records a key's presence on a node other than its home.
@@ -57,7 +57,7 @@ type stay struct {
 	left bool // the node is a former home, and has had no request since the key moved
 }
 
-func newPool(view *roost.PoolView) *pool {
+func newPool(view *core.PoolView) *pool {
 	p := &pool{live: view.Live, view: view}
 	p.timeOneIn.Store(1)
 	p.setLimit(everything)
@@ -78,7 +78,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	h, here := p.keys[v.key], pair{v.key, v.node}
 	known := h.seen.warm(now)
 	if !known {
-		if h = (history{home: v.node}); v.why != roost.WhyHome && !v.byMemory() {
+		if h = (history{home: v.node}); v.why != core.WhyHome && !v.byMemory() {
 			h.home = p.preferredNode(v, since)
 		}
 	}
@@ -87,12 +87,12 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 		last, moved = p.others[here].seen, p.isNewHome(v, h.home, since)
 	}
 	switch {
-	case v.why == roost.WhyNone:
+	case v.why == core.WhyNone:
 	case !known:
 		p.counts.First += weight
-	case last.warm(now), v.why == roost.WhyHot:
+	case last.warm(now), v.why == core.WhyHot:
 		p.counts.Home += weight
-	case v.why == roost.WhyRetry || p.unavailableCause(h.home, since) != "":
+	case v.why == core.WhyRetry || p.unavailableCause(h.home, since) != "":
 		p.counts.Gone += weight
 	case moved:
 		p.counts.Moved += weight
@@ -116,7 +116,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 }
 
 // isNewHome reports whether the visited node has replaced home as the key's home.
-func (p *pool) isNewHome(v *visit, home roost.NodeRef, since int64) bool {
+func (p *pool) isNewHome(v *visit, home core.NodeRef, since int64) bool {
 	if p.view.Settings.Remember > 0 && p.view.Table.Exception(v.key) == nil {
 		return v.byMemory() || p.unavailableCause(home, since) != ""
 	}
@@ -124,15 +124,15 @@ func (p *pool) isNewHome(v *visit, home roost.NodeRef, since int64) bool {
 }
 
 // preferredNode returns the node that the visit's key goes to when no node is busy.
-func (p *pool) preferredNode(v *visit, since int64) roost.NodeRef {
+func (p *pool) preferredNode(v *visit, since int64) core.NodeRef {
 	for w := p.view.Table.Walk(v.key); ; {
 		switch ref, _ := w.Next(); {
-		case ref == roost.NoNode:
+		case ref == core.NoNode:
 			return v.node
 		case p.unavailableCause(ref, since) == "":
 			return ref
-		case p.view.Table.Policy.Owner != roost.Shared: // an owner keeps its keys until the table changes
-			if owner := p.view.Table.Owner(p.view.Liveness, v.key); owner != roost.NoNode {
+		case p.view.Table.Policy.Owner != core.Shared: // an owner keeps its keys until the table changes
+			if owner := p.view.Table.Owner(p.view.Liveness, v.key); owner != core.NoNode {
 				return owner
 			}
 			return v.node
@@ -141,12 +141,12 @@ func (p *pool) preferredNode(v *visit, since int64) roost.NodeRef {
 }
 
 // unavailableCause returns the reason why a node takes no requests, or "" if it does take them.
-func (p *pool) unavailableCause(ref roost.NodeRef, since int64) Cause {
+func (p *pool) unavailableCause(ref core.NodeRef, since int64) Cause {
 	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
 	switch {
 	case listed.Share == 0:
 		return Removed
-	case listed.Closed || n.Duty >= roost.DutyDraining:
+	case listed.Closed || n.Duty >= core.DutyDraining:
 		return Drained
 	case n.Weight == 0 || p.view.Liveness.IsDead(ref) || n.Via == nil && n.Live.HoldUntil.Load() > since:
 		return Failed
@@ -157,7 +157,7 @@ func (p *pool) unavailableCause(ref roost.NodeRef, since int64) Cause {
 // expire drops entries that are cold or no longer in the sample.
 func (p *pool) expire(now second) {
 	s := p.sample.Load()
-	drop(&p.keys, func(key roost.KeyHash, h history) bool { return !h.seen.warm(now) || s.weightOf(key) == 0 })
+	drop(&p.keys, func(key core.KeyHash, h history) bool { return !h.seen.warm(now) || s.weightOf(key) == 0 })
 	drop(&p.others, func(at pair, st stay) bool { return !st.seen.warm(now) || s.weightOf(at.key) == 0 })
 }
 

@@ -4,15 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"roost"
-	"roost/internal/format/choices"
+	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/traffic/warm"
 )
 
 func TestRememberedKeysComeHomeToTheirOwnNode(t *testing.T) {
 	const keys = 100
 	w := newWorld(t, 4, keys)
-	w.change(func(p *roost.PoolView) {
+	w.change(func(p *core.PoolView) {
 		p.Settings.Remember = time.Hour
 		choices.Configure(p.Live, time.Hour, false)
 	})

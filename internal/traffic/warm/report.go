@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Counts holds cumulative counts of a pool's requests that have a key, by whether the key was warm.
 // Long connections are counted when they begin.
 type Counts struct {
 	Home  float64 // the node had recently served the key
-	Busy  float64 // Busy, Gone and Moved count cold requests by cause; see [roost.CameHome]
+	Busy  float64 // Busy, Gone and Moved count cold requests by cause; see [core.CameHome]
 	Gone  float64
 	Moved float64
 	First float64 // no node had recently served the key
@@ -38,7 +38,7 @@ type NodeKeys struct {
 
 // BusyKey is one of the busiest keys of about the last ten seconds.
 type BusyKey struct {
-	Hash    roost.KeyHash
+	Hash    core.KeyHash
 	Name    string // may contain arbitrary bytes
 	Cut     bool   // Name is truncated
 	Secret  bool   // the key comes from a cookie or from credentials
@@ -64,19 +64,19 @@ const (
 type Move struct {
 	First, Last int64 // Unix nanoseconds
 	Cause       Cause
-	Node        roost.NodeID // the node that failed, was drained or removed, or returned
+	Node        core.NodeID // the node that failed, was drained or removed, or returned
 	Keys        float64
 	From, To    []Share // largest first
 }
 
 // Share is a node's part of a Move.
 type Share struct {
-	Node roost.NodeID
+	Node core.NodeID
 	Keys float64
 }
 
 // Counts returns a pool's counts. They are zero if the pool has not seen a key yet.
-func (t *Tracker) Counts(id roost.PoolID) Counts {
+func (t *Tracker) Counts(id core.PoolID) Counts {
 	p := t.byID[id]
 	if p == nil {
 		return Counts{}
@@ -87,8 +87,8 @@ func (t *Tracker) Counts(id roost.PoolID) Counts {
 }
 
 // Keys yields the tracked keys of a pool, each with the number of keys that it represents.
-func (t *Tracker) Keys(id roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
-	return func(yield func(roost.KeyHash, float64) bool) {
+func (t *Tracker) Keys(id core.PoolID) iter.Seq2[core.KeyHash, float64] {
+	return func(yield func(core.KeyHash, float64) bool) {
 		p := cmp.Or(t.byID[id], t.unknown)
 		for key := range p.keys {
 			if weight := p.sample.Load().keysRepresented(key); weight > 0 && !yield(key, weight) {
@@ -99,14 +99,14 @@ func (t *Tracker) Keys(id roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
 }
 
 // Report builds a pool's report by scanning all of its tracked keys.
-func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
+func (t *Tracker) Report(view *core.PoolView, now int64) Report {
 	r, p := Report{Nodes: make([]NodeKeys, len(view.Nodes))}, t.byID[view.ID]
 	if p == nil || !continues(p.view.Table, view.Table) {
 		return r
 	}
 	s, at := p.sample.Load(), secondOf(now)
-	unhealthy := func(ref roost.NodeRef) bool {
-		return view.Nodes[ref].Verdict == roost.Dead || view.Liveness.IsDead(ref)
+	unhealthy := func(ref core.NodeRef) bool {
+		return view.Nodes[ref].Verdict == core.Dead || view.Liveness.IsDead(ref)
 	}
 	for key, h := range p.keys {
 		weight, home, moved := s.keysRepresented(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)
@@ -139,9 +139,9 @@ func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
 	return r
 }
 
-func (m *move) report(roster []roost.RosterNode) Move {
+func (m *move) report(roster []core.RosterNode) Move {
 	r := Move{First: m.first, Last: m.last, Cause: m.cause, From: shares(m.from, roster), To: shares(m.to, roster)}
-	if m.node != roost.NoNode {
+	if m.node != core.NoNode {
 		r.Node = roster[m.node].ID
 	}
 	for _, to := range r.To {
@@ -150,7 +150,7 @@ func (m *move) report(roster []roost.RosterNode) Move {
 	return r
 }
 
-func shares(tallies []tally, roster []roost.RosterNode) []Share {
+func shares(tallies []tally, roster []core.RosterNode) []Share {
 	all := make([]Share, len(tallies))
 	for i, t := range tallies {
 		all[i] = Share{roster[t.node].ID, float64(t.keys)}

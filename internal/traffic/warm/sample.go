@@ -3,7 +3,7 @@ package warm
 import (
 	"math/bits"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const (
@@ -16,16 +16,16 @@ type sample struct {
 	// A key is in the sample if the lower half of its hash is below limit. The upper half is not
 	// used, because it selects the key's home.
 	limit   uint64
-	weight  uint64          // number of keys that each sampled key represents, scaled by weightOne
-	busiest []roost.KeyHash // sparse hash table of keys that are always tracked and represent only themselves
+	weight  uint64         // number of keys that each sampled key represents, scaled by weightOne
+	busiest []core.KeyHash // sparse hash table of keys that are always tracked and represent only themselves
 }
 
-func newSample(limit uint64, busiest []roost.KeyHash) *sample {
+func newSample(limit uint64, busiest []core.KeyHash) *sample {
 	s := &sample{limit: limit, weight: everything * weightOne / limit}
 	if limit == everything || len(busiest) == 0 {
 		return s
 	}
-	s.busiest = make([]roost.KeyHash, 4<<bits.Len(uint(len(busiest))))
+	s.busiest = make([]core.KeyHash, 4<<bits.Len(uint(len(busiest))))
 	for _, key := range busiest {
 		*s.find(key) = key
 	}
@@ -34,7 +34,7 @@ func newSample(limit uint64, busiest []roost.KeyHash) *sample {
 
 // weightOf returns the number of keys that key represents, scaled by weightOne, or 0 if the key is
 // not tracked.
-func (s *sample) weightOf(key roost.KeyHash) uint64 {
+func (s *sample) weightOf(key core.KeyHash) uint64 {
 	switch {
 	case s.busiest != nil && *s.find(key) != 0:
 		return weightOne
@@ -44,12 +44,12 @@ func (s *sample) weightOf(key roost.KeyHash) uint64 {
 	return 0
 }
 
-func (s *sample) keysRepresented(key roost.KeyHash) float64 {
+func (s *sample) keysRepresented(key core.KeyHash) float64 {
 	return float64(s.weightOf(key)) / weightOne
 }
 
 // find returns the key's slot in s.busiest, which is empty if the key is absent.
-func (s *sample) find(key roost.KeyHash) *roost.KeyHash {
+func (s *sample) find(key core.KeyHash) *core.KeyHash {
 	for i := uint(key >> 32); ; i++ {
 		if at := &s.busiest[i&uint(len(s.busiest)-1)]; *at == 0 || *at == key {
 			return at

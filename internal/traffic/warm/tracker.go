@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/traffic/queue"
 )
 
@@ -32,9 +32,9 @@ type Tracker struct {
 	visits  queue.Queue[visit]
 	timings queue.Queue[timing]
 
-	snapshot     *roost.Snapshot
-	byID         map[roost.PoolID]*pool
-	byLive       map[*roost.PoolLive]*pool
+	snapshot     *core.Snapshot
+	byID         map[core.PoolID]*pool
+	byLive       map[*core.PoolLive]*pool
 	keys, others int     // totals over all pools
 	moves        []*move // oldest first
 	collectedAt  int64
@@ -44,7 +44,7 @@ type Tracker struct {
 
 // New returns an empty Tracker.
 func New() *Tracker {
-	t := &Tracker{unknown: newPool(&roost.PoolView{}), recent: new(recent), byID: map[roost.PoolID]*pool{}, byLive: map[*roost.PoolLive]*pool{}}
+	t := &Tracker{unknown: newPool(&core.PoolView{}), recent: new(recent), byID: map[core.PoolID]*pool{}, byLive: map[*core.PoolLive]*pool{}}
 	t.visits.Init(8 << 10)
 	t.timings.Init(1 << 10)
 	t.byRef.Store(new([]*pool))
@@ -53,7 +53,7 @@ func New() *Tracker {
 
 // Collect processes the items that the request path has queued, and returns how long to wait before
 // calling it again. now is in Unix nanoseconds.
-func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
+func (t *Tracker) Collect(s *core.Snapshot, now int64) (wait time.Duration) {
 	if s == nil {
 		return CollectEvery
 	}
@@ -91,7 +91,7 @@ func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 }
 
 // follow points each pool at its view in a new snapshot, and drops pools that no longer exist.
-func (t *Tracker) follow(s *roost.Snapshot) {
+func (t *Tracker) follow(s *core.Snapshot) {
 	byRef := make([]*pool, len(s.Pools))
 	clear(t.byID)
 	t.snapshot, t.keys, t.others = s, 0, 0
@@ -117,14 +117,14 @@ func (t *Tracker) follow(s *roost.Snapshot) {
 
 // continues reports whether key hashes and NodeRefs have the same meaning in both tables. They do
 // not after this balancer joins another cluster and adopts its table.
-func continues(was, is *roost.Table) bool {
+func continues(was, is *core.Table) bool {
 	return was == is || was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
-		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b roost.RosterNode) bool { return a.ID == b.ID })
+		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID })
 }
 
 // poolOf returns the state for a pool, creating it if needed. It returns nil if the pool is not in
 // the snapshot.
-func (t *Tracker) poolOf(live *roost.PoolLive) *pool {
+func (t *Tracker) poolOf(live *core.PoolLive) *pool {
 	if p := t.byLive[live]; p != nil {
 		return p
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
@@ -61,7 +61,7 @@ func TestAKeyIsWarmForTenMinutes(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	w.round(50)
 	w.wantCounts(warm.Counts{First: 50})
-	w.pass(roost.WarmFor - 10*time.Second)
+	w.pass(core.WarmFor - 10*time.Second)
 	w.round(20)
 	w.wantCounts(warm.Counts{Home: 20})
 	w.pass(30 * time.Second)
@@ -90,8 +90,8 @@ func TestOverflowingKeyIsWarmOnBothNodes(t *testing.T) {
 func TestRequestsToTheHomesOfAHotKeyComeHome(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	first := w.request(1)
-	for range roost.DefaultWalkFloor {
-		pick.Begin(w.pool(), &roost.Key{Hash: w.input.Hash.Sum([]byte("1"))}, new(roost.Tried), 0, w.now)
+	for range core.DefaultWalkFloor {
+		pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum([]byte("1"))}, new(core.Tried), 0, w.now)
 	}
 	if w.request(1) == first {
 		t.Fatal("the key is not hot")
@@ -104,29 +104,29 @@ func TestUnservedRequestsAreNotCounted(t *testing.T) {
 	a, r := w.attempt(1)
 	r.Reason = "node_unreachable"
 	w.tracker.Observe(&a, &r, 0, w.now)
-	w.tracker.Observe(&roost.Attempt{}, &roost.Record{}, 0, w.now)
+	w.tracker.Observe(&core.Attempt{}, &core.Record{}, 0, w.now)
 	w.wantCounts(warm.Counts{})
 }
 
 func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 	const keys = 400
 	for cause, c := range map[warm.Cause]struct {
-		node roost.NodeID
+		node core.NodeID
 		do   func(*world)
 	}{
 		warm.Failed:  {"n003", func(w *world) { w.kill(3) }},
-		warm.Drained: {"n003", func(w *world) { w.input.Nodes[3].Holds = []roost.Hold{{Kind: roost.Draining}}; w.build() }},
+		warm.Drained: {"n003", func(w *world) { w.input.Nodes[3].Holds = []core.Hold{{Kind: core.Draining}}; w.build() }},
 		warm.Removed: {"n003", func(w *world) { w.input.Nodes = w.input.Nodes[:3]; w.build() }},
 		warm.Placed:  {"", func(w *world) { w.listNode(); w.build() }},
 		warm.Pinned: {"", func(w *world) {
 			a, _ := w.attempt(7)
-			w.input.Pins = []roost.PinIntent{{Key: "7", Nodes: []roost.NodeID{w.input.Nodes[(a.Node+1)%4].ID}}}
+			w.input.Pins = []core.PinIntent{{Key: "7", Nodes: []core.NodeID{w.input.Nodes[(a.Node+1)%4].ID}}}
 			w.build()
 		}},
 	} {
 		t.Run(string(cause), func(t *testing.T) {
 			w := newWorld(t, 4, 0)
-			var was [keys]roost.NodeRef
+			var was [keys]core.NodeRef
 			for key := range was {
 				was[key] = w.request(key)
 			}
@@ -204,7 +204,7 @@ func TestSamplingAppliesOnlyWhilePoolHasManyKeys(t *testing.T) {
 	if w.round(60_000); !w.counts().Sampled || w.tracker.Counts("pool-0") != (warm.Counts{First: 100}) {
 		t.Error("the large pool is not sampled, or the small one is")
 	}
-	w.pass(roost.WarmFor + time.Minute)
+	w.pass(core.WarmFor + time.Minute)
 	w.round(100)
 	w.wantCounts(warm.Counts{First: 100})
 }
@@ -215,13 +215,13 @@ func TestTableOfAnotherClusterResetsTracking(t *testing.T) {
 	w.kill(4)
 	w.round(100)
 	other := newWorld(t, 2, 0).pool()
-	w.change(func(p *roost.PoolView) { p.Table, p.Nodes = other.Table, other.Nodes })
+	w.change(func(p *core.PoolView) { p.Table, p.Nodes = other.Table, other.Nodes })
 	w.input.Hash = place.HashFor("other")
 	w.round(30)
 	if r := w.report(); r.Keys != 30 || len(r.Moves) > 0 {
 		t.Errorf("%v keys, moves %+v", r.Keys, r.Moves)
 	}
-	w.snapshot = &roost.Snapshot{}
+	w.snapshot = &core.Snapshot{}
 	if w.collect(); w.tracker.Counts("web") != (warm.Counts{}) {
 		t.Error("a pool that is gone is kept")
 	}
@@ -247,17 +247,17 @@ func TestBusiestKeysAreRankedByTime(t *testing.T) {
 }
 
 func TestKeysThatMayBeSecretsAreMarked(t *testing.T) {
-	for op, secret := range map[roost.KeyOp]bool{
-		{From: roost.FromPath}:                          false,
-		{From: roost.FromField, Field: "x-org"}:         false,
-		{From: roost.FromField, Field: "authorization"}: true,
-		{From: roost.FromField, Field: "x-api-key"}:     true,
-		{From: roost.FromCookie, Name: "s"}:             true,
-		{From: roost.FromJWT, Name: "sub"}:              true,
-		{From: roost.FromQuery, Name: "PHPSESSID"}:      true,
+	for op, secret := range map[core.KeyOp]bool{
+		{From: core.FromPath}:                          false,
+		{From: core.FromField, Field: "x-org"}:         false,
+		{From: core.FromField, Field: "authorization"}: true,
+		{From: core.FromField, Field: "x-api-key"}:     true,
+		{From: core.FromCookie, Name: "s"}:             true,
+		{From: core.FromJWT, Name: "sub"}:              true,
+		{From: core.FromQuery, Name: "PHPSESSID"}:      true,
 	} {
 		w := newWorld(t, 1, 0)
-		w.route.Keys, w.name = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromHost}, op}}}, make([]byte, 200)
+		w.route.Keys, w.name = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromHost}, op}}}, make([]byte, 200)
 		w.request(1)
 		if k := w.report().Busiest[0]; k.Secret != secret || !k.Cut || k.Sampled {
 			t.Errorf("%+v: %+v", op, k)
@@ -268,7 +268,7 @@ func TestKeysThatMayBeSecretsAreMarked(t *testing.T) {
 func TestObserveRunsConcurrentlyWithCollect(t *testing.T) {
 	const loops, keys, rounds = 4, 100, 20 // fewer than the queue holds
 	w := newWorld(t, 3, 0)
-	var attempts [keys]roost.Attempt
+	var attempts [keys]core.Attempt
 	for key := range attempts {
 		attempts[key], _ = w.attempt(key)
 	}
@@ -276,7 +276,7 @@ func TestObserveRunsConcurrentlyWithCollect(t *testing.T) {
 	for range loops {
 		all.Go(func() {
 			for i := range keys * rounds {
-				w.tracker.Observe(&attempts[i%keys], &roost.Record{Route: &w.route}, 0, w.now+int64(i)*1e8)
+				w.tracker.Observe(&attempts[i%keys], &core.Record{Route: &w.route}, 0, w.now+int64(i)*1e8)
 			}
 		})
 	}
@@ -294,7 +294,7 @@ func TestObserveNeitherAllocatesNorBlocks(t *testing.T) {
 	a, r := w.attempt(1)
 	if n := testing.AllocsPerRun(4, func() {
 		for range 4000 {
-			a.Key = roost.KeyHash(w.rnd.Uint64())
+			a.Key = core.KeyHash(w.rnd.Uint64())
 			w.tracker.Observe(&a, &r, 0, w.now)
 			w.tracker.Observe(&a, &r, 0, w.now)
 		}
@@ -321,10 +321,10 @@ func TestTrackerMemoryIsBounded(t *testing.T) {
 		w.addPools(c.pools - 1)
 		w.name = []byte(strings.Repeat("k", 100))
 		for i := range 600_000 {
-			w.route.Pool = roost.PoolRef(i % c.pools)
+			w.route.Pool = core.PoolRef(i % c.pools)
 			a, r := w.attempt(w.rnd.IntN(c.keys))
 			if i%4 == 0 {
-				a.Node, a.Why = roost.NodeRef(w.rnd.IntN(c.nodes)), roost.WhySpill
+				a.Node, a.Why = core.NodeRef(w.rnd.IntN(c.nodes)), core.WhySpill
 			}
 			w.tracker.Observe(&a, &r, w.rnd.Uint64(), w.now)
 			w.pass(w.gap)
@@ -345,7 +345,7 @@ func BenchmarkObserve(b *testing.B) {
 		b.Run(fmt.Sprint(keys, " keys"), func(b *testing.B) {
 			w := newWorld(b, 10, 0)
 			w.round(keys)
-			hashes, nodes := make([]roost.KeyHash, keys), make([]roost.NodeRef, keys)
+			hashes, nodes := make([]core.KeyHash, keys), make([]core.NodeRef, keys)
 			for key := range keys {
 				a, _ := w.attempt(key)
 				hashes[key], nodes[key] = a.Key, a.Node

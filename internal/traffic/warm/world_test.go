@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
@@ -18,9 +18,9 @@ import (
 type world struct {
 	t        testing.TB
 	tracker  *warm.Tracker
-	snapshot *roost.Snapshot
+	snapshot *core.Snapshot
 	input    place.Input
-	route    roost.Route
+	route    core.Route
 	rnd      *rand.Rand
 	now, due int64
 	gap      time.Duration // between two requests
@@ -34,8 +34,8 @@ type world struct {
 
 func newWorld(t testing.TB, nodes, keys int) *world {
 	w := &world{t: t, tracker: warm.New(), rnd: rand.New(rand.NewPCG(1, 2)), now: 1.7e18, gap: 50 * time.Microsecond, takes: time.Millisecond,
-		servedBy: make([]uint16, keys), snapshot: &roost.Snapshot{Pools: []roost.PoolView{{ID: "web", Live: new(roost.PoolLive)}}},
-		input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}}}
+		servedBy: make([]uint16, keys), snapshot: &core.Snapshot{Pools: []core.PoolView{{ID: "web", Live: new(core.PoolLive)}}},
+		input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: 4}}}
 	for range nodes {
 		w.listNode()
 	}
@@ -45,14 +45,14 @@ func newWorld(t testing.TB, nodes, keys int) *world {
 
 func (w *world) listNode() {
 	id := fmt.Sprintf("n%03d", len(w.input.Nodes))
-	w.input.Nodes = append(w.input.Nodes, roost.Node{ID: roost.NodeID(id), Addr: id + ":80", Weight: roost.WeightOne})
+	w.input.Nodes = append(w.input.Nodes, core.Node{ID: core.NodeID(id), Addr: id + ":80", Weight: core.WeightOne})
 }
 
-func (w *world) pool() *roost.PoolView { return &w.snapshot.Pools[w.route.Pool] }
+func (w *world) pool() *core.PoolView { return &w.snapshot.Pools[w.route.Pool] }
 
-func (w *world) change(change func(*roost.PoolView)) {
+func (w *world) change(change func(*core.PoolView)) {
 	w.collect()
-	w.snapshot = &roost.Snapshot{Pools: slices.Clone(w.snapshot.Pools)}
+	w.snapshot = &core.Snapshot{Pools: slices.Clone(w.snapshot.Pools)}
 	p := w.pool()
 	p.Nodes = slices.Clone(p.Nodes)
 	change(p)
@@ -60,7 +60,7 @@ func (w *world) change(change func(*roost.PoolView)) {
 
 // build makes a table of the input. All nodes are healthy after it.
 func (w *world) build() {
-	w.change(func(p *roost.PoolView) {
+	w.change(func(p *core.PoolView) {
 		table, err := place.Build(p.Table, w.input)
 		if err != nil {
 			w.t.Fatal(err)
@@ -70,21 +70,21 @@ func (w *world) build() {
 			if n.Closed {
 				n.Share = 0
 			}
-			p.Nodes = append(p.Nodes, roost.NodeView{ID: n.ID, Weight: n.Share, Live: new(roost.Live)})
+			p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Weight: n.Share, Live: new(core.Live)})
 			p.Weight += uint64(n.Share)
 		}
 	})
 }
 
 func (w *world) kill(node int) {
-	w.change(func(p *roost.PoolView) { p.Nodes[node].Weight, p.Nodes[node].Verdict = 0, roost.Dead })
+	w.change(func(p *core.PoolView) { p.Nodes[node].Weight, p.Nodes[node].Verdict = 0, core.Dead })
 }
 
 func (w *world) addPools(n int) {
-	w.change(func(p *roost.PoolView) {
+	w.change(func(p *core.PoolView) {
 		for i := range n {
 			other := *p
-			other.ID, other.Live = roost.PoolID("pool-"+strconv.Itoa(i)), new(roost.PoolLive)
+			other.ID, other.Live = core.PoolID("pool-"+strconv.Itoa(i)), new(core.PoolLive)
 			w.snapshot.Pools = append(w.snapshot.Pools, other)
 		}
 	})
@@ -101,18 +101,18 @@ func (w *world) pass(d time.Duration) {
 	w.now = end
 }
 
-func (w *world) attempt(key int) (roost.Attempt, roost.Record) {
+func (w *world) attempt(key int) (core.Attempt, core.Record) {
 	name := strconv.AppendInt(slices.Grow(w.name, 8), int64(key), 10)
 	w.name = name[:len(w.name)]
-	a, refused := pick.Begin(w.pool(), &roost.Key{Hash: w.input.Hash.Sum(name)}, new(roost.Tried), 0, w.now)
-	if refused != roost.NotRefused {
+	a, refused := pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum(name)}, new(core.Tried), 0, w.now)
+	if refused != core.NotRefused {
 		w.t.Fatal(refused)
 	}
 	pick.Release(&a)
-	return a, roost.Record{Route: &w.route, Key: name, Nanos: int64(w.takes)}
+	return a, core.Record{Route: &w.route, Key: name, Nanos: int64(w.takes)}
 }
 
-func (w *world) request(key int) roost.NodeRef {
+func (w *world) request(key int) core.NodeRef {
 	a, r := w.attempt(key)
 	w.tracker.Observe(&a, &r, w.rnd.Uint64(), w.now)
 	if key < len(w.servedBy) {

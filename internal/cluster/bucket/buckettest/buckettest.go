@@ -17,7 +17,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // Bucket is the name of a Server's only bucket.
@@ -79,8 +79,8 @@ func (s *Server) Env() []string {
 }
 
 // At returns the location of an object on this server.
-func (s *Server) At(key string) roost.BucketObject {
-	return roost.BucketObject{Bucket: Bucket, Key: key, Endpoint: s.URL}
+func (s *Server) At(key string) core.BucketObject {
+	return core.BucketObject{Bucket: Bucket, Key: key, Endpoint: s.URL}
 }
 
 // Set replaces the faults. They never affect Get, Put or Delete.

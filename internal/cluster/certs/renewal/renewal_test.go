@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 const day = 24 * time.Hour
@@ -103,8 +103,8 @@ func TestOnlyHostNamesBecomeFiles(t *testing.T) {
 }
 
 func TestMessagesNeedTheSecretAndTheirRequest(t *testing.T) {
-	s, _ := NewSealer(roost.Secret("balancers"), "c")
-	other, _ := NewSealer(roost.Secret("gossip"), "c")
+	s, _ := NewSealer(core.Secret("balancers"), "c")
+	other, _ := NewSealer(core.Secret("gossip"), "c")
 	m := &Message{Account: &Account{Key: []byte("private")}, Challenge: &Challenge{Name: "private"}}
 	request, later := s.Seal(&Message{}, Nonce{1}, nil), s.Seal(&Message{}, Nonce{2}, nil)
 	response := s.Seal(m, Nonce{3}, request)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 )
 
 // backoff returns the pause after the given number of attempts. The first is short, so that the
@@ -104,13 +104,13 @@ func (r *Record) IsObsolete(now time.Time) bool { return now.After(r.NotAfter) &
 // Want is a name that needs a certificate.
 type Want struct {
 	Name    string
-	Service roost.ServiceID // set if only an agent has asked for the name
+	Service core.ServiceID // set if only an agent has asked for the name
 }
 
 // Order is an entry in the log of recent orders.
 type Order struct {
-	At      time.Time       `json:"at"`
-	Service roost.ServiceID `json:"service,omitempty"` // set for an announced name without a certificate
+	At      time.Time      `json:"at"`
+	Service core.ServiceID `json:"service,omitempty"` // set for an announced name without a certificate
 }
 
 // Recent returns the orders that count against the hourly limit.
@@ -141,7 +141,7 @@ func Choose(due []Candidate, recent []Order, limit int) int {
 	if len(recent) >= limit {
 		return -1
 	}
-	byService, announced := map[roost.ServiceID]int{}, 0
+	byService, announced := map[core.ServiceID]int{}, 0
 	for _, o := range recent {
 		if o.Service != "" {
 			byService[o.Service]++

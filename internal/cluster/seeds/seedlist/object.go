@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"roost"
+	"roost/internal/core"
 	"roost/internal/format/pki"
 )
 
@@ -36,7 +36,7 @@ type Object struct {
 // Seed is a balancer's entry. Seeds are identified by address, so that two balancers with the same
 // name can find each other.
 type Seed struct {
-	Member  roost.MemberID `json:"member"`
+	Member  core.MemberID  `json:"member"`
 	Address netip.AddrPort `json:"address"`
 	Written time.Time      `json:"written"`
 }

@@ -1,0 +1,291 @@
+package guards
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// folders lists the folders of internal/ in order. A folder may import itself and the folders on earlier lines. So the
+// data path and control, which share a line, never import each other. This is policy: do not change it to fix a build.
+const folders = `
+core
+format
+machine
+store
+traffic plan
+render
+config
+admin
+services
+cluster
+discover
+serve
+compat
+cli
+`
+
+// Pure packages decide. They take time and random numbers as arguments, start no goroutine, and import only other pure packages.
+var (
+	pure = strings.Fields(`core core/choices core/keyload core/sourcekind compat/frozen
+		format/dburl format/human format/pki format/proxyproto format/textfile
+		traffic/census traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/redirect traffic/route
+		traffic/sniff traffic/warm
+		plan/apps plan/health plan/intent plan/loads plan/moves plan/place plan/preview plan/replica
+		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
+	banned = []string{"net", "net/http", "os", "os/exec", "database/sql", "log", "log/slog", "math/rand", "math/rand/v2",
+		"crypto/rand", "syscall", "unsafe", "runtime", "context", "sync"}
+)
+
+// A package that does I/O knows one technology. It imports pure packages, its parent package and the shared ones. Only the joining
+// packages import other packages that do I/O.
+var (
+	shared  = strings.Fields(`machine/atomicfile machine/idle machine/watch discover/rest`)
+	joining = strings.Fields(`traffic/reactor plan/wire store/stores admin/view services services/supervisor cluster/peers cluster/seeds
+		discover discover/agent discover/announced serve serve/persist compat/fnlb compat/scrimplb cli cli/top`)
+)
+
+// These packages check the engine's handling of HTTP, so they may not use its parsers.
+var (
+	independent = strings.Fields(`traffic/enginetest traffic/differ`)
+	parsers     = strings.Fields(`traffic/h1 traffic/h2 traffic/mqtt traffic/proxy traffic/redirect traffic/sniff`)
+)
+
+type pkg struct {
+	name    string // "root", the path below internal/, or the path of a package outside it
+	inside  bool   // below internal/
+	doc     bool
+	imports []string
+	fset    *token.FileSet
+	files   []*ast.File
+}
+
+// goFiles returns the paths of the project's Go files, including tests.
+func goFiles(t *testing.T) (paths []string) {
+	t.Helper()
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if n := d.Name(); d.IsDir() && (n == "testdata" || n == "vendor" || len(n) > 1 && n[0] == '.') {
+			return filepath.SkipDir
+		}
+		if !d.IsDir() && strings.HasSuffix(path, ".go") {
+			paths = append(paths, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
+}
+
+// load parses the tree itself instead of asking "go list": the go command
+// caches test results by the files the test opens, and cannot see what a
+// child process opens.
+func load(t *testing.T) map[string]*pkg {
+	t.Helper()
+	ps := map[string]*pkg{}
+	for _, path := range goFiles(t) {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		name := short(filepath.ToSlash(filepath.Dir(path)))
+		p := ps[name]
+		if p == nil {
+			p = &pkg{name: name, inside: strings.HasPrefix(filepath.ToSlash(path), "internal/"), fset: token.NewFileSet()}
+			ps[name] = p
+		}
+		f, err := parser.ParseFile(p.fset, path, nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.files = append(p.files, f)
+		p.doc = p.doc || f.Doc != nil
+		for _, imp := range f.Imports {
+			path, _ := strconv.Unquote(imp.Path.Value)
+			p.imports = append(p.imports, path)
+		}
+	}
+	return ps
+}
+
+func short(path string) string {
+	path = strings.TrimPrefix(path, module+"/")
+	if path == "." || path == module {
+		return "root"
+	}
+	return strings.TrimPrefix(path, "internal/")
+}
+
+func group(name string) string {
+	group, _, _ := strings.Cut(name, "/")
+	return group
+}
+
+// ranks returns the line of each folder in the order.
+func ranks() map[string]int {
+	rank := map[string]int{}
+	for i, line := range strings.Split(folders, "\n") {
+		for _, folder := range strings.Fields(line) {
+			rank[folder] = i
+		}
+	}
+	return rank
+}
+
+// forbidden returns the rule that an import between two packages of internal/ breaks, or "".
+func forbidden(name, used string) string {
+	rank, isPure := ranks(), slices.Contains(pure, used)
+	switch {
+	case group(used) != group(name) && rank[group(used)] >= rank[group(name)]:
+		return "its folder is not earlier in the order"
+	case group(name) == "traffic" && !slices.Contains([]string{"traffic", "core", "format"}, group(used)):
+		return "the data path imports only core and format"
+	case used == "compat/frozen":
+		return "only the root package imports the frozen types"
+	case slices.Contains(independent, name) && slices.Contains(parsers, used):
+		return "it must read the protocols by itself"
+	case name == "plan/replica" && used == "store":
+		return "" // for the record types, which are pure
+	case slices.Contains(pure, name) && !isPure:
+		return "a pure package imports only pure packages"
+	case isPure, used == path.Dir(name), slices.Contains(shared, used), slices.Contains(joining, name):
+		return ""
+	case strings.HasSuffix(name, "test") && strings.HasSuffix(used, "test"):
+		return ""
+	}
+	return "only joining packages import other packages that do I/O"
+}
+
+func TestArchitecture(t *testing.T) {
+	rank, ps := ranks(), load(t)
+	for _, name := range slices.Concat(pure, shared, joining, independent, parsers) {
+		if ps[name] == nil {
+			t.Errorf("%s is in the rules, but does not exist", name)
+		}
+	}
+	for name, p := range ps {
+		if _, ok := rank[group(name)]; p.inside && !ok {
+			t.Errorf("%s: folder %s is not in the order", name, group(name))
+		}
+		if !p.doc {
+			t.Errorf("%s has no package comment", name)
+		}
+		for _, imp := range p.imports {
+			if slices.Contains(pure, name) && slices.Contains(banned, imp) {
+				t.Errorf("%s is pure; it may not import %s", name, imp)
+			}
+			if imp == module && group(name) != "examples" {
+				t.Errorf("%s may not import the root package, which is for other programs: use internal/core", name)
+			}
+			if !strings.HasPrefix(imp, module+"/internal/") {
+				continue
+			}
+			if group(name) == "packaging" || group(name) == "examples" {
+				t.Errorf("%s may not import %s: it uses Roost from outside", name, imp)
+			} else if rule := forbidden(name, short(imp)); p.inside && rule != "" {
+				t.Errorf("%s may not import %s: %s", name, short(imp), rule)
+			}
+		}
+	}
+}
+
+func TestArchitectureRulesRefuseWrongImports(t *testing.T) {
+	for _, c := range [][2]string{
+		{"traffic/reactor", "plan/place"}, {"plan/wire", "traffic/pick"}, {"traffic/reactor", "store"}, {"config", "serve"},
+		{"plan/place", "plan/probe"}, {"discover/dns", "discover/docker"}, {"traffic/differ", "traffic/h1"}, {"cli", "compat/frozen"},
+	} {
+		if forbidden(c[0], c[1]) == "" {
+			t.Errorf("%s may import %s", c[0], c[1])
+		}
+	}
+}
+
+// A program that imports the library must not get a database, gossip or any other module with it.
+func TestRootPackageDependsOnlyOnPurePackages(t *testing.T) {
+	ps := load(t)
+	seen := map[string]bool{}
+	var visit func(name string)
+	visit = func(name string) {
+		for _, imp := range ps[name].imports {
+			own := strings.HasPrefix(imp, module+"/")
+			switch {
+			case own && slices.Contains(pure, short(imp)):
+				if !seen[imp] {
+					seen[imp] = true
+					visit(short(imp))
+				}
+			case own || strings.Contains(group(imp), "."):
+				t.Errorf("package roost depends on %s, through %s", imp, name)
+			}
+		}
+	}
+	visit("root")
+}
+
+func TestTidy(t *testing.T) {
+	clock := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
+	for name, p := range load(t) {
+		isPure := slices.Contains(pure, name)
+		for _, file := range p.files {
+			ast.Inspect(file, func(n ast.Node) bool {
+				switch n := n.(type) {
+				case *ast.FuncDecl:
+					pos := p.fset.Position(n.Pos())
+					if n.Recv == nil && n.Name.Name == "init" {
+						t.Errorf("%v: no init functions", pos)
+					}
+				case *ast.GoStmt:
+					if isPure {
+						t.Errorf("%v: %s is pure; it may not start goroutines", p.fset.Position(n.Pos()), name)
+					}
+				case *ast.SelectorExpr:
+					if x, ok := n.X.(*ast.Ident); ok && isPure && x.Name == "time" && slices.Contains(clock, n.Sel.Name) {
+						t.Errorf("%v: %s is pure; time is an argument", p.fset.Position(n.Pos()), name)
+					}
+				}
+				return true
+			})
+		}
+	}
+}
+
+func TestOnlyClocktestStartsAFakeClock(t *testing.T) {
+	call := regexp.MustCompile(`\bsynctest\.Test\(`)
+	for _, path := range goFiles(t) {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if call.Match(text) && filepath.Base(path) != "clocktest.go" {
+			t.Errorf("%s calls synctest.Test, which can crash the race detector; use clocktest.Run", path)
+		}
+	}
+}
+
+// A newcomer looks for a package in the page, and for what the page names in the tree.
+func TestTheArchitecturePageHasEveryPackage(t *testing.T) {
+	text, err := os.ReadFile("docs/ARCHITECTURE.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name := range load(t) {
+		if name == "root" || strings.HasSuffix(name, "test") || name == "examples/cluster" || group(name) == "packaging" {
+			continue
+		}
+		if short := path.Base(name); !strings.Contains(string(text), "`"+short+"`") && !strings.Contains(string(text), "`internal/"+name+"`") && !strings.Contains(string(text), "`"+name+"`") {
+			t.Errorf("docs/ARCHITECTURE.md does not have %s", name)
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package guards
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// TestLinksInDocsResolve checks each relative link in the Markdown files: its file must exist, and so must its heading.
+func TestLinksInDocsResolve(t *testing.T) {
+	link, code := regexp.MustCompile(`\]\(([^)\s]+)\)`), regexp.MustCompile("`[^`\n]*`")
+	checked := 0
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains([]string{".git", "testdata", "node_modules", "bin", "dist"}, d.Name()):
+			return filepath.SkipDir
+		case filepath.Ext(path) != ".md":
+			return nil
+		}
+		for _, m := range link.FindAllStringSubmatch(code.ReplaceAllString(prose(t, path), ""), -1) {
+			if strings.Contains(m[1], "://") {
+				continue
+			}
+			checked++
+			file, anchor, _ := strings.Cut(m[1], "#")
+			target := path
+			if file != "" {
+				target = filepath.Join(filepath.Dir(path), file)
+			}
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s links to %s, which does not exist", path, m[1])
+			} else if anchor != "" && !slices.Contains(anchors(prose(t, target)), anchor) {
+				t.Errorf("%s links to %s, which has no such heading", path, m[1])
+			}
+		}
+		return nil
+	})
+	if err != nil || checked < 100 {
+		t.Errorf("checked %d links: %v", checked, err)
+	}
+}
+
+// prose returns a Markdown file without its code blocks.
+func prose(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return regexp.MustCompile("(?ms)^ *```.*?^ *```").ReplaceAllString(string(text), "")
+}
+
+// anchors returns the anchors that GitHub gives to the headings of a text.
+func anchors(text string) (all []string) {
+	punctuation, count := regexp.MustCompile(`[^\pL\pN_ -]`), map[string]int{}
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(text, -1) {
+		anchor := strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")
+		count[anchor]++
+		if count[anchor] > 1 {
+			anchor += "-" + strconv.Itoa(count[anchor]-1)
+		}
+		all = append(all, anchor)
+	}
+	return all
+}

@@ -1,0 +1,162 @@
+//go:build !race
+
+package guards
+
+import "strings"
+
+// The tables in this file list the fields of core.Config that a consumer ignores on purpose. An entry fails the tests in
+// settings_test.go when its field no longer exists, or when the consumer starts to use it.
+
+// under puts each of the paths below each of the prefixes.
+func under(prefixes, paths string) string {
+	var all []string
+	for _, prefix := range strings.Fields(prefixes) {
+		for _, path := range strings.Fields(paths) {
+			all = append(all, prefix+"."+path)
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+// bothPools are the places of a core.Pool in the configuration.
+const bothPools = "Pools Announced.Pool"
+
+// The places of a core.Template in the configuration.
+const (
+	listenerValues = "Listeners.Settings.Headers.Request.Values Listeners.Settings.Headers.Response.Values"
+	routeValues    = "Routes.Headers.Request.Values Routes.Headers.Response.Values"
+	headerValues   = listenerValues + " " + routeValues
+	targets        = "Routes.Reply.Location Routes.Rewrite"
+)
+
+// notSettings are the fields that no consumer reads, because users do not set them.
+func notSettings() []exemption {
+	return []exemption{
+		{reason: "describes the configuration as a whole", paths: "Digest Service Effective Files"},
+		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
+		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.Hello Pools.UsedPorts"},
+		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
+		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
+		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
+		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},
+		{reason: "derived from the routes' Allow and Reply", paths: "Listeners.Settings.Restricted"},
+		{reason: "derived from the limit and the route's match", paths: "Routes.Rates.ID Routes.Rates.Cost"},
+		{reason: "only header fields have slots", paths: "Routes.Match.Query.Want"},
+		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.* Holds Holds.Cause Holds.Deadline Holds.Since.*")},
+	}
+}
+
+// notCompared is common to the reload diff and the cluster digest, which are made from the same list.
+func notCompared() []exemption {
+	return append(notSettings(), []exemption{
+		{reason: "a reload that changes it is refused, and it is each balancer's own", paths: "State Store"},
+		{reason: "compiled from the routes", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
+		{reason: "compiled from PoolID", paths: "Routes.Pool"},
+		{reason: "compiled from Match.Text", paths: "Routes.Match.Path " + under("Routes.Match.Path", "Literal Capture Name Rest Choice")},
+		{reason: "compiled from the pattern's Text", paths: "Routes.Match.Paths.Path Routes.Match.Paths.Path.*"},
+		{reason: "compiled from the template's Text", paths: under(headerValues+" "+targets, "Ops Ops.*")},
+		{reason: "compiled from the key's Text", paths: under("Routes.Keys.Ops", "Index End Name Token.From")},
+		{reason: "compiled from the key's Text; only a JWT adds details", paths: "Routes.Keys.Ops.From", partly: true},
+		{reason: "covered by the TLS settings' ID", paths: under(bothPools, "Settings.TLS.CA Settings.TLS.Cert Settings.TLS.Key")},
+		{reason: "only agents and the API set it", paths: "Pools.Intent.Nodes.Holds.Kind"},
+		{reason: "a rule cannot set it", paths: under("Announced.Pool", "ID Announced UsedPorts Sources Sources.* Intent.Rev Intent.Nodes Intent.Nodes.*")},
+	}...)
+}
+
+func notInDiff() []exemption {
+	return append(notCompared(), []exemption{
+		{reason: "derived from Listeners.Service", paths: "Services.Listeners"},
+		{reason: "parsed from the seed's Text", paths: under("Gossip.Seeds", "File SRV Command Bucket Bucket.*")},
+		{reason: "the directory of the configuration file", paths: "Gossip.Seeds.Dir"},
+	}...)
+}
+
+func notInDigest() []exemption {
+	return append(notCompared(), []exemption{
+		{reason: "each balancer has its own", paths: `Listeners Listeners.* Services Services.* Render Render.* Admin.* Log.* Tracing.* Gossip.*
+			Engine Loops Announced.Listeners Routes.Keys.Lookup.File Routes.Redirect.Balancer ` + under(bothPools, "Settings.Source")},
+		{reason: "says which of each balancer's own listeners the route is on", paths: "Routes.NamesListener"},
+		{reason: "balancers merge their nodes", paths: "Pools.Intent.Nodes Pools.Intent.Nodes.* Pools.Sources Pools.Sources.*"},
+
+		// Balancers can differ in the following without a report. A fix would change the digest of files that releases accept.
+		{reason: "releases cover only whether a JWT is verified, not the keys", paths: "Routes.Keys.Ops.Verify", partly: true},
+		{reason: "releases have one digest for idempotent and true", paths: under(bothPools, "Settings.RetryOn503"), partly: true},
+		{reason: "releases leave it out", paths: "Announced.Pool.Intent.Pins Announced.Pool.Intent.Pins.*"},
+	}...)
+}
+
+// notPerRequest is common to render and explain, which describe how requests are handled.
+func notPerRequest() []exemption {
+	return append(notSettings(), []exemption{
+		{reason: "configures the Roost process", paths: "State Store Engine Loops Admin.* Log.* Tracing.* Gossip.*"},
+		{reason: "read by the supervisor; listeners and pools name their service", paths: "Services Services.*"},
+		{reason: "read by deploy", paths: "Render Render.*"},
+		{reason: "announced services arrive as ordinary routes and pools", paths: "Announced Announced.*"},
+		{reason: "captures are found by number", paths: "Routes.Match.Path.Name Routes.Match.Paths.Path.Name"},
+		{reason: "the compiled Ops are used", paths: under(headerValues+" "+targets, "Text")},
+		{reason: "a target has no headers, tokens or bytes", paths: under(targets, "Ops.End Ops.Field Ops.Token.* Ops.Verify")},
+		{reason: "a label for operators", paths: "Pools.Intent.Nodes.Zone"},
+	}...)
+}
+
+// notRendered is common to nginx and HAProxy. docs/RENDER.md lists the settings among these that users can write.
+func notRendered() []exemption {
+	return append(notPerRequest(), []exemption{
+		{reason: "seeds Roost's hash; the programs have their own", paths: "Cluster"},
+		{reason: "Roost orders the certificates, and deploy passes their files", paths: "Listeners.TLS.ACME.*"},
+		{reason: "render.File selects the listeners", paths: "Listeners.ServedBy"},
+		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
+		{reason: "the pool is found by Routes.Pool", paths: "Routes.PoolID"},
+		{reason: "every rate is an error", paths: under("Routes.Rates", "Count Per Burst ByKey")},
+		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},
+		{reason: "a value with such a part is an error, or declined as a whole", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
+		{reason: "a note declines the whole redirect", paths: "Routes.Redirect.* Pools.Intent.Nodes.Public"},
+		{reason: "a note declines all pins", paths: "Pools.Intent.Pins.*"},
+		{reason: "a note declines the whole pool, by Cert", paths: "Pools.Settings.TLS.Key"},
+		{reason: "a digest of the other TLS settings", paths: "Pools.Settings.TLS.ID"},
+		{reason: "the programs have no homes, hot keys, owners or moves", paths: under("Pools.Intent.Policy", "Homes HoldFor WalkFloor") + " " +
+			under("Pools.Settings", "NoSpread Moves.Rate Moves.Every Moves.PerMinute Moves.Grace Moves.Remember")},
+		{reason: "limits of nodes, queues and relays are not rendered", paths: under("Pools.Settings", "MaxInFlight QueueLen QueueTimeout Relay")},
+		{reason: "the programs keep their own rules for retries", paths: under("Pools.Settings", "ReplayBody RetryOn503 RetryOnTimeout")},
+		{reason: "the programs keep their own defaults", paths: "Pools.Settings.IdleTimeout Pools.Health.Burst " +
+			under("Listeners.Settings", "MaxStreams MaxHead MaxFields SendTimeout MinBodyRate")},
+	}...)
+}
+
+func notInNginx() []exemption {
+	return append(notRendered(), []exemption{
+		{reason: "nginx keeps its own defaults", paths: under("Listeners.Settings", "MaxConns HeadTimeout IdleTimeout BodyTimeout")},
+		{reason: "a note declines the whole match on headers or the query", paths: under("Routes.Match.Fields Routes.Match.Query", "Name Exact Absent")},
+		{reason: "a note declines the whole pool, by Insecure", paths: "Pools.Settings.TLS.CA"},
+		{reason: "upstream servers have no names", paths: "Pools.Intent.Nodes.ID"},
+		{reason: "nginx has no active health checks", paths: under("Pools.Health", "Host Expect MinVersion Interval Timeout Rise SlowStart Port")},
+	}...)
+}
+
+func notInHAProxy() []exemption {
+	return append(notRendered(), []exemption{
+		{reason: "HAProxy keeps its own defaults", paths: "Pools.Settings.IdleConns"},
+		{reason: "HAProxy gets active health checks only", paths: "Pools.Health.Eject"},
+	}...)
+}
+
+func notInExplain() []exemption {
+	return append(notPerRequest(), []exemption{
+		{reason: "applies before the request is parsed, where explain starts", paths: "Listeners.Address Listeners.TLS Listeners.TLS.* " +
+			under("Listeners.Settings", "ProxyProtocol HTTP2 HTTP2Only KeepAlive MaxRecord MaxConns MaxStreams MaxHead MaxFields HeadTimeout IdleTimeout")},
+		{reason: "applies after the node is chosen, where explain ends", paths: under("Listeners.Settings",
+			"MaxBody BodyTimeout SendTimeout MinBodyRate Via Upgrades DebugHeader") + " " + under("Pools.Settings",
+			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout
+			MaxTries ReplayBody RetryOn503 RetryOnTimeout QueueLen QueueTimeout Moves.*`)},
+		{reason: "shapes the redirect after the node is chosen", paths: "Routes.Redirect Pools.Intent.Nodes.Public " +
+			under("Routes.Redirect", "Text Ask Timeout Balancer")},
+		{reason: "a note says that the lookup is not made", paths: "Routes.Keys.Lookup.Timeout Routes.Keys.Lookup.Cache"},
+		{reason: "headers are found by their slot in Want", paths: "Routes.Match.Fields.Name Routes.Keys.Ops.Field"},
+		{reason: "evaluated by route.EditFields, with the code that Routes.Keys.Ops covers here", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
+		{reason: "the compiled Path is used", paths: "Routes.Match.Paths.Text"},
+		{reason: "a reference between routes and pools; changing one end is an error", paths: "Routes.Pool Routes.PoolID Pools Pools.ID"},
+		{reason: "the caller passes the service's instances to control as nodes", paths: "Pools.Service"},
+		{reason: "explain shows the resulting health of a running balancer's nodes", paths: "Pools.Intent.Policy.HoldFor Pools.Settings.Relay " +
+			under("Pools.Health", "Kind Path Host Port Expect MinVersion Interval Timeout Rise Fall SlowStart Burst Eject")},
+	}...)
+}

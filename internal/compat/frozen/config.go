@@ -1,0 +1,418 @@
+package frozen
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net/netip"
+	"sync/atomic"
+	"time"
+)
+
+// Config is the effective configuration, validated and with defaults filled in. Package config
+// builds it and documents the reason for each default.
+type Config struct {
+	Cluster   string // cluster name, from which the default hash key is derived
+	Listeners []Listener
+	Routes    []*Route  // all routes in order, each as bound to the first listener that uses it
+	Pools     []Pool    // indexed by Route.Pool
+	Services  []Service // local services, sorted by name
+	Announced []AnnounceRule
+	Render    []Render // files generated for other programs
+	Admin     Admin
+	Log       Log
+	Tracing   Tracing
+	Gossip    Gossip
+	// State is the directory for the database, the token and the socket. If it is empty, Store is
+	// "memory".
+	State string
+	// Store is "memory", the path of a SQLite database, or the URL of a shared database. It may
+	// contain a password.
+	Store  string
+	Engine string // "reactor", "std" or "auto"; has no effect, as there is only one engine
+	Loops  int    // number of event loops, fixed at startup; 0 for one per available CPU
+	// Digest covers all inputs: the text, and the environment variables and token keys that it
+	// uses.
+	Digest Digest
+	// Service is a digest of only the cluster name, routes and pools, which should match on all
+	// balancers of a cluster. The code that serves the configuration sets it.
+	Service Digest
+	// Effective is the whole configuration as YAML, with defaults and without secrets.
+	Effective []byte
+	// Files lists the files that were read, starting with the configuration file. A change to any
+	// of them calls for a reload. Certificates are not included, because listeners watch their own.
+	Files []string
+}
+
+// Gossip configures how a balancer finds and communicates with the other members of its cluster.
+type Gossip struct {
+	Member    MemberID // this balancer's name in the cluster
+	Listen    string   // host:port; "" to run alone
+	Advertise string   // IP address and optional port for peers to use; "" to detect it
+	Join      []string // host:port of some peers; a name may resolve to several
+	// Keys are 32 bytes each. The first encrypts, and all decrypt. If there are none, the keys come
+	// from the shared store or the bucket.
+	Keys []Secret
+
+	Seeds []SeedSource // sources of further addresses to join
+}
+
+// Listener is an address that accepts traffic.
+type Listener struct {
+	ID      ListenerID // index in snapshots, stable across reloads; assigned by the serving code
+	Name    string
+	Address string // host:port, :port or unix:/path
+	// Service is the local service whose program accepts on this address directly. The engine
+	// accepts only while that program cannot start. Service is empty for an ordinary listener.
+	Service  ServiceID
+	Retry    *atomic.Int32 // Retry-After seconds for a local service; updated by the serving code
+	ServedBy string        // name of the Render whose program listens here instead of Roost, or ""
+	TLS      *TLS
+	Settings ListenerSettings
+	Want     []string   // lower-case names of the header fields that its routes use, by slot
+	Hello    bool       // its routes use the TLS server name (with ServesTCP)
+	Routes   []*Route   // its routes in order, bound to Want
+	ByHost   *HostIndex // index of Routes; nil if there are few
+}
+
+// ListenProtocol is the protocol that a listener serves.
+type ListenProtocol uint8
+
+const (
+	ServesHTTP ListenProtocol = iota
+	ServesTCP                 // opaque bytes in both directions
+)
+
+// ListenerSettings holds the limits and rules for a listener's clients. A reload replaces them.
+type ListenerSettings struct {
+	Protocol ListenProtocol
+	// ProxyProtocol requires each connection to begin with a PROXY header. Connections from
+	// networks outside Trust are rejected.
+	ProxyProtocol bool
+	// MaxConns limits concurrent connections. Further ones get a 503 and are closed. If it is 0,
+	// the limit is derived from the process's limits.
+	MaxConns     int
+	MaxStreams   int           // concurrent HTTP/2 streams per connection; 0 means 128
+	MaxHead      int           // maximum size of a request head in bytes
+	MaxFields    int           // maximum number of fields in a head
+	MaxBody      int64         // maximum size of a request body in bytes; 0 for no limit
+	HeadTimeout  time.Duration // total time from the first byte of a head to its end
+	IdleTimeout  time.Duration // maximum time between requests
+	BodyTimeout  time.Duration // maximum time between two reads of a body
+	SendTimeout  time.Duration // maximum time without progress in a write to the client
+	MinBodyRate  int           // bytes per second, for request and response bodies; 0 for no minimum
+	MaxRecord    int           // data bytes per TLS record to the client; 0 means 16 KiB
+	KeepAlive    time.Duration // idle time before TCP keepalive probes; 0 means 15 s, negative disables
+	RedirectPort uint16        // HTTPS port to redirect cleartext requests to; 0 to serve them
+	// Trust lists the networks whose forwarding headers are trusted and appended to. Forwarding
+	// headers from other networks are replaced.
+	Trust     []netip.Prefix
+	Forwarded Forwarding
+	Via       string // pseudonym for the Via header; "" omits the header
+	HTTP2     bool   // accept HTTP/2, by ALPN on TLS or by preface on cleartext
+	HTTP2Only bool   // accept only HTTP/2
+	// Upgrades lists the protocols that a client may switch to, in lower case.
+	Upgrades    []string
+	DebugHeader bool    // add Roost-Why and Roost-Node to responses
+	Trace       bool    // tracing is enabled in Config.Tracing
+	TraceSample float64 // copy of Config.Tracing.Sample
+
+	Headers   HeaderRules // also applied to the balancer's own responses
+	ErrorPage string      // HTML that browsers get with the balancer's own errors; "" for plain text
+
+	// These are derived from other settings, so that requests pay only for features that are in use.
+	Logged     bool     // the access log is on
+	RequestIDs bool     // a header rule or the error page uses the request ID
+	Restricted bool     // some route refuses some clients
+	ShowKeys   ShowKeys // copy of Config.Admin.ShowKeys, for the access log
+}
+
+// Forwarding selects which forwarding headers are written.
+type Forwarding uint8
+
+const (
+	ForwardX    Forwarding = iota // X-Forwarded-For, -Proto, -Host
+	ForwardRFC                    // Forwarded (RFC 7239)
+	ForwardBoth                   // both
+	ForwardOff                    // none; inbound ones are passed only from trusted networks
+)
+
+// TLS holds a listener's certificates and its requirements for clients. Files are reloaded when
+// they change.
+type TLS struct {
+	Certificates []CertFile
+	ACME         *ACME  // obtains certificates for the names that Certificates do not cover; nil for none
+	MinVersion   uint16 // as in crypto/tls
+	ClientAuth   ClientAuth
+	ClientCA     []string // PEM files of the CAs that sign client certificates
+	ClientCRL    []string // files with revocation lists for client certificates
+	Ciphers      []uint16 // TLS 1.2 cipher suites, as in crypto/tls; empty for its defaults
+	// TicketKeys lists files of session ticket keys in nginx's format. The first key encrypts, and
+	// all decrypt. If there are none, the listener generates its own and rotates them daily.
+	TicketKeys []string
+}
+
+// CertFile names the files of a certificate chain and its key (both PEM), and of an OCSP response
+// to staple (DER).
+type CertFile struct {
+	Cert, Key string
+	OCSP      string // "" for no stapling
+}
+
+// ACME configures certificates that are obtained automatically (RFC 8555). All listeners of a
+// balancer that have it differ only in Names.
+type ACME struct {
+	Email     string   // contact address of the account; may be empty
+	Names     []string // in addition to the hosts of the listener's routes
+	Directory string   // URL of the authority
+	CA        string   // PEM certificates that sign the authority's own; "" for the system's
+	Challenge string   // http-01 or tls-alpn-01; "" to use those that the listeners allow
+	MaxOrders int      // per hour
+
+	AccountID  string // external account binding; "" for none
+	AccountKey Secret
+	// BalancerKey encrypts the certificates that balancers exchange. Unlike the gossip key, agents
+	// do not have it. If it is empty, the secret of the shared store is used.
+	BalancerKey Secret
+}
+
+// ClientAuth selects whether a listener requests client certificates. There is no mode that
+// requests a certificate without verifying it, because such a certificate proves nothing and would
+// be useless.
+type ClientAuth uint8
+
+const (
+	ClientAuthOff      ClientAuth = iota // do not request a certificate
+	ClientAuthOptional                   // verify a certificate if the client presents one
+	ClientAuthRequired                   // reject clients without a valid certificate
+)
+
+// NodeTLS configures TLS connections to the nodes of a pool. It holds the contents of its files as
+// of when the configuration was read. The files are listed in Config.Files, so changing one calls
+// for a reload. Package pki converts a NodeTLS to a *tls.Config.
+type NodeTLS struct {
+	ServerName string // sent as SNI and verified; "" for the host of the node's address
+	Insecure   bool   // skip certificate verification
+	MinVersion uint16 // as in crypto/tls
+	CA         []byte // CA certificates, PEM; nil for the system's
+	Cert       []byte // client certificate and its chain, PEM; nil if there is none
+	Key        Secret // private key of Cert, PEM
+	ID         Digest // digest of the fields above; equal IDs mean equal settings
+}
+
+// Secret is redacted when printed or encoded, so values that contain one are safe to print.
+type Secret []byte
+
+// String redacts the secret, as do GoString and MarshalText.
+func (s Secret) String() string { return "redacted" }
+
+// GoString hides the secret.
+func (s Secret) GoString() string { return s.String() }
+
+// MarshalText hides the secret.
+func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// Fingerprint identifies a gossip key without revealing it.
+func (s Secret) Fingerprint() string {
+	sum := sha256.Sum256(append([]byte("roost gossip key\x00"), s...))
+	return hex.EncodeToString(sum[:6])
+}
+
+// Pool is a named set of nodes sharing one table and one policy.
+type Pool struct {
+	ID       PoolID
+	Service  ServiceID // local service whose instances are the nodes (not listed in Intent), or ""
+	Intent   Intent
+	Sources  []NodeSource // sources of nodes in addition to those in Intent
+	Health   HealthSettings
+	Settings PoolSettings
+
+	// Announced is set if the pool was created from agents' announcements. Such a pool contains
+	// only nodes that passed this balancer's rules, regardless of which nodes other balancers list.
+	Announced bool
+
+	Ports     map[string]uint16 // named ports for nodes that do not define their own
+	UsedPorts []string          // ports that routes and health checks use, sorted; nodes lacking one are left out
+}
+
+// NodeProtocol is the protocol used for connections to nodes.
+type NodeProtocol uint8
+
+const (
+	ProtocolAuto  NodeProtocol = iota // HTTP/1.1, except HTTP/2 with prior knowledge for gRPC
+	ProtocolHTTP1                     // always HTTP/1.1
+	ProtocolH2C                       // always HTTP/2: prior knowledge on cleartext, ALPN on TLS
+)
+
+// RelayUse selects when a balancer reaches nodes through a peer.
+type RelayUse uint8
+
+const (
+	// RelayAuto relays only when the request would otherwise fail: its key has an owner, or no node
+	// of the pool is reachable.
+	RelayAuto   RelayUse = iota
+	RelayAlways          // also relay to keep a key on its home
+	RelayOff
+)
+
+// BusyRetry selects which requests are retried on another node after a 503 with Retry-After.
+type BusyRetry uint8
+
+const (
+	// RetryIdempotent retries only idempotent requests (RFC 9110, 9.2.2), because an application
+	// may already have done part of the work.
+	RetryIdempotent BusyRetry = iota
+	// RetryAll also retries POST requests. Function servers send this response only when nothing
+	// was started.
+	RetryAll
+	RetryNone
+)
+
+// PoolSettings holds the settings of a pool that the request path uses.
+type PoolSettings struct {
+	Protocol       NodeProtocol
+	SendProxy      uint8 // version of the PROXY header sent to nodes; 0 for none
+	ConnectTimeout time.Duration
+	HeadTimeout    time.Duration // maximum time from the end of the request to the response head
+	BodyTimeout    time.Duration // maximum time between two reads of a response body
+	MaxTries       int           // attempts per exchange, at most the constant MaxTries
+	MaxInFlight    int           // hard limit for a node of weight 1; 0 for no limit
+	QueueLen       int           // maximum number of queued requests in the whole pool
+	QueueTimeout   time.Duration
+	IdleConns      int // idle connections kept per node
+	IdleTimeout    time.Duration
+	ReplayBody     int // bytes of a request body buffered for a retry
+	RetryOn503     BusyRetry
+	RetryOnTimeout bool     // retry idempotent requests on another node after HeadTimeout
+	AllowLinkLocal bool     // allow dialling addresses that Forbidden reports
+	TLS            *NodeTLS // nil for cleartext
+	Relay          RelayUse
+	Moves          MoveSettings
+	Source         *[]netip.Addr // local addresses to dial from; nil lets the system choose
+	NoTry          bool          // when no node is healthy, refuse requests instead of trying unhealthy nodes
+	Fallback       PoolID        // pool that takes new requests while no node is healthy, or ""
+	// NoSpread disables extra homes for hot keys, and bases limits only on this balancer's current
+	// requests.
+	NoSpread bool
+	// Remember is how long a key stays on the node of its last request. A key that was not seen for
+	// that long takes its least busy candidate. If it is 0, keys go by the table.
+	Remember time.Duration
+}
+
+// HealthKind is the kind of health check used for a pool's nodes.
+type HealthKind uint8
+
+const (
+	HealthTCP HealthKind = iota
+	HealthHTTP
+	HealthNone // passive only
+	HealthMQTT
+)
+
+// HealthSettings configures the health checks and passive ejection of a pool's nodes.
+type HealthSettings struct {
+	Kind       HealthKind
+	Protocol   NodeProtocol // the pool's protocol; checks use HTTP/2 for ProtocolH2C, else HTTP/1.1
+	Path       string
+	Host       string   // Host header of the check; "" for the node's address
+	SendProxy  uint8    // version of the PROXY header that a check sends on its own behalf; 0 for none
+	Expect     [][2]int // status ranges that count as healthy
+	MinVersion string   // as in fnlb, the minimum "version" in the JSON body; "" disables
+	Interval   time.Duration
+	Timeout    time.Duration
+	Rise, Fall int
+	SlowStart  time.Duration // time to ramp from a tenth to full weight after recovery
+	Burst      int           // consecutive 5xx responses that eject a node; 0 disables
+	// Eject is how long a passive ejection lasts. After that, health checks decide, or a trial does
+	// if there are no health checks.
+	Eject time.Duration
+
+	AllowLinkLocal bool     // allow checking addresses that Forbidden reports
+	TLS            *NodeTLS // the pool's TLS settings; nil for cleartext
+	Port           string   // name of the port to check; "" for the node's main address
+}
+
+// Admin configures the balancer's admin interface.
+type Admin struct {
+	Address string // "" disables it
+	TLS     *TLS   // nil for cleartext, which requires a loopback Address
+	// Names lists the names accepted in the Host header, in addition to IP addresses, localhost and
+	// the name in Address.
+	Names       []string
+	Socket      string // path of the unix socket; "" disables it
+	Token       string // path of the bearer token file, which is created if missing
+	OpenMetrics bool   // /metrics requires no token
+	ShowKeys    ShowKeys
+
+	// MetricsAddress serves only /metrics, /healthz and /readyz, in cleartext and without
+	// authentication. It is disabled if empty.
+	MetricsAddress string
+}
+
+// ShowKeys selects which of the busiest keys are shown to operators verbatim. The others appear as
+// a short hash.
+type ShowKeys uint8
+
+const (
+	ShowKeysAuto ShowKeys = iota // all except keys from cookies and credentials
+	ShowKeysAll
+	ShowKeysNone
+)
+
+// Log configures logging.
+type Log struct {
+	Level  string // debug, info, warn, error
+	Format string // text, json
+	Access string // off, stdout, or a file's path
+}
+
+// Service is a local service: a program on this host that Roost starts on its first connection.
+type Service struct {
+	ID          ServiceID
+	Command     []string
+	Dir         string        // working directory; "" for the configuration file's directory
+	User        string        // name or number, with optional :group; "" for Roost's own user
+	Environment []string      // NAME=value, sorted by name; added to PATH, HOME, LANG and the like
+	Port        uint16        // port that the program binds
+	Min, Max    int           // number of instances
+	Freeze      time.Duration // idle time before freezing; 0 for never
+	Stop        time.Duration // idle time before stopping; 0 for never
+	Listeners   []string      // addresses on which the program accepts connections
+	Ready       Readiness
+	StopTimeout time.Duration // time from SIGTERM to SIGKILL; 0 means 10 s
+	DependsOn   []ServiceID   // services that stop only after this one when Roost shuts down
+}
+
+// Readiness lists the checks that a program must pass after it has begun to listen. Its clients
+// wait until then.
+type Readiness struct {
+	Delay    time.Duration
+	HTTP     string   // a path that must return a status from 200 to 399
+	Protocol string   // "postgres", or ""
+	Command  []string // must exit with status 0
+}
+
+// Node returns the node ID of an instance in the pools that use the service. Instances are numbered
+// from 1. Keys are placed by this ID.
+func (s *Service) Node(instance int) NodeID { return NodeID(fmt.Sprintf("%s-%d", s.ID, instance)) }
+
+// The programs whose configuration Roost can write without a template.
+const (
+	Nginx   = "nginx"
+	HAProxy = "haproxy"
+)
+
+// Render describes a file that Roost keeps up to date for another program.
+type Render struct {
+	Name         string // Nginx, HAProxy, or any other name if there is a template
+	File         string
+	Listeners    []string // listeners that the program serves
+	TemplateFile string   // "" for Roost's built-in output
+	Template     string   // contents of TemplateFile
+	Socket       string   // HAProxy's runtime API socket; "" to apply node changes by reloading
+
+	Test, Reload, Check []string      // commands; nil for Name's default, if there is one
+	Dir                 string        // working directory of the commands
+	Interval            time.Duration // minimum time between two reloads
+	Timeout             time.Duration // limit for each command, and for the program's response
+}

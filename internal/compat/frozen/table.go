@@ -1,0 +1,411 @@
+package frozen
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"time"
+)
+
+type (
+	// NodeRef is an index into Table.Roster. Within an Era, it is never reused while live counters
+	// still refer to it.
+	NodeRef uint16
+
+	ListenerID uint16 // index into Snapshot.Listeners
+	PoolRef    uint16 // index into Snapshot.Pools
+)
+
+// NoNode is the NodeRef that refers to no node.
+const NoNode NodeRef = 0xFFFF
+
+// MaxNodes is the capacity of a pool's roster. NodeRef is 16 bits wide, and NoNode is reserved.
+const MaxNodes = 0xFFFF
+
+// Ownership determines how a key is routed when its home is full or unreachable.
+type Ownership uint8
+
+const (
+	Shared    Ownership = iota // requests may overflow to other nodes; meant for functions
+	Available                  // one home; each side of a partition may pick its own until it heals
+	Strict                     // one home; a side without the majority or the lease routes no keys
+)
+
+// Policy holds the routing rules that are stored in the table, so that balancers with different
+// configuration files still route alike.
+type Policy struct {
+	Homes uint8     `json:"Homes"` // ordered homes per slot, 1 to MaxHomes
+	Owner Ownership `json:"Owner"`
+	// HoldFor is the longest that a request waits while balancers agree on whether its key's owner
+	// is dead. It is 0 for shared pools.
+	HoldFor time.Duration `json:"HoldFor"`
+	// WalkFloor is the number of requests in flight that a node of weight 1 may always have,
+	// regardless of its load limit.
+	WalkFloor uint32 `json:"WalkFloor"`
+}
+
+const (
+	// RowLen is the number of nodes in a slot's row: its homes, then successors in rendezvous
+	// order. Past the row, a Walk strides over the whole roster. With eight, the slot's own order
+	// covers up to seven simultaneous failures.
+	RowLen = 8
+	// MaxHomes limits Policy.Homes so that a row always has successors after its homes. A key that
+	// needs more homes gets an Exception.
+	MaxHomes = 4
+	// DefaultHomes is the default number of homes. They are filled in order as load grows, because
+	// spreading requests across them would cause 2.6 times as many cold starts.
+	DefaultHomes = 3
+	// DefaultWalkFloor keeps an idle pool from overflowing. Without a floor, the limit would be 1
+	// and every second request would overflow.
+	DefaultWalkFloor = 4
+
+	// PageBits is the base 2 logarithm of the number of slots in a page. Successive tables share
+	// unchanged pages.
+	PageBits  = 8
+	PageSlots = 1 << PageBits
+	// MinSlotBits gives at least 4,096 slots, so that a slot is never a large part of a small
+	// pool's load.
+	MinSlotBits = 12
+	// MaxSlotBits limits a table to 2^22 slots (64 MiB of rows), which is 64 slots for each of
+	// MaxNodes nodes.
+	MaxSlotBits = 22
+)
+
+// RosterNode is a node's entry in a table. The roster is part of the table so that homes depend on
+// nothing outside it.
+type RosterNode struct {
+	ID     NodeID
+	Share  uint32 // planned weight in thousandths; 0 marks a tombstone that keeps its NodeRef
+	Closed bool   // draining or down; gets no new traffic
+	Zone   string
+}
+
+// Cause is the reason why a key is placed separately from its slot.
+type Cause uint8
+
+const (
+	Pin Cause = iota + 1
+	// Deprecated: Tables have no hot keys. Each balancer finds them by itself; see [WhyHot].
+	HotKey
+	MovedGroup
+	// Deprecated: Keys are never quarantined.
+	Quarantined
+)
+
+func (c Cause) String() string {
+	switch c {
+	case Pin:
+		return "pin"
+	case HotKey:
+		return "hot"
+	case MovedGroup:
+		return "moved"
+	case Quarantined:
+		return "quarantined"
+	}
+	return "none"
+}
+
+// Exception places one key separately from its slot, for a pin or a moved group. Homes is in order
+// of preference.
+type Exception struct {
+	Key   KeyHash
+	Cause Cause
+	Homes []NodeRef
+	Name  string // the key's text, if an operator supplied it
+}
+
+// Row lists a slot's candidate nodes in order: its homes, then its successors. It is padded with
+// NoNode if the roster is shorter than the row.
+type Row [RowLen]NodeRef
+
+// Page holds 256 adjacent slots and the exceptions for keys in those slots.
+type Page struct {
+	Rows       [PageSlots]Row
+	Exceptions []Exception // sorted by Key; set by SetExceptions
+	has        [4]uint64   // bitmap of the low 8 bits of those keys, so most lookups skip the search
+}
+
+// SetExceptions sets the exceptions of a page that is not yet in use. It sorts and retains ex.
+func (p *Page) SetExceptions(ex []Exception) {
+	slices.SortFunc(ex, func(a, b Exception) int { return cmp.Compare(a.Key, b.Key) })
+	p.Exceptions, p.has = ex, [4]uint64{}
+	for i := range ex {
+		k := ex[i].Key
+		p.has[k>>6&3] |= 1 << (k & 63)
+	}
+}
+
+// Table assigns homes to every key of one pool. It is immutable once built. A key's homes are a
+// pure function of the table, the agreed dead nodes and the key. The roster, weights, policy and
+// hash are all in the table, and no other input may affect the result.
+type Table struct {
+	Pool     PoolID
+	Epoch    Epoch
+	Hash     Hash
+	Policy   Policy
+	Roster   []RosterNode
+	SlotBits uint8
+	Pages    []*Page // nil after SetRows; use Row to read rows
+	Digest   Digest  // digest of all fields above except Epoch
+	// Stride holds at most MaxStrides strides that are coprime to len(Roster). Past its row, a Walk
+	// uses one of them to visit every node once.
+	Stride []uint32
+
+	// These fields replace Pages; see SetRows.
+	rows      []Row
+	rowIndex  []uint64 // for each slot, an index into rows
+	indexBits uint32   // width of an index: 1, 2, 4 or 8, so that none spans two words
+	indexMask uint64
+}
+
+// SetRows replaces the pages of a table that is not yet in use with a form for few nodes, which
+// takes one to eight bits per slot: the row of a slot is rows[index[slot]]. The table then has no
+// exceptions. SetRows retains rows.
+func (t *Table) SetRows(rows []Row, index []uint8) {
+	width := uint32(1)
+	for 1<<width < len(rows) && width < 8 {
+		width *= 2
+	}
+	t.Pages, t.rows, t.rowIndex, t.indexBits, t.indexMask = nil, rows, nil, 0, 0
+	if len(index) == 0 {
+		return
+	}
+	t.rowIndex, t.indexBits, t.indexMask = make([]uint64, (len(index)*int(width)+63)/64), width, 1<<width-1
+	for word := range t.rowIndex {
+		var packed uint64
+		entries := index[:min(len(index), int(64/width))]
+		for i, row := range entries {
+			packed |= uint64(row) << (uint32(i) * width % 64)
+		}
+		t.rowIndex[word], index = packed, index[len(entries):]
+	}
+}
+
+// MaxStrides is the maximum number of strides in a table. It is large enough that the walks of two
+// slots diverge when they start at the same node.
+const MaxStrides = 16
+
+// Slots returns the number of slots, which is a power of two.
+func (t *Table) Slots() int { return 1 << t.SlotBits }
+
+// SlotOf returns the slot of a key's hash. It uses the upper bits, so that doubling the number of
+// slots splits each slot in place.
+func (t *Table) SlotOf(k KeyHash) uint32 { return uint32(uint64(k) >> (64 - t.SlotBits)) }
+
+// Row returns a slot's candidates. The caller must not modify the row.
+func (t *Table) Row(slot uint32) *Row {
+	if page := uint(slot >> PageBits); page < uint(len(t.Pages)) { // doubles as the bounds check
+		return &t.Pages[page].Rows[slot&(PageSlots-1)]
+	}
+	bit := slot * t.indexBits
+	return &t.rows[t.rowIndex[bit/64]>>(bit%64)&t.indexMask]
+}
+
+// Exception returns the exception of a key, or nil.
+func (t *Table) Exception(k KeyHash) *Exception {
+	page := uint(t.SlotOf(k) >> PageBits)
+	if page >= uint(len(t.Pages)) {
+		return nil
+	}
+	p := t.Pages[page]
+	if p.has[k>>6&3]&(1<<(k&63)) == 0 {
+		return nil // the usual case
+	}
+	return p.find(k)
+}
+
+// find searches by index, because slices.BinarySearchFunc would copy each exception that it
+// compares.
+func (p *Page) find(k KeyHash) *Exception {
+	i := sort.Search(len(p.Exceptions), func(i int) bool { return p.Exceptions[i].Key >= k })
+	if i == len(p.Exceptions) || p.Exceptions[i].Key != k {
+		return nil
+	}
+	return &p.Exceptions[i]
+}
+
+// Walk iterates over a key's candidate nodes in order: the homes of its exception or slot, the rest
+// of the slot's row, and then every node of the roster once. The start and the coprime stride of
+// that last pass depend on the slot. A node may be yielded up to three times.
+//
+// The zero Walk is not usable; get one from Table.Walk. A Walk is a plain value and does not
+// allocate.
+type Walk struct {
+	t     *Table
+	row   *Row
+	homes []NodeRef
+	slot  uint32
+	i     uint32 // number of candidates consumed
+	at    uint32 // current position in the pass over the roster
+	Homes int    // number of leading candidates that are homes
+	Cause Cause  // cause of the key's exception; 0 if there is none
+}
+
+// Walk returns a Walk that starts at the key's first home.
+func (t *Table) Walk(k KeyHash) Walk {
+	slot := t.SlotOf(k)
+	w := Walk{t: t, row: t.Row(slot), slot: slot}
+	if ex := t.Exception(k); ex != nil && len(ex.Homes) > 0 {
+		w.homes, w.Cause = ex.Homes, ex.Cause
+	} else {
+		w.homes = w.row[:t.Policy.Homes]
+	}
+	w.Homes = len(w.homes)
+	return w
+}
+
+// Next returns the next candidate, or NoNode when all nodes have been yielded. It skips empty
+// positions, which occur when the roster is shorter than the row. It does yield dead and closed
+// nodes; the caller must filter them.
+func (w *Walk) Next() (ref NodeRef, isHome bool) {
+	for int(w.i) < len(w.homes) {
+		r := w.homes[w.i]
+		w.i++
+		if r != NoNode {
+			return r, true
+		}
+	}
+	// start is the position of the row in the walk. Without an exception, the homes just yielded
+	// are the first entries of the row.
+	start := len(w.homes)
+	if w.Cause == 0 {
+		start = 0
+	}
+	for int(w.i) < start+RowLen {
+		r := w.row[int(w.i)-start]
+		w.i++
+		if r != NoNode {
+			return r, false
+		}
+	}
+	return w.turn(start + RowLen), false
+}
+
+// turn takes one step of the pass over the whole roster. The stride and the start depend on
+// different digits of the slot number, so that slots that start at the same node diverge.
+func (w *Walk) turn(start int) NodeRef {
+	n := uint32(len(w.t.Roster))
+	if n == 0 || int(w.i) >= start+int(n) {
+		return NoNode
+	}
+	if int(w.i) == start {
+		w.at = w.slot % n
+	} else {
+		w.at += w.t.Stride[w.slot/n%uint32(len(w.t.Stride))]
+		if w.at >= n {
+			w.at -= n
+		}
+	}
+	w.i++
+	return NodeRef(w.at)
+}
+
+// Homes appends a key's homes to dst in order of preference, given the agreed dead nodes. It omits
+// dead, closed and removed homes and appends the first live successors instead, so that the key has
+// as many homes as its policy or exception requires while enough nodes are live.
+//
+// The same table and dead nodes give the same homes on every balancer. A node's death affects only
+// the keys that had it as a home.
+func (t *Table) Homes(dead *Liveness, k KeyHash, dst []NodeRef) []NodeRef {
+	start := len(dst)
+	homes := t.Row(t.SlotOf(k))[:t.Policy.Homes]
+	if ex := t.Exception(k); ex != nil && len(ex.Homes) > 0 {
+		homes = ex.Homes
+	}
+	for _, r := range homes {
+		if r != NoNode && t.serves(dead, r) {
+			dst = append(dst, r)
+		}
+	}
+	if len(dst)-start == len(homes) {
+		return dst // the usual case, which needs no walk
+	}
+	w := t.Walk(k)
+	for len(dst)-start < len(homes) {
+		r, home := w.Next()
+		if r == NoNode {
+			break
+		}
+		if !home && t.serves(dead, r) && !slices.Contains(dst[start:], r) {
+			dst = append(dst, r)
+		}
+	}
+	return dst
+}
+
+// Owner returns the key's single owner, given the agreed dead nodes. It returns NoNode if no node
+// can serve the key.
+func (t *Table) Owner(dead *Liveness, k KeyHash) NodeRef {
+	if r := t.Row(t.SlotOf(k))[0]; r != NoNode && t.Exception(k) == nil && t.serves(dead, r) {
+		return r // the usual case
+	}
+	w := t.Walk(k)
+	return w.firstServing(dead)
+}
+
+// SlotOwner returns the owner of a slot's keys that have no exception.
+func (t *Table) SlotOwner(dead *Liveness, slot uint32) NodeRef {
+	w := Walk{t: t, row: t.Row(slot), slot: slot}
+	return w.firstServing(dead)
+}
+
+func (w *Walk) firstServing(dead *Liveness) NodeRef {
+	for {
+		if r, _ := w.Next(); r == NoNode || w.t.serves(dead, r) {
+			return r
+		}
+	}
+}
+
+// serves reports whether a node can be a home, given the agreed dead nodes.
+func (t *Table) serves(dead *Liveness, r NodeRef) bool {
+	n := &t.Roster[r]
+	return n.Share > 0 && !n.Closed && !dead.IsDead(r)
+}
+
+// Liveness records which of a table's nodes the balancers agree are dead, as a bitmap indexed by
+// NodeRef. Only agreed deaths change homes.
+type Liveness struct {
+	Rev    uint64
+	Dead   []uint64
+	Frozen bool // this process suspects its own failure rather than the nodes'
+}
+
+// IsDead reports whether r is agreed to be dead. It returns false if l is nil or r is beyond the
+// bitmap.
+func (l *Liveness) IsDead(r NodeRef) bool {
+	return l != nil && int(r>>6) < len(l.Dead) && l.Dead[r>>6]&(1<<(r&63)) != 0
+}
+
+// Intent is the desired state of one pool, from operators and node sources: its nodes, pins and
+// policy. Package control builds a table from it.
+type Intent struct {
+	Rev    uint64      `json:"Rev"`
+	Nodes  []Node      `json:"Nodes"`
+	Pins   []PinIntent `json:"Pins"`
+	Policy Policy      `json:"Policy"`
+}
+
+// PinIntent is an operator's choice of homes for one key, or of only their number.
+type PinIntent struct {
+	Key   string   `json:"Key"`
+	Nodes []NodeID `json:"Nodes"` // explicit homes, in order of preference
+	Homes uint8    `json:"Homes"` // if Nodes is empty, the number of homes to take from the key's own order
+}
+
+// Manifest identifies the table in effect for each pool, across the whole cluster. Balancers agree
+// on a manifest as a whole, and the one with the later epoch wins. Tables are identified by digest,
+// so any member that has a table can pass it on. A Manifest is immutable once published.
+type Manifest struct {
+	Epoch Epoch
+	// Voters lists the voting balancers in order of admission. A node stays in the table while any
+	// voter lists it. Without a store's lease, Voters also defines the order of leader succession
+	// and the majority, neither of which depends on clocks.
+	Voters []MemberID
+	// Silent lists the voters that were unreachable when the manifest was made. The term rises
+	// whenever a voter is added to this list, so that any decisions it makes in isolation have an
+	// earlier epoch.
+	Silent []MemberID
+	Tables map[PoolID]Digest
+}

@@ -1,0 +1,182 @@
+package core
+
+import "sync/atomic"
+
+// Why is the reason why a node was chosen for an attempt. Logs, metrics and roost explain use the
+// same names.
+type Why uint8
+
+const (
+	WhyNone       Why = iota
+	WhyHome           // the key's first home
+	WhyNextHome       // a later home; earlier ones are at their limit or unavailable
+	WhyPin            // a home set by a pin
+	WhyHot            // one of a hot key's homes
+	WhyMoved          // the home of a moved group
+	WhySuccessor      // the first live successor, because no home is live
+	WhySpill          // a successor with room, because every home is at its limit
+	WhyLeast          // the least loaded node, because all are at their limit
+	WhyBalance        // the better of two nodes, for a request without a key
+	WhyRetry          // an earlier attempt failed
+	WhyPanic          // tried although every node is unhealthy or on hold
+	WhyRemembered     // the node of the key's last request
+	WhyLeastBusy      // the least busy candidate of a new key
+)
+
+func (w Why) String() string {
+	return [...]string{"none", "home", "next_home", "pin", "hot", "moved", "successor", "spill", "least", "balance", "retry",
+		"panic", "remembered", "least_busy"}[w]
+}
+
+// Attempt is one try of an exchange at one node. It does not reference a snapshot, so that long
+// connections do not keep old tables in memory.
+type Attempt struct {
+	Live   *Live
+	Pool   *PoolLive
+	Node   NodeRef
+	Why    Why
+	Try    uint8 // 0 for the first attempt
+	Fresh  bool  // dial anew; the last attempt hit a stale pooled connection
+	Ended  bool
+	NewKiB uint16 // this attempt's part of Live.NewBytes
+	ID     NodeID
+	Addr   string
+	Key    KeyHash // 0 if the request has no key
+	Via    *Way    // the relaying peer; nil for a direct connection
+	Epoch  Epoch
+	Port   string // name of the port in Addr; "" for the node's main address
+
+	KeyCounter *atomic.Uint64 // counter in Pool that includes this attempt for Key, or nil
+}
+
+// Tried records the nodes that an exchange has already tried. The zero value is empty.
+type Tried struct {
+	N    uint8 // number of attempts made
+	Refs [MaxTries]NodeRef
+	Via  *Way // relaying peer of the last attempt, or nil
+	Fell bool // a node reset the connection after it was sent the request
+}
+
+// MaxTries is the maximum number of attempts for one exchange: the first and three retries. More
+// would only add latency, because four failed nodes in a row are a matter for health checking.
+const MaxTries = 4
+
+// Has reports whether r was tried.
+func (t *Tried) Has(r NodeRef) bool {
+	for _, x := range t.Refs[:t.N] {
+		if x == r {
+			return true
+		}
+	}
+	return false
+}
+
+// Add records r. Beyond MaxTries it does nothing, because no further attempt follows.
+func (t *Tried) Add(r NodeRef) {
+	if int(t.N) < len(t.Refs) {
+		t.Refs[t.N] = r
+		t.N++
+	}
+}
+
+// Forgive allows the node of the last attempt to be tried again, because the failure was not the
+// node's fault. The attempt still counts towards the limit.
+func (t *Tried) Forgive() {
+	if t.N > 0 {
+		t.Refs[t.N-1] = NoNode
+	}
+}
+
+// Forgave reports whether the last attempt was forgiven.
+func (t *Tried) Forgave() bool { return t.N > 0 && t.Refs[t.N-1] == NoNode }
+
+// Stage is how far an attempt progressed.
+type Stage uint8
+
+const (
+	StageConnect Stage = iota // no connection yet
+	StageSend                 // connected; the request may be partly sent
+	StageHead                 // waiting for, or reading, the response head
+	StageBody                 // the response head was forwarded
+	StageDone                 // the response is complete
+)
+
+// Fault is the kind of failure that ended an attempt, if any.
+type Fault uint8
+
+const (
+	NoFault      Fault = iota
+	FaultRefused       // connection refused or reset while connecting
+	FaultConnect       // node unreachable, or connect timeout
+	FaultResolve       // the node's name did not resolve
+	// FaultForbidden means that Roost refuses to dial the address (link-local or metadata).
+	FaultForbidden
+	FaultTLS          // the node has no TLS, rejected the handshake, or has a bad certificate
+	FaultReset        // the node reset or closed the connection
+	FaultTimeout      // timeout waiting for the response head or more of the body
+	FaultProtocol     // the response is not HTTP, or its framing is invalid
+	FaultTooLarge     // the node's response head is over the limit
+	FaultClientGone   // the client disconnected
+	FaultClientSlow   // the client sent or read too slowly
+	FaultClientFrames // the request body's framing is invalid
+	FaultLocal        // a failure on this balancer, such as running out of file descriptors
+	FaultRelay        // the relaying peer was unreachable, or could not reach the node
+)
+
+func (f Fault) String() string {
+	return [...]string{"none", "refused", "unreachable", "resolve", "forbidden", "tls", "reset", "timeout", "protocol", "too_large",
+		"client_gone", "client_slow", "client_framing", "local", "relay"}[f]
+}
+
+// Outcome describes how an attempt ended.
+type Outcome struct {
+	Stage    Stage
+	Fault    Fault
+	Status   uint16 // the node's response status; 0 if there was no response
+	Reused   bool   // the connection was reused
+	Sent     bool   // some of the request was sent to the node
+	Answered bool   // some of the response was sent to the client
+	Busy     bool   // 503 with Retry-After: the node did not start on the request
+	Nanos    int64  // time from the attempt's start to the response head or the fault
+	Load     Load
+}
+
+// Load is the load that a node reported in a response. The zero value means no report.
+type Load struct {
+	Has      bool
+	Pressure uint16 // from 0 (accepts everything) to 65535 (prefer any other node)
+}
+
+// Refusal is the reason why no attempt can be made.
+type Refusal uint8
+
+const (
+	NotRefused   Refusal = iota
+	RefusedEmpty         // the pool has no node
+	RefusedFull          // every node is at its hard limit; wait in the queue
+	RefusedTried         // every eligible node has been tried
+	RefusedOwner         // the key's owner is unreachable, and the pool is exclusive
+	// RefusedForNow is like RefusedOwner, but the balancers are still agreeing on the owner's
+	// state. The caller should wait for at most Policy.HoldFor and try again.
+	RefusedForNow
+)
+
+func (r Refusal) String() string {
+	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt"}[r]
+}
+
+// Step is the action to take after an attempt has ended.
+type Step uint8
+
+const (
+	StepDone  Step = iota // the exchange is over; the response stands
+	StepRetry             // make another attempt
+	StepFail              // send a local error reply, or abort if the response has begun
+)
+
+// Replay holds the facts that decide whether a request may be sent again.
+type Replay struct {
+	Idempotent bool // the method is idempotent (RFC 9110, 9.2.2)
+	Replayable bool // the body so far is still buffered, or there is no body
+	EarlyData  bool // the request has Early-Data: 1 (RFC 8470) and is never resent
+}

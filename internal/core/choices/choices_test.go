@@ -1,0 +1,326 @@
+package choices
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+const (
+	start    = int64(1.7e18)
+	lifetime = 10 * time.Minute
+	second   = int64(time.Second)
+)
+
+func newPool(inCluster bool, nodes ...core.NodeID) *core.PoolView {
+	p := &core.PoolView{ID: "llm", Table: &core.Table{}, Live: &core.PoolLive{}}
+	for _, id := range nodes {
+		p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: id})
+	}
+	p.Settings.Remember = lifetime
+	Configure(p.Live, lifetime, inCluster)
+	return p
+}
+
+func newMemory(nodes ...core.NodeID) Memory {
+	m, _ := Of(newPool(false, nodes...))
+	return m
+}
+
+// keyIn returns the nth key of one bucket.
+func keyIn(n int) core.KeyHash { return core.KeyHash(n+1)<<32 | 7 }
+
+func wantChoice(t *testing.T, got Choice, node core.NodeRef, free bool) {
+	t.Helper()
+	if got.Node != node || got.Free != free {
+		t.Errorf("got %+v, want node %d and free %v", got, node, free)
+	}
+}
+
+func TestKeyIsRememberedUntilItIsUnusedForTheLifetime(t *testing.T) {
+	m, k := newMemory("a", "b"), keyIn(0)
+	wantChoice(t, m.Get(k, start), core.NoNode, true)
+	m.Put(k, 1, 0, start)
+	later := start + int64(lifetime) - second
+	wantChoice(t, m.Get(k, later), 1, false)
+	m.Put(k, 1, 0, later)
+	wantChoice(t, m.Get(k, later+int64(lifetime)-second), 1, false)
+	wantChoice(t, m.Get(k, later+int64(lifetime)+second), core.NoNode, true)
+	wantChoice(t, m.Get(k, later-time.Minute.Nanoseconds()), 1, false) // the clock was set back
+}
+
+func TestChoiceFollowsItsNodeToAnotherTable(t *testing.T) {
+	p := newPool(false, "a", "b", "c")
+	m, _ := Of(p)
+	m.Put(keyIn(0), 2, 0, start)
+	m.Put(keyIn(1), 0, 0, start)
+	p.Table = &core.Table{Roster: []core.RosterNode{{ID: "b"}, {ID: "c"}}}
+	wantChoice(t, m.Get(keyIn(0), start), 1, false)
+	wantChoice(t, m.Get(keyIn(1), start), core.NoNode, false)
+}
+
+func TestKeyWithoutRoomGoesByTheTableAndEvictsNoOther(t *testing.T) {
+	m := newMemory("a", "b")
+	for n := range 7 {
+		m.Put(keyIn(n), 1, 0, start)
+	}
+	extra, later := keyIn(7), start+int64(lifetime)/2
+	wantChoice(t, m.Get(extra, later), core.NoNode, false)
+	m.Put(extra, 0, 0, later)
+	for n := range 7 {
+		wantChoice(t, m.Get(keyIn(n), later), 1, false)
+	}
+	// There is room again, but the key is still in use, so it must not look new.
+	wantChoice(t, m.Get(extra, start+int64(lifetime)+second), core.NoNode, false)
+	wantChoice(t, m.Get(extra, later+int64(lifetime)+second), core.NoNode, true)
+}
+
+func TestMemoryHoldsAHundredThousandKeys(t *testing.T) {
+	m, rnd, lost := newMemory("a", "b"), rand.New(rand.NewPCG(1, 1)), 0
+	for range 100_000 {
+		k := core.KeyHash(rnd.Uint64())
+		if m.Put(k, 1, 0, start); m.Get(k, start).Node != 1 {
+			lost++
+		}
+	}
+	if size := 8 * len(m.words); lost > 1000 || size > 4<<20+8<<10 {
+		t.Errorf("%d keys found no room in %d bytes", lost, size)
+	}
+}
+
+func TestOnlyTheGrowthOfABodyIsNewToItsNode(t *testing.T) {
+	m, k := newMemory("a", "b"), keyIn(0)
+	for i, turn := range []struct {
+		node       core.NodeRef
+		size, want int64
+	}{{0, 100 << 10, 100 << 10}, {0, 104 << 10, 4 << 10}, {0, 110 << 10, 6 << 10}, {0, 20 << 10, 0}, {1, 30 << 10, 30 << 10}} {
+		if got := m.Put(k, turn.node, turn.size, start+int64(i)*second/2); got != turn.want {
+			t.Errorf("turn %d: %d new bytes, want %d", i, got, turn.want)
+		}
+	}
+}
+
+func TestLaterChoiceWinsDespiteDifferentClocks(t *testing.T) {
+	const ahead = 3600 * second
+	a, b, k := newMemory("x", "y"), newMemory("x", "y"), keyIn(0)
+	a.Put(k, 0, 0, start)
+	b.Put(k, 1, 0, start+second+ahead)
+	now := start + 2*second
+	fromA, fromB := a.Recent(lifetime, now), b.Recent(lifetime, now+ahead)
+	a.Merge(fromB, 0, now)
+	b.Merge(fromA, 0, now+ahead)
+	wantChoice(t, a.Get(k, now), 1, false)
+	wantChoice(t, b.Get(k, now+ahead), 1, false)
+}
+
+func TestConcurrentRequestsLoseNoKey(t *testing.T) {
+	m := newMemory("a", "b")
+	var all sync.WaitGroup
+	for n := range 7 {
+		all.Go(func() {
+			for bucket := range core.KeyHash(2000) {
+				m.Put(keyIn(n)+bucket, 1, 0, start)
+			}
+		})
+	}
+	all.Wait()
+	if got := len(m.takeUnsent(start)) / entrySize; got != 7*2000 {
+		t.Errorf("%d entries, want %d", got, 7*2000)
+	}
+}
+
+func TestBatchFormatIsStable(t *testing.T) {
+	m := newMemory("a")
+	m.Put(0x0123456789ab0def, 0, 5<<10, start)
+	b := m.Recent(lifetime, start+3<<tickBits)
+	b.Seq = 300
+	const want = "ac02" + "036c6c6d" + "0def" + "01234567e40c292c" + "00000003" + "0005"
+	if got := fmt.Sprintf("%x", b.Encode()); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	m := newMemory("a", "b")
+	m.Put(keyIn(0), 1, 5000, start)
+	f.Add(m.Recent(lifetime, start).Encode())
+	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0x0f})
+	f.Fuzz(func(t *testing.T, data []byte) {
+		b, err := Decode(data)
+		if err != nil {
+			return
+		}
+		if again, err := Decode(b.Encode()); err != nil || again.Pool != b.Pool || again.Seq != b.Seq || !bytes.Equal(again.entries, b.entries) {
+			t.Fatalf("%+v became %+v, %v", b, again, err)
+		}
+		m.Merge(b, 0, start)
+	})
+}
+
+// cluster simulates balancers that share one pool.
+type cluster struct {
+	rnd     *rand.Rand
+	now     int64
+	members []*member
+	loss    float64 // of updates and fetches
+	silent  bool    // all updates and fetches fail
+	fetches int
+}
+
+type member struct {
+	id core.Incarnation
+	Sharer
+	Memory
+}
+
+func newCluster(seed uint64, size int) *cluster {
+	c := &cluster{rnd: rand.New(rand.NewPCG(seed, 1)), now: start, members: make([]*member, size)}
+	for i := range size {
+		c.restart(i)
+	}
+	return c
+}
+
+// restart replaces a member by one that remembers nothing.
+func (c *cluster) restart(i int) {
+	pools := []core.PoolView{*newPool(true, "a", "b", "c", "d")}
+	m := &member{id: core.Incarnation{byte(i), byte(c.rnd.Uint32()), byte(c.rnd.Uint32())}}
+	m.Memory, _ = Of(&pools[0])
+	m.Follow(pools)
+	c.members[i] = m
+	for _, to := range c.members {
+		if to == nil {
+			continue
+		}
+		var ids []core.Incarnation
+		for _, from := range c.members {
+			if from != nil && from != to {
+				ids = append(ids, from.id)
+			}
+		}
+		to.SetPeers(ids)
+	}
+	for _, from := range c.members {
+		if from != nil && from != m {
+			m.ReceiveAnnouncement(from.id, from.announced)
+		}
+	}
+}
+
+func (c *cluster) arrives() bool { return !c.silent && c.rnd.Float64() >= c.loss }
+
+func (c *cluster) run(d time.Duration) {
+	for range d / Interval {
+		c.now += int64(Interval)
+		for _, from := range c.members {
+			work := from.Tick(c.now, true)
+			for _, to := range c.members {
+				if to != from {
+					c.deliver(work, from, to)
+				}
+			}
+		}
+	}
+}
+
+func (c *cluster) deliver(work Work, from, to *member) {
+	for _, update := range work.Updates {
+		if c.arrives() {
+			to.Receive(from.id, update, c.now)
+		}
+	}
+	if work.Announcement != nil {
+		to.ReceiveAnnouncement(from.id, work.Announcement)
+	}
+	for _, f := range work.Fetches {
+		if f.From == to.id {
+			c.fetches++
+			batch, err := Batch{}, errors.New("timeout")
+			if c.arrives() {
+				batch, err = to.Answer(f.Request, c.now)
+			}
+			from.Fetched(f, batch, err, c.now)
+		}
+	}
+}
+
+func (c *cluster) byTable() (flags []bool) {
+	for _, m := range c.members {
+		flags = append(flags, m.ByTable())
+	}
+	return flags
+}
+
+func TestBalancersAgreeDespiteLossesAndRestarts(t *testing.T) {
+	for seed := range uint64(4) {
+		c, last := newCluster(seed, 3), map[core.KeyHash]core.NodeRef{}
+		c.loss = 0.1 * float64(seed)
+		for round := range 12 {
+			for range c.rnd.IntN(200) {
+				k, node := core.KeyHash(c.rnd.Uint64N(500)*0x9e3779b97f4a7c15), core.NodeRef(c.rnd.IntN(4))
+				if _, seen := last[k]; !seen || c.rnd.IntN(2) == 0 {
+					c.members[int(k>>40)%3].Put(k, node, 0, c.now)
+					last[k] = node
+				}
+			}
+			c.run(2 * time.Second)
+			if round == 6 {
+				c.run(10 * time.Second)
+				c.restart(int(seed) % 3)
+			}
+		}
+		c.run(15 * time.Second)
+		for i, m := range c.members {
+			for k, node := range last {
+				if got := m.Get(k, c.now); got.Node != node {
+					t.Fatalf("seed %d: balancer %d has %+v, want node %d", seed, i, got, node)
+				}
+			}
+			if m.ByTable() || m.Pending() || !m.Started() {
+				t.Errorf("seed %d: balancer %d is not at rest", seed, i)
+			}
+		}
+		if c.loss == 0 && c.fetches != 6+4 {
+			t.Errorf("%d fetches without losses, want one for each pair and start", c.fetches)
+		}
+	}
+}
+
+func TestNewKeysGoByTheTableWhileChoicesAreMissing(t *testing.T) {
+	c := newCluster(1, 2)
+	want := func(when string, flags ...bool) {
+		t.Helper()
+		if got := c.byTable(); !slices.Equal(got, flags) {
+			t.Errorf("%s: by table %v, want %v", when, got, flags)
+		}
+	}
+	want("at the start", true, true)
+	c.run(time.Second)
+	want("after the first fetches", false, false)
+
+	c.silent = true
+	c.members[0].Put(keyIn(0), 2, 0, c.now)
+	c.run(maxDelay / 2)
+	want("with a late update", false, false)
+	c.run(maxDelay)
+	want("with a lost update", false, true)
+	c.silent = false
+	c.run(2 * retryAfter)
+	want("after the repair", false, false)
+	wantChoice(t, c.members[1].Get(keyIn(0), c.now), 2, false)
+
+	c.members[0].Tick(c.now, false)
+	want("with an unreachable balancer", true, false)
+	c.members[1].Follow(nil)
+	c.run(time.Second)
+	if !c.members[0].ByTable() {
+		t.Error("new keys do not go by the table, although a peer does not remember them")
+	}
+}

@@ -1,0 +1,286 @@
+package choices
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"roost/internal/core"
+)
+
+// Balancers send their new choices to each other in numbered updates, which may be lost. Each also
+// announces the number of its last update, by a reliable path. A balancer that has just met a peer,
+// or has missed an update, requests the peer's choices.
+
+const (
+	// Topic names the updates and announcements in gossip.
+	Topic = "choices"
+	// Interval is how often to call [Sharer.Tick].
+	Interval = 100 * time.Millisecond
+
+	// perUpdate is the number of entries that fit in a packet beside the longest pool name.
+	perUpdate     = 64
+	announceEvery = time.Second
+	// requestAfter is the time for which a missing update may still be on its way.
+	requestAfter = 200 * time.Millisecond
+	retryAfter   = time.Second
+	// maxDelay is how long an update may be missing before new keys go by the table. Turns of a
+	// conversation are usually further apart.
+	maxDelay = 10 * time.Second
+)
+
+// Announcement lists the pools that remember keys on a balancer, each with its last update.
+type Announcement map[core.PoolID]uint64
+
+// Request asks a peer for the choices of a pool.
+type Request struct {
+	Pool   core.PoolID   `json:"Pool"`
+	MaxAge time.Duration `json:"MaxAge"`
+}
+
+// Fetch is a Request for one peer. Its result must be passed to [Sharer.Fetched].
+type Fetch struct {
+	From core.Incarnation
+	Request
+	link      *link
+	announced uint64 // link.newest when the request was made
+}
+
+// Work is the result of a tick.
+type Work struct {
+	Updates      []Batch      // to broadcast
+	Announcement Announcement // to publish, unless it is nil
+	Fetches      []Fetch
+	Switched     []Memory // pools whose ByTable has changed
+}
+
+// Sharer keeps the memories of a balancer's pools equal to those of its peers. The zero value is ready
+// for use. It is not safe for concurrent use. Times are in Unix nanoseconds.
+type Sharer struct {
+	pools []Memory
+	seqs  map[core.PoolID]uint64 // kept for removed pools, so that numbers never repeat
+	peers []*peer
+
+	announced   Announcement
+	announcedAt int64
+}
+
+type peer struct {
+	id        core.Incarnation
+	announced Announcement
+	links     map[core.PoolID]*link
+}
+
+// link is the state of receiving one pool's choices from one peer.
+type link struct {
+	memory *atomic.Uint64 // identifies the memory that has received the choices
+
+	fetched        bool   // a Request has succeeded
+	have           uint64 // all updates up to this one are merged
+	newest         uint64 // the last update known to exist
+	runFrom, runTo uint64 // the latest sequence of updates without a gap
+	completeAt     int64  // when have last equaled newest
+
+	tried, fetching bool
+	retryAt         int64
+}
+
+func (l *link) complete() bool { return l.fetched && l.have >= l.newest }
+
+// Follow sets the pools to share.
+func (s *Sharer) Follow(views []core.PoolView) {
+	s.pools = nil
+	for i := range views {
+		if m, ok := Of(&views[i]); ok {
+			s.pools = append(s.pools, m)
+		}
+	}
+	for _, p := range s.peers {
+		maps.DeleteFunc(p.links, func(id core.PoolID, l *link) bool {
+			m, ok := s.memory(id)
+			return !ok || &m.words[0] != l.memory
+		})
+	}
+}
+
+// Idle reports whether no pool remembers keys, so that ticks can be left out.
+func (s *Sharer) Idle() bool { return len(s.pools) == 0 }
+
+// SetPeers sets the other balancers that are reachable.
+func (s *Sharer) SetPeers(ids []core.Incarnation) {
+	s.peers = slices.DeleteFunc(s.peers, func(p *peer) bool { return !slices.Contains(ids, p.id) })
+	for _, id := range ids {
+		if s.peer(id) == nil {
+			s.peers = append(s.peers, &peer{id: id, links: map[core.PoolID]*link{}})
+		}
+	}
+}
+
+func (s *Sharer) peer(id core.Incarnation) *peer {
+	if i := slices.IndexFunc(s.peers, func(p *peer) bool { return p.id == id }); i >= 0 {
+		return s.peers[i]
+	}
+	return nil
+}
+
+func (s *Sharer) memory(id core.PoolID) (Memory, bool) {
+	if i := slices.IndexFunc(s.pools, func(m Memory) bool { return m.pool.ID == id }); i >= 0 {
+		return s.pools[i], true
+	}
+	return Memory{}, false
+}
+
+func (p *peer) link(m Memory) *link {
+	l := p.links[m.pool.ID]
+	if l == nil {
+		l = &link{memory: &m.words[0], newest: p.announced[m.pool.ID]}
+		p.links[m.pool.ID] = l
+	}
+	return l
+}
+
+// Tick returns the messages that are due. allReachable reports whether the peers of SetPeers are all
+// the other balancers of the cluster.
+func (s *Sharer) Tick(now int64, allReachable bool) (w Work) {
+	current := Announcement{}
+	for _, m := range s.pools {
+		w.Updates = s.appendUpdates(w.Updates, m, now)
+		current[m.pool.ID] = s.seqs[m.pool.ID]
+		informed := allReachable
+		for _, p := range s.peers {
+			l := p.link(m)
+			if l.complete() {
+				l.completeAt = now
+			}
+			_, remembers := p.announced[m.pool.ID]
+			missing := time.Duration(now - l.completeAt)
+			informed = informed && remembers && l.fetched && missing < maxDelay
+			if !l.fetching && now >= l.retryAt && (!l.tried || remembers && missing >= requestAfter) {
+				w.Fetches = append(w.Fetches, l.begin(p.id, m, missing))
+			}
+		}
+		if m.ByTable() == informed {
+			m.SetByTable(!informed)
+			w.Switched = append(w.Switched, m)
+		}
+	}
+	samePools := maps.EqualFunc(current, s.announced, func(_, _ uint64) bool { return true })
+	if !samePools || !maps.Equal(current, s.announced) && now-s.announcedAt >= int64(announceEvery) {
+		s.announced, s.announcedAt, w.Announcement = current, now, current
+	}
+	return w
+}
+
+func (s *Sharer) appendUpdates(updates []Batch, m Memory, now int64) []Batch {
+	if s.seqs == nil {
+		s.seqs = map[core.PoolID]uint64{}
+	}
+	for entries := range slices.Chunk(m.takeUnsent(now), perUpdate*entrySize) {
+		s.seqs[m.pool.ID]++
+		updates = append(updates, Batch{Pool: m.pool.ID, Seq: s.seqs[m.pool.ID], entries: entries})
+	}
+	return updates
+}
+
+func (l *link) begin(from core.Incarnation, m Memory, missing time.Duration) Fetch {
+	l.fetching = true
+	f := Fetch{From: from, Request: Request{Pool: m.pool.ID, MaxAge: m.lifetime}, link: l, announced: l.newest}
+	if l.fetched {
+		// The announcement that revealed a loss may itself have waited for a repair by gossip.
+		f.MaxAge = min(f.MaxAge, missing+time.Minute)
+	}
+	return f
+}
+
+// Fetched takes the response to a Fetch, or the error in its place.
+func (s *Sharer) Fetched(f Fetch, b Batch, err error, now int64) {
+	l := f.link
+	l.fetching, l.tried = false, true
+	m, ok := s.memory(f.Pool)
+	if err != nil || !ok {
+		l.retryAt = now + int64(retryAfter)
+		return
+	}
+	m.Merge(b, 0, now)
+	if b.Seq < f.announced { // gossip repeats the announcement of the peer's previous process
+		l.newest = b.Seq
+	}
+	l.fetched, l.have, l.completeAt = true, b.Seq, now
+	l.advance()
+}
+
+func (l *link) advance() {
+	if l.runFrom <= l.have+1 {
+		l.have = max(l.have, l.runTo)
+	}
+}
+
+// Receive merges a peer's update.
+func (s *Sharer) Receive(from core.Incarnation, b Batch, now int64) {
+	m, ok := s.memory(b.Pool)
+	if !ok {
+		return
+	}
+	m.Merge(b, 0, now)
+	if p := s.peer(from); p != nil {
+		l := p.link(m)
+		if b.Seq != l.runTo+1 {
+			l.runFrom = b.Seq
+		}
+		l.runTo, l.newest = b.Seq, max(l.newest, b.Seq)
+		l.advance()
+	}
+}
+
+// ReceiveAnnouncement takes a peer's announcement.
+func (s *Sharer) ReceiveAnnouncement(from core.Incarnation, a Announcement) {
+	p := s.peer(from)
+	if p == nil {
+		return
+	}
+	p.announced = a
+	for id, l := range p.links {
+		l.newest = max(l.newest, a[id])
+	}
+}
+
+// Answer returns the response to a peer's request.
+func (s *Sharer) Answer(r Request, now int64) (Batch, error) {
+	m, ok := s.memory(r.Pool)
+	if !ok {
+		return Batch{}, fmt.Errorf("pool %q does not remember keys on this balancer", r.Pool)
+	}
+	b := m.Recent(r.MaxAge, now)
+	b.Seq = s.seqs[r.Pool]
+	return b, nil
+}
+
+// Started reports whether the first request to each peer has ended.
+func (s *Sharer) Started() bool {
+	for _, p := range s.peers {
+		for _, m := range s.pools {
+			if !p.link(m).tried {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// Pending reports whether later ticks have work even if there are no further requests.
+func (s *Sharer) Pending() bool {
+	for _, m := range s.pools {
+		id := m.pool.ID
+		if s.announced[id] != s.seqs[id] {
+			return true
+		}
+		for _, p := range s.peers {
+			if _, remembers := p.announced[id]; remembers && !p.link(m).complete() {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,127 @@
+// Package keyload measures the load of each key of a pool, using the counters in [core.PoolLive].
+// The data path counts requests in flight. The control loop samples the counts with a [Meter], and
+// writes back how many homes each key needs for its recent load.
+//
+// The counters form a four-way set-associative cache. A key takes one of the four counters that its
+// hash selects and marks it with a tag, so that keys are not counted together. If all four are
+// taken, the key with the least load is evicted. An evicted key starts again from zero, so a count
+// can be too low.
+//
+// Get, Add and Remove are lock-free and do not allocate. A key whose requests never overlap has
+// zero load between requests, regardless of other keys, unless one of them has the same tag.
+package keyload
+
+import (
+	"math"
+	"sync/atomic"
+
+	"roost/internal/core"
+)
+
+// ways is the number of counters available to a key in each array.
+const ways = 4
+
+// Load is the load of one key at this balancer.
+type Load struct {
+	InFlight int
+	Homes    int // homes needed for the recent load; 0 if no requests overlapped recently
+}
+
+// Concurrent reports whether the key has a request in flight, or its requests overlapped recently.
+func (l Load) Concurrent() bool { return l != Load{} }
+
+// Tag identifies a key. It is the lower half of the hash; the upper half selects the key's slot.
+type Tag uint32
+
+// word is the value of a counter: the Tag in the upper 32 bits, then 12 bits of Homes and 20 bits
+// of InFlight.
+type word uint64
+
+const (
+	inFlightBits = 20
+	maxInFlight  = 1<<inFlightBits - 1
+	maxHomes     = 1<<(32-inFlightBits) - 1
+)
+
+func newWord(tag Tag, l Load) word {
+	return word(tag)<<32 | word(l.Homes)<<inFlightBits | word(l.InFlight)
+}
+
+func (w word) tag() Tag      { return Tag(w >> 32) }
+func (w word) homes() int    { return int(w >> inFlightBits & maxHomes) }
+func (w word) inFlight() int { return int(w & maxInFlight) }
+func (w word) free() bool    { return uint32(w) == 0 }
+
+// size returns the weight used for eviction; the smallest is evicted first.
+func (w word) size() int { return w.inFlight() + w.homes() }
+
+// load returns the load of the key with the given tag, or zero if the counter belongs to another
+// key.
+func (w word) load(tag Tag) Load {
+	if w.tag() != tag {
+		return Load{}
+	}
+	return Load{w.inFlight(), w.homes()}
+}
+
+// Get returns the load of a key.
+func Get(p *core.PoolLive, k core.KeyHash) Load {
+	_, w := find(p, Tag(k))
+	return w.load(Tag(k))
+}
+
+// Add counts a request for a key. It returns the counter to pass to [Remove], and the key's load
+// before this request.
+func Add(p *core.PoolLive, k core.KeyHash) (*atomic.Uint64, Load) {
+	for {
+		counter, w := find(p, Tag(k))
+		load := w.load(Tag(k))
+		if load.InFlight == maxInFlight {
+			return nil, load
+		}
+		if counter.CompareAndSwap(uint64(w), uint64(newWord(Tag(k), load)+1)) {
+			return counter, load
+		}
+	}
+}
+
+// find returns the key's counter, or else the counter that it should take over.
+func find(p *core.PoolLive, tag Tag) (*atomic.Uint64, word) {
+	counter, w := search(p.Keys[:], tag)
+	if more := p.MoreKeys.Load(); more != nil && (w.tag() != tag || w.free()) {
+		if other, v := search(*more, tag); v.tag() == tag && !v.free() || v.size() < w.size() {
+			return other, v
+		}
+	}
+	return counter, w
+}
+
+// setOf returns the index of the first counter in a key's set. counters must be a power of two.
+func setOf(tag Tag, counters int) int { return int(tag) * ways & (counters - 1) }
+
+// search returns the counter that has the tag, or else the one with the least load.
+func search(counters []atomic.Uint64, tag Tag) (*atomic.Uint64, word) {
+	set := (*[ways]atomic.Uint64)(counters[setOf(tag, len(counters)):])
+	// least packs size and index into one number, because a branch on the size would often be
+	// mispredicted.
+	least := math.MaxInt
+	var words [ways]word
+	for i := range set {
+		w := word(set[i].Load())
+		if w.tag() == tag {
+			return &set[i], w
+		}
+		words[i], least = w, min(least, w.size()*ways+i)
+	}
+	return &set[least&(ways-1)], words[least&(ways-1)]
+}
+
+// Remove undoes an [Add] when the request ends, unless the key has been evicted since.
+func Remove(counter *atomic.Uint64, k core.KeyHash) {
+	for {
+		old := word(counter.Load())
+		if old.tag() != Tag(k) || old.inFlight() == 0 || counter.CompareAndSwap(uint64(old), uint64(old-1)) {
+			return
+		}
+	}
+}

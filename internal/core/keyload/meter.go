@@ -1,0 +1,239 @@
+package keyload
+
+import (
+	"math"
+	"math/bits"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"roost/internal/core"
+)
+
+// SampleEvery is how often [Meter.Sample] must be called.
+const SampleEvery = 100 * time.Millisecond
+
+// HomesPerNode is the number of extra homes for a key whose load equals that of an average node. No
+// key then puts more than an eighth of the average load on one node.
+const HomesPerNode = 8
+
+// Times are measured in samples. docs/LOAD.md explains the values.
+const (
+	perSecond = int(time.Second / SampleEvery)
+
+	meanTime = 30 * perSecond // time constant of a key's mean
+	// While a single key has at least burstShare of an average node's load, its mean rises with the
+	// time constant burstTime instead. This does not apply below quietLoad, where nothing queues
+	// and an extra home only costs a cold start.
+	burstTime  = perSecond
+	burstShare = 0.75
+	quietLoad  = 0.5 // requests in flight at an average node, over meanTime
+
+	// A key counts as concurrent for holdFactor times as long as its requests overlapped, up to
+	// maxHold.
+	holdFactor = 60
+	maxHold    = 240 * perSecond
+)
+
+const (
+	// A pool with many active keys gets countersPerNode extra counters per node, up to maxCounters.
+	// At that size, the counters and their histories take 64 KiB.
+	countersPerNode = 128
+	maxCounters     = 4096
+	// keepMore is how long the extra counters are kept after their last use, to cover jobs that run
+	// every few minutes.
+	keepMore = 600 * perSecond
+
+	// MaxOverlaps is the maximum number of keys that [Meter.TakeOverlaps] returns. A pool with more
+	// has so much traffic that each balancer detects the overlaps itself.
+	MaxOverlaps = 16
+)
+
+// Meter tracks the recent load of one pool's keys. It is not safe for concurrent use. The zero
+// value is ready to use.
+type Meter struct {
+	histories, moreHistories []history // parallel to Keys and MoreKeys
+	used                     int       // counters in use at the last sample
+	unusedFor                int       // samples since a counter was last in use
+	overlaps                 []Tag     // keys that overlapped since TakeOverlaps
+	nodeMean                 float64   // mean of Pool.All over meanTime
+}
+
+// Pool is the recent load of a pool, in requests in flight per node of weight one.
+type Pool struct {
+	Own, All  float64 // load from this balancer, and from all balancers
+	Balancers int     // balancers with requests for the pool, including this one
+}
+
+// history is the recent load of the key in a counter. It is valid only while the counter's Homes is
+// nonzero.
+type history struct {
+	mean float32 // mean requests in flight
+	hold int32   // samples for which the key still counts as concurrent
+}
+
+// Sample updates the recent load and the number of homes of each key.
+func (m *Meter) Sample(p *core.PoolView, load Pool) {
+	live := p.Live
+	m.nodeMean += (load.All - m.nodeMean) / float64(meanTime)
+	if m.used > 0 || live.InFlight.Load() > 0 {
+		m.start(live)
+		m.used = m.sample(live.Keys[:], m.histories, load)
+		if m.used > 1 {
+			m.grow(p)
+		}
+		if more := live.MoreKeys.Load(); more != nil {
+			m.used += m.sample(*more, m.moreHistories, load)
+		}
+	}
+	if m.used > 0 {
+		m.unusedFor = 0
+	} else if m.unusedFor++; m.unusedFor >= keepMore {
+		m.Reset(live)
+	}
+}
+
+// Empty reports whether no key has a recent load.
+func (m *Meter) Empty() bool { return m.used == 0 }
+
+// Skip accounts for samples that were left out because the pool had no load.
+func (m *Meter) Skip(p *core.PoolLive, samples int) {
+	if m.nodeMean > 0 {
+		m.nodeMean *= math.Exp(-float64(samples) / float64(meanTime))
+	}
+	if m.unusedFor += samples; m.unusedFor >= keepMore && m.Empty() {
+		m.Reset(p)
+	}
+}
+
+func (m *Meter) start(p *core.PoolLive) {
+	if m.histories == nil {
+		m.histories = make([]history, len(p.Keys))
+	}
+}
+
+// grow allocates MoreKeys, or replaces it if the pool has outgrown it.
+func (m *Meter) grow(p *core.PoolView) {
+	if want := min(countersPerNode<<bits.Len(uint(max(p.Takers, 1)-1)), maxCounters); want > len(m.moreHistories) {
+		counters := make([]atomic.Uint64, want)
+		m.moreHistories = make([]history, want)
+		p.Live.MoreKeys.Store(&counters)
+	}
+}
+
+// sample updates one array, and returns how many of its counters are in use.
+func (m *Meter) sample(counters []atomic.Uint64, histories []history, load Pool) (used int) {
+	for i := range counters {
+		w := word(counters[i].Load())
+		if w.free() {
+			continue
+		}
+		used++
+		overlaps := w.inFlight() > 1
+		if !overlaps && w.homes() == 0 {
+			continue
+		}
+		h := &histories[i]
+		if w.homes() == 0 {
+			*h = history{}
+		}
+		inFlight, within := float32(w.inFlight()), meanTime
+		if overlaps {
+			h.extend(1)
+			m.noteOverlap(w.tag())
+			if inFlight > h.mean && float64(inFlight) >= burstShare*load.All && m.nodeMean >= quietLoad {
+				within = burstTime
+			}
+		}
+		h.mean += (inFlight - h.mean) / float32(within)
+		h.hold--
+		setHomes(&counters[i], w.tag(), h.homes(load))
+	}
+	return used
+}
+
+// homes returns the value for [Load.Homes].
+func (h *history) homes(load Pool) int {
+	if h.hold <= 0 {
+		return 0
+	}
+	if h.mean == 0 {
+		return 1
+	}
+	byShare := 1 + HomesPerNode*float64(h.mean)/load.Own
+	// In a lightly loaded pool, that share is a fraction of a request. So limit a key to one home
+	// for each of its requests at peak.
+	all := float64(h.mean) * float64(load.Balancers)
+	peak := all + 4*math.Sqrt(all)
+	return int(max(1, min(byShare, peak, maxHomes)))
+}
+
+// extend prolongs the time for which a key counts as concurrent, after its requests overlapped for
+// the given number of samples.
+func (h *history) extend(samples int) { h.hold = int32(min(int(h.hold)+samples*holdFactor, maxHold)) }
+
+// setHomes stores the number of homes of a key, unless the key has been evicted.
+func setHomes(counter *atomic.Uint64, tag Tag, homes int) {
+	for {
+		old := word(counter.Load())
+		next := newWord(tag, Load{old.inFlight(), homes})
+		if old.tag() != tag || old == next || counter.CompareAndSwap(uint64(old), uint64(next)) {
+			return
+		}
+	}
+}
+
+func (m *Meter) noteOverlap(tag Tag) {
+	if len(m.overlaps) < MaxOverlaps && !slices.Contains(m.overlaps, tag) {
+		m.overlaps = append(m.overlaps, tag)
+	}
+}
+
+// TakeOverlaps returns keys whose requests overlapped at this balancer since the last call. Call it
+// once a second.
+func (m *Meter) TakeOverlaps() []Tag {
+	tags := m.overlaps
+	m.overlaps = nil
+	return tags
+}
+
+// AddOverlap records that a key's requests overlapped at another balancer. With many balancers,
+// each one sees only a few of a key's overlaps itself.
+func (m *Meter) AddOverlap(p *core.PoolLive, tag Tag) {
+	m.start(p)
+	counter, load := Add(p, core.KeyHash(tag)) // claims a counter for the key
+	if counter == nil {
+		return
+	}
+	defer Remove(counter, core.KeyHash(tag))
+	h := m.historyOf(p, counter, tag)
+	if load.Homes == 0 {
+		*h = history{}
+		setHomes(counter, tag, 1)
+	}
+	h.extend(perSecond)
+	m.used++
+}
+
+func (m *Meter) historyOf(p *core.PoolLive, counter *atomic.Uint64, tag Tag) *history {
+	for way := range ways {
+		if i := setOf(tag, len(p.Keys)) + way; counter == &p.Keys[i] {
+			return &m.histories[i]
+		}
+	}
+	more := *p.MoreKeys.Load()
+	i := setOf(tag, len(more))
+	for counter != &more[i] {
+		i++
+	}
+	return &m.moreHistories[i]
+}
+
+// Reset discards all recent loads and frees their memory.
+func (m *Meter) Reset(p *core.PoolLive) {
+	*m = Meter{}
+	p.MoreKeys.Store(nil)
+	for i := range p.Keys {
+		setHomes(&p.Keys[i], word(p.Keys[i].Load()).tag(), 0)
+	}
+}

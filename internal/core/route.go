@@ -1,0 +1,298 @@
+package core
+
+import (
+	"net/netip"
+	"time"
+)
+
+// Route is a compiled routing rule: a match, and the ways to extract a key from a matching request.
+// It is data rather than code, so that a snapshot can be compared, printed and explained. Package
+// route compiles and evaluates it.
+type Route struct {
+	Name      string
+	Pool      PoolRef
+	PoolID    PoolID
+	Match     Match
+	Keys      []KeyProgram // tried in order; the first that yields a key wins
+	OnMissing OnMissing
+	Port      string    // name of the node port to use; "" for the node's main address
+	Redirect  *Redirect // if nil, a client is disconnected when its group moves
+
+	Allow   []netip.Prefix // networks whose clients may use the route; nil for all clients
+	Rates   []Rate         // all of them apply; nil for no limit
+	Reply   *Reply         // if set, the balancer responds itself, and the route has no pool or keys
+	Rewrite *Template      // the target that nodes get; nil for the client's
+	Headers HeaderRules    // applied after those of the listener
+
+	DefaultKey    bool // the route is for an announced service that specifies no key
+	NamesListener bool // the route takes precedence over its listeners' redirect to HTTPS
+}
+
+// MaxRates is the maximum number of rate limits on one route.
+const MaxRates = 8
+
+// Rate limits the requests of each client or key on a route, across all balancers of a cluster.
+type Rate struct {
+	Count int // requests allowed in each period of length Per
+	Per   time.Duration
+	Burst int  // requests that may arrive at once
+	ByKey bool // count by key; requests without a key count by client
+
+	Cost time.Duration // Per divided by Count
+	// ID identifies the limit's buckets across reloads and balancers. It is derived from the other
+	// fields and from the route's match.
+	ID uint64
+}
+
+// Reply is a response that a route gives in place of a pool.
+type Reply struct {
+	Status   uint16
+	Location *Template // set for a redirect
+	Type     string    // media type of Body
+	Body     string
+}
+
+// Template is a text with placeholders for parts of a request.
+type Template struct {
+	Text string // as written
+	Ops  []KeyOp
+}
+
+// HeaderRules holds the changes to the header fields of requests and responses.
+type HeaderRules struct{ Request, Response []HeaderRule }
+
+// HeaderRule sets, removes or appends one header field.
+type HeaderRule struct {
+	Name   string
+	Append bool       // keep existing fields with this name
+	Values []Template // the first whose parts are all present is used; if there is none, no field is added
+}
+
+// Reads reports whether any key of the route has a part that comes from the given source.
+func (r *Route) Reads(from KeySource) bool {
+	for i := range r.Keys {
+		for j := range r.Keys[i].Ops {
+			if r.Keys[i].Ops[j].From == from {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// ReadsMessage reports whether the route may take its key from a client's first message.
+func (r *Route) ReadsMessage() bool { return r.Reads(FromMQTT) || r.Reads(FromJSON) }
+
+// Match selects requests. A request must satisfy every part that is set.
+type Match struct {
+	Host    string   // exact, "*.example.com", or "" for any; port and case are ignored
+	Hosts   []string // alternatives to Host; empty if Host is ""
+	Path    []Segment
+	Text    string   // the path pattern as written; "" for any path
+	Methods []string // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
+	Fields  []FieldMatch
+	Paths   []Pattern    // alternatives to Path; captures with the same name share a slot
+	Query   []FieldMatch // query parameters, compared after decoding; Want is unused
+}
+
+// Pattern is a compiled path pattern.
+type Pattern struct {
+	Path []Segment
+	Text string // as written
+}
+
+// PathCount returns the number of path patterns in m, or 0 if m matches any path.
+func (m *Match) PathCount() int {
+	if m.Text == "" {
+		return 0
+	}
+	return 1 + len(m.Paths)
+}
+
+// PathAt returns the i-th path pattern of m.
+func (m *Match) PathAt(i int) Pattern {
+	if i == 0 {
+		return Pattern{m.Path, m.Text}
+	}
+	return m.Paths[i-1]
+}
+
+// HostCount returns the number of hosts in m, or 0 if m matches any host.
+func (m *Match) HostCount() int {
+	if m.Host == "" {
+		return 0
+	}
+	return 1 + len(m.Hosts)
+}
+
+// HostAt returns the i-th host of m.
+func (m *Match) HostAt(i int) string {
+	if i == 0 {
+		return m.Host
+	}
+	return m.Hosts[i-1]
+}
+
+// FieldMatch requires a header field in the request.
+type FieldMatch struct {
+	Want  int    // slot in Request.Want
+	Name  string // lower case
+	Exact string // required value; if "", the field only has to be present
+	// Absent reverses the condition: the request must not have the field.
+	Absent bool
+}
+
+// Segment is one part of a path pattern, between slashes.
+type Segment struct {
+	Literal string // normalised; set when Capture is -1
+	Capture int    // slot in Request.Captures, or -1
+	Name    string // the capture's name
+	// Rest is valid only in the last segment, and matches the rest of the path, including slashes.
+	// It stands for {name...}, or for * if Capture is -1. A * also matches the path that precedes
+	// it.
+	Rest bool
+	// Choice makes Literal a list of alternatives, separated by "|".
+	Choice bool
+}
+
+// OnMissing selects how a request without a key is handled.
+type OnMissing uint8
+
+const (
+	MissingBalance   OnMissing = iota // pick the better of two nodes
+	MissingReject                     // reply with 400 key_missing
+	MissingClientIP                   // use the client's address as the key
+	MissingSetCookie                  // generate a random key, and send it to the client in the route's cookie
+)
+
+func (o OnMissing) String() string {
+	switch o {
+	case MissingReject:
+		return "reject"
+	case MissingClientIP:
+		return "client_ip"
+	case MissingSetCookie:
+		return "set_cookie"
+	}
+	return "balance"
+}
+
+// MaxKey is the maximum length of a key in bytes. Longer keys are truncated, which still sends
+// equal requests to the same nodes, and means that a scratch buffer of this size never grows. Names
+// of tenants, functions and rooms are far shorter.
+const MaxKey = 4096
+
+// MaxFirst is the maximum number of a raw connection's first bytes that a key may use. The engine
+// has to wait for and buffer these bytes.
+const MaxFirst = 4096
+
+// MaxMessage is the equivalent of MaxFirst for an MQTT CONNECT, or a JSON message in a WebSocket or
+// a raw connection. The message may be longer if its key lies within this many bytes.
+const MaxMessage = 64 << 10
+
+// KeyProgram builds a key by concatenating the values of its parts. It yields no key if any part
+// has no value.
+type KeyProgram struct {
+	Ops []KeyOp
+	// Regexp, if not nil, is applied to the concatenated parts. The result is its first group, or
+	// the whole match if it has no groups.
+	Regexp Matcher
+	Text   string  // as written
+	Lookup *Lookup // maps the result to the key; if nil, the result is the key
+	Decode bool    // percent-decode the parts, except query parameters, which are always decoded
+	Lower  bool    // convert the result of Regexp to lower case
+}
+
+// Unverified reports whether the key depends on a JWT whose signature is not checked. A client can
+// then claim any key.
+func (p *KeyProgram) Unverified() bool {
+	for i := range p.Ops {
+		if p.Ops[i].From == FromJWT && p.Ops[i].Verify == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// KeySource is where a part of a key comes from.
+type KeySource uint8
+
+const (
+	FromLiteral KeySource = iota // Name is the text
+	FromPath                     // the whole path
+	FromCapture                  // Index is the capture's slot
+	FromSegment                  // Index is the 0-based path segment; negative counts from the end
+	FromHost                     // without port, lower case
+	FromMethod
+	FromQuery    // Name is the query parameter
+	FromField    // Index is the slot in Request.Want
+	FromCookie   // Index is the slot of "cookie", and Name is the cookie
+	FromJWT      // Name is the claim, and Token locates the token
+	FromClientIP // Request.Client, without zone
+	FromSNI      // lower case
+	FromCert     // Name selects one of the names in Request.Cert
+	FromBytes    // Request.First from Index to End or, if End is 0, up to the delimiter Name
+	FromProxyTLV // Index is the type, or two types in two bytes, the second nested in the first
+	FromMQTT     // Request.First is a CONNECT; Index is the field, and Name the user property
+	FromJSON     // Name is a path in the request's JSON body, or else in Request.First
+
+	// Only templates use these sources.
+	FromScheme    // http or https, as the client used it
+	FromRequestID // Record.RequestID
+	FromRest      // the end of the raw path, which the pattern's last segment matched
+	FromRawQuery  // the whole query, preceded by Name; nothing if there is no query
+
+	// Only keys use this source.
+	FromConversation // a hash of the first user message in a request to a language model
+)
+
+// KeyOp is one part of a key program.
+type KeyOp struct {
+	From   KeySource
+	Index  int
+	End    int // for FromBytes, the exclusive end offset
+	Name   string
+	Field  string // lower-case name of the header field in slot Index; "" if none is used
+	Token  Token
+	Verify Verifier // for FromJWT; if nil, the claim is used unverified
+}
+
+// Token locates the JWT in a request. The header field is given by the enclosing KeyOp.
+type Token struct {
+	From KeySource // FromField, FromCookie or FromQuery
+	Name string    // name of the cookie or query parameter
+}
+
+// Matcher is a compiled regular expression that runs in linear time, as in RE2. *regexp.Regexp
+// implements it.
+type Matcher interface {
+	FindSubmatchIndex(b []byte) []int
+}
+
+// Verifier checks a JWT's signature and its time claims at now (Unix seconds).
+type Verifier interface {
+	Verify(token string, now int64) bool
+}
+
+// Lookup maps a value sent by a client, such as its serial number, to its key. Either File or URL
+// is set.
+type Lookup struct {
+	File   string
+	Groups map[string]string // contents of File when the configuration was read
+
+	URL     string
+	Timeout time.Duration // timeout for one request to URL
+	Cache   time.Duration // how long a result is cached before it is refreshed
+}
+
+// Redirect configures how a route's clients are sent the address of their node. If neither Text nor
+// Ask is set, their protocol's own redirect mechanism is used.
+type Redirect struct {
+	Text    string        // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
+	Ask     string        // URL of the user's callback
+	Timeout time.Duration // timeout for one callback; 0 means two seconds
+	AtStart bool          // redirect every new client at once, not only when its group moves
+	// Balancer is the host:port at which clients reach the balancers. If it is empty, the address
+	// that the client connected to is used.
+	Balancer string
+}

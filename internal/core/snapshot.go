@@ -1,0 +1,315 @@
+package core
+
+import (
+	"math"
+	"math/bits"
+	"sync/atomic"
+	"time"
+)
+
+// Snapshot holds everything that a request needs, behind one atomic pointer. It is immutable except
+// for the live counters.
+type Snapshot struct {
+	Seq       uint64
+	Config    Digest
+	Listeners []ListenerView // indexed by ListenerID; unused entries are zero
+	Pools     []PoolView     // indexed by PoolRef
+}
+
+// Listener returns the view of the listener with the given id, or a zero view if the snapshot has
+// none.
+func (s *Snapshot) Listener(id ListenerID) *ListenerView {
+	if int(id) >= len(s.Listeners) {
+		return &ListenerView{}
+	}
+	return &s.Listeners[id]
+}
+
+// ListenerView is the request path's view of a listener.
+type ListenerView struct {
+	Name     string
+	Address  string // as configured
+	Settings ListenerSettings
+	Routes   []*Route   // in order; the first match wins
+	ByHost   *HostIndex // index of Routes; if nil, all routes are tried
+	Retired  bool       // removed from the configuration; connections finish their work and close
+	Want     []string   // lower-case names of the header fields that routes use, by slot; at most MaxWant
+	// Retry is non-nil only for a local service's listener, and holds the seconds for Retry-After.
+	// The engine gets such a listener's clients only while the service's program cannot start.
+	Retry *atomic.Int32
+	// Hello is set if routes use the TLS server name. A listener that does not terminate TLS then
+	// waits for the ClientHello.
+	Hello bool
+}
+
+// HostIndex finds the routes of a listener that may match a host. Package route builds and reads
+// it.
+type HostIndex struct {
+	Names  map[string]RouteSpan // keyed by host, in the form of Match.Host
+	Others RouteSpan            // routes that match any host or must be checked individually
+	Places []uint32             // indexes into ListenerView.Routes, ascending within a span
+	Stars  [4]uint64            // bit n is set if some name is a star followed by n bytes
+}
+
+// RouteSpan is a range of HostIndex.Places.
+type RouteSpan struct{ From, To uint32 }
+
+// PoolView is the request path's view of a pool.
+type PoolView struct {
+	ID       PoolID
+	Table    *Table
+	Liveness *Liveness // nodes that the balancers agree are dead
+	// Nodes is indexed by NodeRef and has the same length as Table.Roster.
+	Nodes    []NodeView
+	Weight   uint64 // sum of the weights of nodes that take new requests, in thousandths
+	Takers   int    // number of nodes that take new requests
+	Live     *PoolLive
+	Settings PoolSettings
+
+	Pace     Pace
+	Minority bool // ownership is Strict, and this side of a partition must not route keys
+}
+
+// Spreads reports whether hot keys get extra homes and balancers exchange node loads.
+func (p *PoolView) Spreads() bool {
+	return !p.Settings.NoSpread && p.Table.Policy.Owner == Shared && len(p.Nodes) > 1
+}
+
+// NodeView is the request path's view of a node.
+type NodeView struct {
+	ID   NodeID
+	Addr string
+	// Weight is the effective weight in thousandths: the node's share, halved while it is degraded
+	// and ramped up during slow start. A node with weight 0 gets no new traffic.
+	Weight  uint32
+	Verdict Verdict
+	Duty    Duty
+	Cut     bool // taken down by an operator or past its drain deadline; open connections are closed
+	Barred  bool // in the table but not validly announced; gets no new traffic, even as a last resort
+	Live    *Live
+	Via     *Way       // the relaying peer; nil for direct connections
+	Ports   *NodePorts // nil if Addr is the only address
+}
+
+// Way identifies the peer that relays connections to a node that this balancer cannot reach
+// directly.
+type Way struct {
+	Member MemberID
+	Pool   PoolID
+	Node   NodeID
+	Port   string // port name; "" for the node's main address, and always "" in snapshots
+}
+
+// Live holds one node's counters on this balancer. It outlives snapshots, so that requests in
+// flight during a reload are still counted against their node. Fields that change with every
+// request share the first cache line. The padding prevents false sharing between nodes: a cache
+// line is 64 bytes on amd64, and 128 covers arm64 and the adjacent-line prefetcher.
+type Live struct {
+	InFlight atomic.Int64 // requests sent and not yet finished
+	// Conns counts upgraded and raw connections. It is separate from InFlight so that idle
+	// WebSockets do not raise the load limit.
+	Conns atomic.Int64
+	// HoldUntil is the time, in Unix nanoseconds, until which this balancer sends the node nothing
+	// new. In an exclusive pool, requests for the node's keys wait.
+	HoldUntil atomic.Int64
+	// Load packs the node's last load report: the pressure in units of 1/65535 (upper 16 bits) and
+	// the time in Unix milliseconds (lower 48 bits). It is zero if there has been no report. Report
+	// writes it, and Pressure reads it.
+	Load atomic.Uint64
+
+	// Package control sets these fields from the loads of the last few seconds. They stay zero in a
+	// pool that does not spread load.
+	Elsewhere  atomic.Int64 // requests in flight from other balancers, in thousandths
+	Overloaded atomic.Bool  // the node has been far above the mean of its pool
+
+	// Cumulative counters, which package control reads ten times a second. They exclude attempts
+	// that the client aborted before the node responded and attempts on a stale pooled connection,
+	// because neither reflects on the node.
+	Nanos    atomic.Uint64 // sum of durations until the response head
+	Requests atomic.Uint64 // attempts that ended with the node's response or failure
+
+	// NewBytes counts, with PoolSettings.Remember, the bytes of request bodies that are new to the node
+	// and still wait for the first byte of their response body.
+	NewBytes atomic.Int64
+	_        [128 - 72]byte
+
+	ConnectFail atomic.Uint64 // Requests whose connection was refused, unreachable or timed out
+	Broken      atomic.Uint64 // Requests with a reset, timeout or invalid data before a complete response head
+	Errors      atomic.Uint64 // Requests with a status of 500 or more, except busy responses (Outcome.Busy)
+	DoubleEnds  atomic.Uint64 // attempts that ended twice, which is a bug and raises an alarm
+
+	// Failing and Served are KeySets that cover the time since package control last read them.
+	// Failing has the keys of requests counted in Broken or Errors, and Served has the keys of
+	// successful requests. They are tracked because an error may be caused by the key rather than
+	// the node.
+	Failing atomic.Uint64
+	Served  atomic.Uint64
+
+	// Back is the time when the node last recovered, in Unix nanoseconds. Package control sets it.
+	// Attempts that began earlier do not reflect on the recovered node.
+	Back atomic.Int64
+
+	// Heard is the time when data last arrived from the node, accurate to a second. Lost is the
+	// time when package control decided to close all connections to the node because it is
+	// unhealthy and sends nothing, or 0. Both are in Unix nanoseconds.
+	Heard atomic.Int64
+	Lost  atomic.Int64
+
+	// NextConn and NextMove are the earliest times, on the engine's clock, for the next new long
+	// connection to the node and for the next move to it from another node.
+	NextConn atomic.Int64
+	NextMove atomic.Int64
+	// NextRelease is the earliest time at which a balancer that is shutting down may disconnect the
+	// next of the node's clients.
+	NextRelease atomic.Int64
+
+	// DialError is the cause of the last failed connection or TLS handshake. It is stored before the
+	// failure is counted, and package control takes it.
+	DialError atomic.Pointer[string]
+	_         [128 - 104]byte
+
+	Latency Latencies // time until the response head
+	_       [256 - 4*LatencyBuckets]byte
+}
+
+// Hear records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
+// second, so it is cheap enough to call on every read.
+func (l *Live) Hear(now int64) {
+	if now-l.Heard.Load() >= int64(time.Second) {
+		l.Heard.Store(now)
+	}
+}
+
+// IsLost reports whether connections to the node must be closed. It returns false as soon as data
+// arrives from the node again, even before package control has noticed.
+func (l *Live) IsLost() bool {
+	at := l.Lost.Load()
+	return at != 0 && l.Heard.Load() < at
+}
+
+// KeySet is an approximate set of keys. Each key maps to one of 64 bits, so a few keys rarely
+// collide, and many keys count as 64.
+type KeySet uint64
+
+// KeySetOf returns the set that contains only k. It uses the lower bits of the hash, because the
+// upper bits select the key's home and so vary little on one node.
+func KeySetOf(k KeyHash) KeySet { return 1 << (k & 63) }
+
+// Len returns the approximate number of keys.
+func (s KeySet) Len() int { return bits.OnesCount64(uint64(s)) }
+
+// LoadHalfLife is the half-life of a load report. A node that gets no requests sends no reports, so
+// its last report must decay or the node would stay idle forever. Ten seconds is longer than the
+// gaps between requests in an active pool.
+const LoadHalfLife = 10 * time.Second
+
+// Report records the load that the node reported at now (Unix nanoseconds), replacing the previous
+// report.
+func (l *Live) Report(load Load, now int64) {
+	if load.Has {
+		l.Load.Store(uint64(load.Pressure)<<48 | uint64(now/1e6)&(1<<48-1))
+	}
+}
+
+// Pressure returns the node's last reported pressure, decayed until now. It ranges from 0 (accepts
+// everything) to 1 (prefer any other node).
+func (l *Live) Pressure(now int64) float64 {
+	w := l.Load.Load()
+	if w>>48 == 0 {
+		return 0
+	}
+	age := max(0, now/1e6-int64(w&(1<<48-1)))
+	return float64(w>>48) / 65535 * math.Exp2(-float64(age)/float64(LoadHalfLife.Milliseconds()))
+}
+
+// PoolLive holds one pool's counters on this balancer.
+type PoolLive struct {
+	InFlight atomic.Int64 // sum over all nodes
+	Waiting  atomic.Int64 // requests queued because every node is at its hard limit
+
+	Elsewhere atomic.Int64 // sum of Live.Elsewhere over the nodes that take requests
+
+	// Keys counts requests in flight by key, in the cache line that each request writes anyway.
+	// Package control adds MoreKeys while several keys are active. The bit layout of a counter is
+	// internal and may change between releases.
+	Keys     [4]atomic.Uint64
+	MoreKeys atomic.Pointer[[]atomic.Uint64]
+	_        [128 - 64]byte
+
+	Panics    atomic.Uint64 // attempts made although every node was unhealthy or on hold
+	Spills    atomic.Uint64 // attempts that went past their homes because of load
+	Retries   atomic.Uint64 // attempts that were retries
+	Budget    RetryBudget
+	Moved     atomic.Uint64 // long connections that were moved to another node
+	Throttled atomic.Int64  // new long connections delayed by the rate limit
+	// Used collects the keys that a census may miss: those of closed connections and, with
+	// MoveSettings.WhenIdle, those of requests. Package control empties it. It is nil in a pool
+	// without moves.
+	Used atomic.Pointer[KeyRangeSet]
+	// Choices holds the node of each key, with PoolSettings.Remember. Its layout is internal and may
+	// change between releases.
+	Choices atomic.Pointer[[]atomic.Uint64]
+	_       [128 - 72]byte
+}
+
+// NoteUse records that a key is in use, so that its group stays on its node.
+func (p *PoolLive) NoteUse(k KeyHash) {
+	if used := p.Used.Load(); used != nil {
+		used.Add(k.Range())
+	}
+}
+
+// RetryBudget limits retries to a fraction of recent requests, so that retries cannot overload a
+// failing pool. It is a token bucket: each first attempt earns a tenth of a retry, and each charged
+// retry spends one. The initial credit lets an idle pool retry, and the cap limits bursts.
+type RetryBudget struct {
+	// Tenths is the balance in tenths of a retry, not counting the initial credit.
+	Tenths atomic.Int64
+}
+
+const (
+	// RetryCredit is a new pool's initial credit, in tenths: 10 retries.
+	RetryCredit = 100
+	// RetryCap is the maximum balance, in tenths: a burst of 100 retries.
+	RetryCap = 1000
+)
+
+// Earn credits one first attempt.
+func (b *RetryBudget) Earn() {
+	if b.Tenths.Load() < RetryCap-RetryCredit {
+		b.Tenths.Add(1)
+	}
+}
+
+// Spend takes one retry from the budget. It returns false if the budget is exhausted.
+func (b *RetryBudget) Spend() bool {
+	if b.Tenths.Add(-10) < -RetryCredit {
+		b.Tenths.Add(10)
+		return false
+	}
+	return true
+}
+
+// LatencyBuckets is the number of histogram buckets. They span 33 µs to over a minute, with two
+// buckets per doubling.
+const LatencyBuckets = 44
+
+const latencyShift = 15
+
+// Latencies is a histogram of durations. The counts wrap around, so only differences between
+// readings are meaningful.
+type Latencies [LatencyBuckets]atomic.Uint32
+
+// Add counts one duration.
+func (l *Latencies) Add(nanos int64) {
+	units := uint64(max(nanos, 0)) >> latencyShift
+	dropped := max(bits.Len64(units)-2, 0) // all but the two highest bits
+	l[min(2*dropped+int(units>>dropped), LatencyBuckets-1)].Add(1)
+}
+
+// LatencyFloor returns the lower bound of a bucket, which is also the upper bound of the previous
+// one.
+func LatencyFloor(bucket int) time.Duration {
+	dropped := max(bucket/2-1, 0)
+	return time.Duration(bucket-2*dropped) << dropped << latencyShift
+}

@@ -1,0 +1,34 @@
+package core
+
+import (
+	"time"
+)
+
+// LoopStats holds the statistics of one event loop. Counts cover the loop's whole lifetime.
+type LoopStats struct {
+	Turns       int64         // batches of events processed
+	LongestTurn time.Duration // longest turn since the last reading, and so the longest wait for other events
+	Connections int64         // open client connections
+	Accepted    int64
+	Given       int64 // connections accepted and handed to a less loaded loop
+	Passed      int64 // always 0, as there is only one engine
+	Resting     int64 // idle connections to nodes
+	Shaken      int64 // completed TLS handshakes
+	Unshaken    int64 // TLS handshakes that failed, timed out or exceeded the limit
+	Shaking     int64 // TLS handshakes in progress or queued
+}
+
+// Outcomes counts the results that a pool's clients received.
+type Outcomes struct {
+	Served  uint64 // exchanges with a response from a node, excluding upgraded and raw connections
+	Refused uint64 // exchanges and raw connections that ended without a response from a node
+	Failed  uint64 // of both, those with a 5xx status and raw connections that the balancer gave up on
+}
+
+// GossipStats holds gossip counters for operators.
+type GossipStats struct {
+	Refused map[string]uint64 // rejected messages, by reason: key, cluster, protocol, replayed
+	Dropped uint64            // messages dropped because of a limit
+	Garbled uint64            // malformed messages that had the right key
+	Twins   int               // current processes that share their name with an earlier one
+}

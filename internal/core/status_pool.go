@@ -1,0 +1,163 @@
+package core
+
+import (
+	"time"
+)
+
+// The types in this file are also exported by package roost, so they may only change in compatible ways.
+
+// PoolStatus is one pool of a Status.
+type PoolStatus struct {
+	ID       PoolID       `json:"id"`
+	Epoch    string       `json:"epoch"`
+	Digest   string       `json:"digest"`
+	Slots    int          `json:"slots"`
+	Homes    int          `json:"homes"`
+	Pins     int          `json:"pins"`
+	Notes    []string     `json:"notes,omitempty"` // edits and source entries that could not be used, with reasons
+	Panic    bool         `json:"panic"`           // every node is unhealthy, and requests are tried anyway
+	InFlight int64        `json:"in_flight"`
+	Waiting  int64        `json:"waiting"`
+	Spills   uint64       `json:"spills"`
+	Retries  uint64       `json:"retries"`
+	Panics   uint64       `json:"panics"`
+	Nodes    []NodeStatus `json:"nodes"`
+
+	CameHome *CameHome `json:"came_home,omitempty"` // last ten seconds; nil if no key was seen twice
+
+	Sources []SourceStatus `json:"sources,omitempty"` // the pool's node sources
+
+	Moves    *MovesStatus `json:"moves,omitempty"`    // set if connections follow their key's owner
+	Minority bool         `json:"minority,omitempty"` // ownership is strict, and this side of a partition refuses keys
+
+	ListedHomes int `json:"listed_homes,omitempty"` // configured number of homes, if an edit overrides it
+	BeatenPins  int `json:"beaten_pins,omitempty"`  // configured pins that edits override
+}
+
+// Held describes the hold that determines a node's admin state.
+type Held struct {
+	Cause    string     `json:"cause"`
+	Since    time.Time  `json:"since"`
+	Deadline *time.Time `json:"deadline,omitempty"` // when remaining connections are closed
+}
+
+// NodeStatus is one node of a PoolStatus.
+type NodeStatus struct {
+	ID      NodeID `json:"id"`
+	Address string `json:"address"`
+	Zone    string `json:"zone,omitempty"`
+	// Sources lists the node's sources: file, flag, api, lb_nodes, agent, or a node source such as
+	// dns:api.internal:80.
+	Sources     []string  `json:"sources"`
+	AdminState  string    `json:"admin_state"`      // up, joining, draining, down
+	Duty        string    `json:"duty"`             // the older name of AdminState
+	Held        *Held     `json:"held,omitempty"`   // why the node is draining or down
+	Health      string    `json:"health"`           // checking, healthy, degraded, unhealthy
+	Verdict     string    `json:"verdict"`          // the older names of Health: unproven, well, ailing, dead
+	Reason      string    `json:"reason,omitempty"` // why the node is out, or the last observation
+	Via         MemberID  `json:"via,omitempty"`    // peer that relays this balancer's connections, if any
+	Since       time.Time `json:"since"`            // time of the last health change
+	Weight      float64   `json:"weight"`           // configured weight; 1 is ordinary
+	Effective   float64   `json:"effective"`        // current weight; 0 means no new traffic
+	Slots       int       `json:"slots"`            // slots whose first home is this node
+	InFlight    int64     `json:"in_flight"`
+	Connections int64     `json:"connections"`
+	Pressure    float64   `json:"pressure"` // last reported pressure, decayed; 0 to 1
+	Requests    uint64    `json:"requests"`
+	ConnectFail uint64    `json:"connect_failures"`
+	Broken      uint64    `json:"broken"`
+	Errors      uint64    `json:"errors"`
+
+	Ports  map[string]string `json:"ports,omitempty"`  // addresses by port name
+	Public string            `json:"public,omitempty"` // host to which clients are redirected
+
+	ListedWeight float64 `json:"listed_weight,omitempty"` // weight from the node's source, if an edit overrides it
+}
+
+// WarmFor is how long a key counts as warm on a node that served it.
+const WarmFor = 10 * time.Minute
+
+// CameHome reports the share of requests that went to a node that had served their key within
+// [WarmFor], and why the others did not. A key's first request in that period is not counted. The
+// four shares add up to 1.
+type CameHome struct {
+	Share float64 `json:"share"`
+	Busy  float64 `json:"busy"`  // the key's node was at its limit
+	Gone  float64 `json:"gone"`  // the key's node had failed, or was drained or removed
+	Moved float64 `json:"moved"` // the key was given another home
+	About bool    `json:"about"` // the shares are estimated from a sample of the keys
+}
+
+// SourceStatus is the status of one NodeSource.
+type SourceStatus struct {
+	Source      string     `json:"source"`
+	Nodes       int        `json:"nodes"`                  // number of nodes listed
+	Answered    *time.Time `json:"answered,omitempty"`     // last success; nil if none since startup
+	SilentSince *time.Time `json:"silent_since,omitempty"` // the last result stays in use while failing
+	Problem     string     `json:"problem,omitempty"`      // cause of the failure, and how to fix it
+	Notes       []string   `json:"notes,omitempty"`        // unusable entries, with reasons
+}
+
+// MovesStatus describes the placement of a pool's groups, summed over all reachable balancers.
+type MovesStatus struct {
+	Rebalance   string `json:"rebalance"`    // idle, running, stopped
+	Connections int    `json:"connections"`  // long connections that have a key
+	Strays      int    `json:"strays"`       // connections that are not at their key's owner
+	SplitGroups int    `json:"split_groups"` // groups with strays; counted up to 1,024
+	Waiting     int    `json:"waiting"`      // new connections delayed by the rate limit
+	Moved       uint64 `json:"moved"`        // connections that this balancer has moved
+	// Paused is set while strays are left in place until the balancers agree and the network is
+	// stable.
+	Paused   bool `json:"paused"`
+	WhenIdle bool `json:"when_idle,omitempty"` // keys in use stay on their nodes
+
+	Nodes    []NodeLoad     `json:"nodes"`
+	Largest  []GroupLoad    `json:"largest,omitempty"`  // up to 20 groups, largest first
+	Progress []MoveProgress `json:"progress,omitempty"` // the running rebalance, and drains that have connections left
+}
+
+// GroupLoad is one group of a MovesStatus. Small groups that share a slot move together, and are
+// listed as one.
+type GroupLoad struct {
+	// Keys holds up to three of its keys. It omits keys that may be secret or that have no
+	// connection to this balancer.
+	Keys        []string `json:"keys,omitempty"`
+	Slot        uint32   `json:"slot"`
+	Node        NodeID   `json:"node"` // its owner
+	Connections int      `json:"connections"`
+	Split       bool     `json:"split,omitempty"` // some of its connections are at another node
+}
+
+// MoveProgress is the progress of a rebalance or a drain, in connections.
+type MoveProgress struct {
+	Node  NodeID `json:"node,omitempty"` // the draining node; empty for a rebalance
+	Left  int    `json:"left"`           // open at the draining node, or above the nodes' shares
+	Total int    `json:"total"`          // the highest value of Left so far
+}
+
+// NodeLoad is one node of a MovesStatus.
+type NodeLoad struct {
+	ID          NodeID  `json:"id"`
+	Connections int     `json:"connections"`      // connections of the groups that the node owns
+	Open        int     `json:"open"`             // long connections currently open to the node
+	Share       int     `json:"share"`            // the node's fair share by weight
+	Memory      float64 `json:"memory,omitempty"` // fraction in use, as reported by the node
+	// Full is set if the node gets no new groups, because it is short of memory or Unhealthy is
+	// "serving".
+	Full bool `json:"full,omitempty"`
+
+	// Groups counts the connected and remembered groups that the node owns. Groups that share a
+	// slot count as one.
+	Groups int `json:"groups,omitempty"`
+	// Returning counts the groups that left the node in a failure or drain and are about to return.
+	Returning int `json:"returning,omitempty"`
+	// Unhealthy is the reason why a node keeps its groups although it fails its health checks:
+	// "serving" (its connections are alive) or "grace".
+	Unhealthy string `json:"unhealthy,omitempty"`
+}
+
+// Values of NodeLoad.Unhealthy.
+const (
+	UnhealthyServing = "serving"
+	UnhealthyInGrace = "grace"
+)
