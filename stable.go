@@ -72,15 +72,15 @@ const (
 	CodeNoNode       = core.CodeNoNode
 	CodeNoPin        = core.CodeNoPin
 	CodeNoService    = core.CodeNoService
-	CodeListedByFile = core.CodeListedByFile
+	CodeListedByFile = core.CodeListedElsewhere
 	CodeLastNode     = core.CodeLastNode
 	CodeNodeExists   = core.CodeNodeExists
 	CodeBadChange    = core.CodeBadChange
 	CodeNoMember     = core.CodeNoMember
-	CodeMemberHeard  = core.CodeMemberHeard
-	CodeRevMoved     = core.CodeRevMoved
-	CodeStoreAway    = core.CodeStoreAway
-	CodeEnding       = core.CodeEnding
+	CodeMemberHeard  = core.CodeMemberReachable
+	CodeRevMoved     = core.CodeRevisionChanged
+	CodeStoreAway    = core.CodeStoreUnavailable
+	CodeEnding       = core.CodeShuttingDown
 )
 
 // Values of RenderStatus.State.

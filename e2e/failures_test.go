@@ -185,8 +185,8 @@ func awayFor(t *testing.T, seconds int, url string, end, restart func()) {
 	for _, m := range ms { // at once: each may wait for as long as a store may take
 		refused.Go(func() {
 			status, _, body, err := m.call(patience, http.MethodPut, "/api/v1/pools/default/pins", `{"key": "/never", "nodes": ["n2"]}`)
-			if status != http.StatusServiceUnavailable || !strings.Contains(body, core.CodeStoreAway) {
-				t.Errorf("%s answers a change: %d %s %v, want 503 %s", m.name, status, body, err, core.CodeStoreAway)
+			if status != http.StatusServiceUnavailable || !strings.Contains(body, core.CodeStoreUnavailable) {
+				t.Errorf("%s answers a change: %d %s %v, want 503 %s", m.name, status, body, err, core.CodeStoreUnavailable)
 			}
 		})
 	}

@@ -166,7 +166,7 @@ func testClusterWithRelease(t *testing.T, old string) {
 			if err := json.Unmarshal([]byte(m.keyAt(t, "/pinned")), &at); err != nil || len(at.Homes) != 1 || at.Homes[0] != "n4" {
 				return fmt.Sprintf("%s has the pinned key at %v %v", m.name, at.Homes, err)
 			}
-			if n := m.nodeStatus(t, "n1"); n.Duty != core.DutyDraining.String() {
+			if n := m.nodeStatus(t, "n1"); n.Duty != core.AdminDraining.String() {
 				return fmt.Sprintf("%s: n1 is %s", m.name, n.Duty)
 			}
 			return ""

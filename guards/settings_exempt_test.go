@@ -32,16 +32,16 @@ const (
 // notSettings are the fields that no consumer reads, because users do not set them.
 func notSettings() []exemption {
 	return []exemption{
-		{reason: "describes the configuration as a whole", paths: "Digest Service Effective Files"},
+		{reason: "describes the configuration as a whole", paths: "Digest ClusterDigest Effective Files"},
 		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
-		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.Hello Pools.UsedPorts"},
+		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.NeedsSNI Pools.UsedPorts"},
 		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
 		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
 		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},
 		{reason: "derived from the routes' Allow and Reply", paths: "Listeners.Settings.Restricted"},
 		{reason: "derived from the limit and the route's match", paths: "Routes.Rates.ID Routes.Rates.Cost"},
-		{reason: "only header fields have slots", paths: "Routes.Match.Query.Want"},
+		{reason: "only header fields have slots", paths: "Routes.Match.Query.Slot"},
 		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.* Holds Holds.Cause Holds.Deadline Holds.Since.*")},
 	}
 }
@@ -50,7 +50,7 @@ func notSettings() []exemption {
 func notCompared() []exemption {
 	return append(notSettings(), []exemption{
 		{reason: "a reload that changes it is refused, and it is each balancer's own", paths: "State Store"},
-		{reason: "compiled from the routes", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
+		{reason: "compiled from the routes", paths: "Listeners.ByHost Listeners.FieldNames Routes.Match.Fields.Slot"},
 		{reason: "compiled from PoolID", paths: "Routes.Pool"},
 		{reason: "compiled from Match.Text", paths: "Routes.Match.Path " + under("Routes.Match.Path", "Literal Capture Name Rest Choice")},
 		{reason: "compiled from the pattern's Text", paths: "Routes.Match.Paths.Path Routes.Match.Paths.Path.*"},
@@ -105,7 +105,7 @@ func notRendered() []exemption {
 		{reason: "seeds Roost's hash; the programs have their own", paths: "Cluster"},
 		{reason: "Roost orders the certificates, and deploy passes their files", paths: "Listeners.TLS.ACME.*"},
 		{reason: "render.File selects the listeners", paths: "Listeners.ServedBy"},
-		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
+		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.FieldNames Routes.Match.Fields.Slot"},
 		{reason: "the pool is found by Routes.Pool", paths: "Routes.PoolID"},
 		{reason: "every rate is an error", paths: under("Routes.Rates", "Count Per Burst ByKey")},
 		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},
@@ -149,9 +149,9 @@ func notInExplain() []exemption {
 			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout
 			MaxTries ReplayBody RetryOn503 RetryOnTimeout QueueLen QueueTimeout Moves.*`)},
 		{reason: "shapes the redirect after the node is chosen", paths: "Routes.Redirect Pools.Intent.Nodes.Public " +
-			under("Routes.Redirect", "Text Ask Timeout Balancer")},
+			under("Routes.Redirect", "Text CallbackURL Timeout Balancer")},
 		{reason: "a note says that the lookup is not made", paths: "Routes.Keys.Lookup.Timeout Routes.Keys.Lookup.Cache"},
-		{reason: "headers are found by their slot in Want", paths: "Routes.Match.Fields.Name Routes.Keys.Ops.Field"},
+		{reason: "headers are found by their slot in FieldNames", paths: "Routes.Match.Fields.Name Routes.Keys.Ops.Field"},
 		{reason: "evaluated by route.EditFields, with the code that Routes.Keys.Ops covers here", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "the compiled Path is used", paths: "Routes.Match.Paths.Text"},
 		{reason: "a reference between routes and pools; changing one end is an error", paths: "Routes.Pool Routes.PoolID Pools Pools.ID"},

@@ -48,7 +48,7 @@ func TestSettingsAreInClusterDigest(t *testing.T) {
 		fix:    "add it to parts in internal/config/changes, and its default to newer",
 		exempt: notInDigest(),
 		exact:  true,
-		output: func(_, cfg *core.Config) (string, error) { return changes.Service(cfg).String(), nil },
+		output: func(_, cfg *core.Config) (string, error) { return changes.ClusterDigest(cfg).String(), nil },
 	}.check(t)
 }
 

@@ -285,7 +285,7 @@ func (b *balancer) keep(e control.Event, k control.Keep) {
 	}
 	b.disk.manifest, b.disk.tables = k.Manifest, tables
 	b.sim.addToDigest(uint64(b.site), k.Manifest.Epoch.Term, k.Manifest.Epoch.Seq, uint64(len(k.Tables)))
-	b.sim.logf("%s is at %s, voters %v, silent %v", b.id, k.Manifest.Epoch, k.Manifest.Voters, k.Manifest.Silent)
+	b.sim.logf("%s is at %s, voters %v, silent %v", b.id, k.Manifest.Epoch, k.Manifest.Voters, k.Manifest.Unreachable)
 }
 
 // setTargets changes which nodes are probed.

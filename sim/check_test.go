@@ -237,7 +237,7 @@ func (c *checker) checkVerdicts() {
 		for i := range b.snap.Pools {
 			p := &b.snap.Pools[i]
 			for ref := range p.Nodes {
-				if key := (nodeKey{p.ID, p.Nodes[ref].ID}); p.Nodes[ref].Duty != core.DutyDown {
+				if key := (nodeKey{p.ID, p.Nodes[ref].ID}); p.Nodes[ref].AdminState != core.AdminDown {
 					c.checkVerdict(b, key, p.Liveness.IsDead(core.NodeRef(ref)))
 				} else {
 					delete(c.records[b.id].wronglyDead, key)
@@ -321,7 +321,7 @@ func (c *checker) allAgree(must bool) bool {
 				return fail("the table of %s is of %s, not %s", p.ID, got, want[p.ID])
 			}
 			for ref := range p.Nodes {
-				if n := &p.Nodes[ref]; n.Duty != core.DutyDown && p.Liveness.IsDead(core.NodeRef(ref)) == sim.node(n.ID).up {
+				if n := &p.Nodes[ref]; n.AdminState != core.AdminDown && p.Liveness.IsDead(core.NodeRef(ref)) == sim.node(n.ID).up {
 					return fail("%s holds %s of %s for dead: %v", b.id, n.ID, p.ID, p.Liveness.IsDead(core.NodeRef(ref)))
 				}
 			}

@@ -59,10 +59,10 @@ func (sim *simulation) checkIdle() {
 			continue
 		}
 		for _, p := range b.snap.Pools {
-			counted := p.Live.InFlight.Load() != 0 || p.Live.Elsewhere.Load() != 0 ||
+			counted := p.Live.InFlight.Load() != 0 || p.Live.PeerInFlight.Load() != 0 ||
 				keyload.Get(p.Live, p.Table.Hash.Sum([]byte(hotKey))).InFlight != 0
 			for _, n := range p.Nodes {
-				counted = counted || n.Live.InFlight.Load() != 0 || n.Live.Elsewhere.Load() != 0 || n.Live.Overloaded.Load()
+				counted = counted || n.Live.InFlight.Load() != 0 || n.Live.PeerInFlight.Load() != 0 || n.Live.Overloaded.Load()
 			}
 			if counted {
 				sim.check.fail("%s has counters of pool %s that are not zero at the end", b.id, p.ID)

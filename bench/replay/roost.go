@@ -78,15 +78,15 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	return c, nil
 }
 
-// publish creates a new view in which the first takers nodes take requests.
-func (m *member) publish(takers int) {
+// publish creates a new view in which the first active nodes take requests.
+func (m *member) publish(active int) {
 	views := []core.PoolView{*m.pool}
 	m.pool = &views[0]
 	m.pool.Nodes = slices.Clone(m.pool.Nodes)
-	for i := range takers {
+	for i := range active {
 		m.pool.Nodes[i].Weight = core.WeightOne
 	}
-	m.pool.Takers, m.pool.Weight = takers, uint64(takers)*core.WeightOne
+	m.pool.ActiveNodes, m.pool.Weight = active, uint64(active)*core.WeightOne
 	m.loads.Follow(views)
 	m.choices.Follow(views)
 }

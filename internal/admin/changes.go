@@ -136,7 +136,7 @@ func (s *Server) preview(ctx context.Context, c core.Change, rev *uint64, etag s
 		return shown, err
 	}
 	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
-		return shown, &core.ChangeError{Code: core.CodeRevMoved, Text: "If-Match does not match, because the state has changed; fetch the current state and retry"}
+		return shown, &core.ChangeError{Code: core.CodeRevisionChanged, Text: "If-Match does not match, because the state has changed; fetch the current state and retry"}
 	}
 	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // keys may be secrets, such as cookies
 		for i := range shown.Preview.Pins {
@@ -154,7 +154,7 @@ func (m Changing) condition() (*uint64, string, error) {
 	case text == "" || text == "*": // unconditional
 		return nil, "", nil
 	case strings.HasPrefix(text, "W/"):
-		return nil, "", refuse(http.StatusPreconditionFailed, core.CodeRevMoved, "a weak ETag in If-Match never matches")
+		return nil, "", refuse(http.StatusPreconditionFailed, core.CodeRevisionChanged, "a weak ETag in If-Match never matches")
 	}
 	inner, opened := strings.CutPrefix(text, `"`)
 	inner, closed := strings.CutSuffix(inner, `"`)

@@ -118,8 +118,8 @@ func TestChangeRequiresCurrentIfMatch(t *testing.T) {
 func TestRefusedChangesReturnTheReason(t *testing.T) {
 	for code, want := range map[string]int{
 		core.CodeNoPool: 404, core.CodeNoNode: 404, core.CodeNoPin: 404,
-		core.CodeListedByFile: 409, core.CodeLastNode: 409, core.CodeNodeExists: 409,
-		core.CodeRevMoved: 412, core.CodeBadChange: 422, core.CodeStoreAway: 503, core.CodeEnding: 503,
+		core.CodeListedElsewhere: 409, core.CodeLastNode: 409, core.CodeNodeExists: 409,
+		core.CodeRevisionChanged: 412, core.CodeBadChange: 422, core.CodeStoreUnavailable: 503, core.CodeShuttingDown: 503,
 	} {
 		f := &fake{refuse: fmt.Errorf("make a change: %w", &core.ChangeError{Code: code, Text: "because, \"quoted\" & <so> on"})}
 		w := call(New(f.options()), "DELETE", "/api/v1/pools/fn/nodes/n2", "")

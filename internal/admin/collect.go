@@ -270,12 +270,12 @@ func collectLoops(ch chan<- prometheus.Metric, loops []core.LoopStats) {
 		counter(ch, turnsDesc, uint64(l.Turns), loop)
 		gauge(ch, loopConnsDesc, float64(l.Connections), loop)
 		counter(ch, acceptedDesc, uint64(l.Accepted), loop)
-		counter(ch, handedOffDesc, uint64(l.Given), loop)
+		counter(ch, handedOffDesc, uint64(l.HandedOff), loop)
 		counter(ch, passedDesc, uint64(l.Passed), loop)
-		gauge(ch, idleNodeConnsDesc, float64(l.Resting), loop)
-		counter(ch, handshakesDesc, uint64(l.Shaken), loop, "done")
-		counter(ch, handshakesDesc, uint64(l.Unshaken), loop, "failed")
-		gauge(ch, handshakesActiveDesc, float64(l.Shaking), loop)
+		gauge(ch, idleNodeConnsDesc, float64(l.IdleNodeConns), loop)
+		counter(ch, handshakesDesc, uint64(l.Handshakes), loop, "done")
+		counter(ch, handshakesDesc, uint64(l.FailedHandshakes), loop, "failed")
+		gauge(ch, handshakesActiveDesc, float64(l.PendingHandshakes), loop)
 	}
 }
 
@@ -302,9 +302,9 @@ func (m *Metrics) collectMembers(ch chan<- prometheus.Metric, s *core.MembersSta
 		for reason, n := range g.Refused {
 			counter(ch, gossipRefusedDesc, n, reason)
 		}
-		counter(ch, gossipRefusedDesc, g.Garbled, "garbled")
+		counter(ch, gossipRefusedDesc, g.Malformed, "garbled")
 		counter(ch, gossipRefusedDesc, g.Dropped, "limit")
-		gauge(ch, duplicateNamesDesc, float64(g.Twins))
+		gauge(ch, duplicateNamesDesc, float64(g.DuplicateNames))
 	}
 }
 
@@ -336,7 +336,7 @@ func collectPool(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		node := string(n.ID)
-		gauge(ch, nodeUpDesc, boolValue(n.Verdict != core.Dead.String()), pool, node)
+		gauge(ch, nodeUpDesc, boolValue(n.Verdict != core.Unhealthy.Verdict()), pool, node)
 		gauge(ch, nodeDutyDesc, 1, pool, node, n.Duty)
 		if n.Via != "" {
 			gauge(ch, nodeViaDesc, 1, pool, node, string(n.Via))

@@ -77,7 +77,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"PATCH", "/api/v1/pools/fn", `{"homes":0}`, nil, 422, api.CodeInvalid, "body.homes"},
 		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", "43"}, 400, api.CodeBadRequest, "If-Match"},
 		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", `"x"`}, 400, api.CodeBadRequest, "If-Match"},
-		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", `W/"43"`}, 412, core.CodeRevMoved, "weak"},
+		{"PATCH", "/api/v1/pools/fn", `{"homes":null}`, []string{"If-Match", `W/"43"`}, 412, core.CodeRevisionChanged, "weak"},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", "text/plain"}, 415, api.CodeMediaType, `"text/plain"`},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", ""}, 415, api.CodeMediaType, "application/json"},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", "application/json; charset=latin1"}, 415, api.CodeMediaType, "latin1"},

@@ -91,10 +91,10 @@ func sources() Sources {
 		Connections: func() map[string]int64 { return map[string]int64{"public": 40, "inside": 2} },
 		LogDropped:  func() uint64 { return 9 },
 		Loops: func() []core.LoopStats {
-			return []core.LoopStats{{Turns: 70, LongestTurn: 1500 * time.Microsecond, Connections: 3, Accepted: 9, Given: 2, Passed: 1, Resting: 4, Shaken: 6, Unshaken: 5, Shaking: 2}, {Turns: 1}}
+			return []core.LoopStats{{Turns: 70, LongestTurn: 1500 * time.Microsecond, Connections: 3, Accepted: 9, HandedOff: 2, Passed: 1, IdleNodeConns: 4, Handshakes: 6, FailedHandshakes: 5, PendingHandshakes: 2}, {Turns: 1}}
 		},
 		Gossip: func() core.GossipStats {
-			return core.GossipStats{Refused: map[string]uint64{"key": 3}, Dropped: 1, Twins: 1}
+			return core.GossipStats{Refused: map[string]uint64{"key": 3}, Dropped: 1, DuplicateNames: 1}
 		},
 		Reasons: []string{"node_unreachable", "queue_timeout", "head_invalid", "head_invalid"},
 	}

@@ -294,7 +294,7 @@ func (st stage) provoke(method, target, body, status string) *httptest.ResponseR
 			st.fake.refuse = errors.New("the new binary did not start")
 		}
 	case "412":
-		st.fake.refuse = &core.ChangeError{Code: core.CodeRevMoved, Text: "somebody was faster"}
+		st.fake.refuse = &core.ChangeError{Code: core.CodeRevisionChanged, Text: "somebody was faster"}
 	case "413":
 		body = strings.Repeat("x", maxBody+1)
 	case "415":

@@ -64,13 +64,13 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	st := s.options.Status()
 	fmt.Fprintf(w, "version %s, config %s, snapshot %d\n", st.Version, st.Config, st.Snapshot)
 	for _, p := range st.Pools {
-		takers := 0
+		active := 0
 		for _, n := range p.Nodes {
 			if n.Effective > 0 {
-				takers++
+				active++
 			}
 		}
-		fmt.Fprintf(w, "pool %s: %d of %d nodes take new requests\n", p.ID, takers, len(p.Nodes))
+		fmt.Fprintf(w, "pool %s: %d of %d nodes take new requests\n", p.ID, active, len(p.Nodes))
 	}
 }
 

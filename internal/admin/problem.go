@@ -56,11 +56,11 @@ func (f *failure) json() []byte {
 // statuses maps ChangeError codes to HTTP statuses. It is read-only.
 var statuses = map[string]int{
 	core.CodeNoPool: http.StatusNotFound, core.CodeNoNode: http.StatusNotFound, core.CodeNoPin: http.StatusNotFound, core.CodeNoService: http.StatusNotFound,
-	core.CodeNoMember: http.StatusNotFound, core.CodeMemberHeard: http.StatusConflict,
-	core.CodeListedByFile: http.StatusConflict, core.CodeLastNode: http.StatusConflict, core.CodeNodeExists: http.StatusConflict,
-	core.CodeRevMoved:  http.StatusPreconditionFailed,
-	core.CodeBadChange: http.StatusUnprocessableEntity,
-	core.CodeStoreAway: http.StatusServiceUnavailable, core.CodeEnding: http.StatusServiceUnavailable,
+	core.CodeNoMember: http.StatusNotFound, core.CodeMemberReachable: http.StatusConflict,
+	core.CodeListedElsewhere: http.StatusConflict, core.CodeLastNode: http.StatusConflict, core.CodeNodeExists: http.StatusConflict,
+	core.CodeRevisionChanged:  http.StatusPreconditionFailed,
+	core.CodeBadChange:        http.StatusUnprocessableEntity,
+	core.CodeStoreUnavailable: http.StatusServiceUnavailable, core.CodeShuttingDown: http.StatusServiceUnavailable,
 }
 
 // failed converts the error of an Options function to a failure. Errors other than a known

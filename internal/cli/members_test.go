@@ -46,7 +46,7 @@ func TestClusterCommandsMatchGoldenFiles(t *testing.T) {
 	none := api.Problem{Title: "Not Implemented", Status: 501, Code: api.CodeNotOffered, Detail: "this balancer does not support the operation"}
 	ill := recorded{"GET /members": split(), "POST /members": none, "GET /keyring": none,
 		"POST /store/mend":    api.Mended{Merges: true, Revision: 9, Clock: time.Date(2026, 11, 20, 12, 0, 3, 0, time.UTC)},
-		"DELETE /members/lb2": api.Problem{Title: "Conflict", Status: 409, Code: core.CodeMemberHeard, Detail: "lb2 is still reachable: stop it first"}}.serve(t)
+		"DELETE /members/lb2": api.Problem{Title: "Conflict", Status: 409, Code: core.CodeMemberReachable, Detail: "lb2 is still reachable: stop it first"}}.serve(t)
 	single := recorded{"GET /members": core.MembersStatus{Summary: "this balancer is not in a cluster", Members: []core.MemberStatus{}}, "POST /leave": core.MembersStatus{}, "POST /store/mend": api.Mended{}}.serve(t)
 	file := filepath.Join(t.TempDir(), "new.key")
 	made := call(t.Context(), "keygen")

@@ -32,7 +32,7 @@ func TestMendPropagatesChangesRejectedForClockSkew(t *testing.T) {
 		t.Fatal(err)
 	}
 	ahead := core.Stamp{Wall: uint64(time.Now().Add(time.Hour).UnixNano()), By: "lb1"}
-	err = s.Save(t.Context(), nil, &core.Edits{Rev: 1, Marks: map[core.EditKey]core.Stamp{{Kind: "node", Pool: "default", Name: "late"}: ahead},
+	err = s.Save(t.Context(), nil, &core.Edits{Rev: 1, Stamps: map[core.EditKey]core.Stamp{{Kind: "node", Pool: "default", Name: "late"}: ahead},
 		Pools: map[core.PoolID]core.PoolEdits{"default": {Nodes: []core.Node{{ID: "late", Addr: "127.0.0.1:2", Weight: core.WeightOne}}}}})
 	if err != nil {
 		t.Fatal(err)

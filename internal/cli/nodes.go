@@ -149,7 +149,7 @@ func listedWeightSource(n *core.NodeStatus) string {
 
 // state formats a node's health and admin state.
 func state(n *core.NodeStatus) string {
-	if n.Duty == core.Up.String() {
+	if n.Duty == core.AdminUp.String() {
 		return core.HealthOf(n.Verdict)
 	}
 	return core.HealthOf(n.Verdict) + ", " + n.Duty
@@ -269,7 +269,7 @@ func hold(o *online, verb string) *cobra.Command {
 		if err := o.changed(cmd, done, err, "%s in pool %s is %s", node, pool, word); err != nil {
 			return err
 		}
-		return w.wait(cmd, c, pool, node, untilIdle{duty: word})
+		return w.wait(cmd, c, pool, node, untilIdle{state: word})
 	})
 	return cmd
 }

@@ -53,13 +53,13 @@ func showPools(w io.Writer, ps []core.PoolStatus) error {
 	var rows [][]string
 	for i := range ps {
 		p := &ps[i]
-		takers := 0
+		active := 0
 		for j := range p.Nodes {
 			if p.Nodes[j].Effective > 0 {
-				takers++
+				active++
 			}
 		}
-		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", human.Thousands(takers), human.Thousands(len(p.Nodes))), homesOf(p),
+		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", human.Thousands(active), human.Thousands(len(p.Nodes))), homesOf(p),
 			human.Thousands(p.Pins), human.Thousands(p.InFlight), human.Thousands(p.Waiting), human.Thousands(p.Spills), human.Thousands(p.Retries), cameHomeOf(p)})
 	}
 	return table(w, []string{"POOL", "NODES UP", "HOMES", "PINS", "IN FLIGHT", "WAITING", "OVERFLOW", "RETRIES", "CAME HOME"}, rows)

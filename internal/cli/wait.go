@@ -145,13 +145,13 @@ func groupsLeft(ctx context.Context, c *client.Client, pool core.PoolID, node co
 }
 
 // untilIdle waits until a drained or down node has no open requests or connections.
-type untilIdle struct{ duty string }
+type untilIdle struct{ state string }
 
 func (u untilIdle) missing(n *core.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
 		return "", nil
-	case n.Duty == core.Up.String():
+	case n.Duty == core.AdminUp.String():
 		return "", fmt.Errorf("%s takes traffic again: it was undrained during the wait", n.ID)
 	case n.InFlight == 0 && n.Connections == 0:
 		return "", nil
@@ -168,7 +168,7 @@ func (u untilIdle) done(node core.NodeID) string {
 }
 
 func (u untilIdle) stays(node core.NodeID) string {
-	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.duty, node)
+	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.state, node)
 }
 
 // untilHealthy waits until a node is healthy.
@@ -178,7 +178,7 @@ func (untilHealthy) missing(n *core.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
 		return "", errors.New("the node was removed from the pool during the wait")
-	case n.Verdict == core.Well.String():
+	case n.Verdict == core.Healthy.Verdict():
 		return "", nil
 	case n.Reason == "":
 		return fmt.Sprintf("%s to be healthy (now %s)", n.ID, core.HealthOf(n.Verdict)), nil

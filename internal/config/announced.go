@@ -135,7 +135,7 @@ func (d *decoder) resolveAnnounced(f *configDraft) {
 // name. An announced name would make it wait for one, which would hang clients that expect the
 // server to send first.
 func (l *listenerDraft) isOpaqueTCP() bool {
-	return l.conf.Settings.Protocol == core.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.Hello
+	return l.conf.Settings.Protocol == core.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.NeedsSNI
 }
 
 // servesAnnounced reports whether any "announced" rule uses the listener.

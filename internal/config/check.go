@@ -233,7 +233,7 @@ func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs m
 func (d *decoder) bind(f *configDraft) {
 	for _, l := range f.listeners {
 		var err error
-		l.conf.Settings.Headers, l.conf.Want, err = route.BindHeaders(l.conf.Settings.Headers, nil)
+		l.conf.Settings.Headers, l.conf.FieldNames, err = route.BindHeaders(l.conf.Settings.Headers, nil)
 		if err != nil {
 			d.fail(l.at, CodeTooMany, "", "%v", err)
 		}
@@ -247,13 +247,13 @@ func (d *decoder) bind(f *configDraft) {
 		}
 		d.checkListeners(r, takers)
 		for _, l := range takers {
-			bound, want, err := route.Bind(&r.rt, l.conf.Want)
+			bound, want, err := route.Bind(&r.rt, l.conf.FieldNames)
 			if err != nil {
 				d.fail(r.at, CodeTooMany, "", "%v", err)
 			}
-			l.conf.Want = want
+			l.conf.FieldNames = want
 			l.bound, l.rules = append(l.bound, bound), append(l.rules, r)
-			l.conf.Hello = l.conf.Hello || l.conf.Settings.Protocol == core.ServesTCP && route.NeedsHello(bound)
+			l.conf.NeedsSNI = l.conf.NeedsSNI || l.conf.Settings.Protocol == core.ServesTCP && route.NeedsHello(bound)
 		}
 	}
 }

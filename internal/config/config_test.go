@@ -117,15 +117,15 @@ log: { level: debug, format: json, access: /var/log/roost.log }
 	check("listener", web.Settings, core.ListenerSettings{MaxConns: 5, MaxStreams: 128, MaxHead: 1024, MaxFields: 8, MaxBody: 10 << 20, HeadTimeout: 1500 * time.Millisecond,
 		IdleTimeout: 24 * time.Hour, BodyTimeout: time.Millisecond, SendTimeout: 2 * time.Minute, Forwarded: core.ForwardBoth, DebugHeader: true, Logged: true,
 		Trust: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128"), netip.MustParsePrefix("192.0.2.1/32")}})
-	check("want of web", len(web.Want), 0)
-	check("want of edge", edge.Want, []string{"x-a", "x-c", "cookie"})
+	check("want of web", len(web.FieldNames), 0)
+	check("want of edge", edge.FieldNames, []string{"x-a", "x-c", "cookie"})
 	check("routes of web", len(web.Routes), 2)
 	check("routes of edge", len(edge.Routes), 3)
 	check("names", []string{cfg.Routes[0].Name, cfg.Routes[1].Name, cfg.Routes[2].Name}, []string{"two", "one", "one-2"})
 	m := edge.Routes[0]
 	check("match", m.Match, core.Match{Host: "*.example.com", Text: "/a%2fb/{x}", Methods: []string{"PUT"},
 		Path:   []core.Segment{{Literal: "a%2Fb", Capture: -1}, {Name: "x"}},
-		Fields: []core.FieldMatch{{Want: 0, Name: "x-a", Exact: "b"}, {Want: 1, Name: "x-c"}}})
+		Fields: []core.FieldMatch{{Slot: 0, Name: "x-a", Exact: "b"}, {Slot: 1, Name: "x-c"}}})
 	check("pool of the route", m.Pool, core.PoolRef(1))
 	check("on missing", m.OnMissing, core.MissingReject)
 	one := &cfg.Pools[0]

@@ -107,7 +107,7 @@ func TestRedirectsAreRead(t *testing.T) {
 		"{ text: auto }":                         {Text: "auto"},
 		`" GO {key} {x}\r\n"`:                    {Text: " GO {key} {x}\r\n"},
 		`'{"a":{"to":"{node.address}"},"b":{}}'`: {Text: `{"a":{"to":"{node.address}"},"b":{}}`},
-		`{ ask: "http://cb/m", when: start, balancer: "LB:1883" }`: {Ask: "http://cb/m", Timeout: 2 * time.Second, AtStart: true, Balancer: "lb:1883"},
+		`{ ask: "http://cb/m", when: start, balancer: "LB:1883" }`: {CallbackURL: "http://cb/m", Timeout: 2 * time.Second, AtStart: true, Balancer: "lb:1883"},
 	} {
 		if got := readTwice(t, w, "routes: [ { redirect_to_node: "+text+" } ]\npools: { p: { owner: available } }").Routes[0].Redirect; *got != want {
 			t.Errorf("%s: %+v", text, got)

@@ -219,13 +219,13 @@ func ask(t *testing.T, cfg *core.Config, listener, method, host, target string, 
 		r := &core.Request{Method: method, Host: host, Target: target, Client: addr("192.0.2.1"), Cert: &core.CertNames{Orgs: []string{"acme"}}}
 		for _, f := range fields {
 			field, value, _ := strings.Cut(f, ": ")
-			for i, w := range l.Want {
+			for i, w := range l.FieldNames {
 				if strings.EqualFold(w, field) {
-					r.Want[i], r.Has = value, r.Has|1<<i
+					r.Fields[i], r.Present = value, r.Present|1<<i
 				}
 			}
 		}
-		rt := route.Match(&core.ListenerView{Routes: l.Routes, Want: l.Want}, r)
+		rt := route.Match(&core.ListenerView{Routes: l.Routes, FieldNames: l.FieldNames}, r)
 		if rt == nil {
 			return "", "none"
 		}

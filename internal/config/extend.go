@@ -89,7 +89,7 @@ type announcedPool struct {
 func (b *Base) Extend(all []core.Announcer) *Extended {
 	x := &Extended{base: b, want: map[string][]string{}}
 	for name, l := range b.listeners {
-		x.want[name] = l.Want
+		x.want[name] = l.FieldNames
 	}
 	x.Outcome = apps.Decide(b.rules, checker{x}, all)
 	slices.SortFunc(x.pools, func(a, b announcedPool) int { return cmp.Compare(a.ID, b.ID) })
@@ -259,14 +259,14 @@ func (x *Extended) Config() *core.Config {
 		for j := range x.routes {
 			if r := &x.routes[j]; slices.Contains(r.listeners, l.Name) {
 				var bound *core.Route
-				bound, l.Want, _ = route.Bind(&r.Route, slices.Clip(l.Want)) // Add checked that there is room
+				bound, l.FieldNames, _ = route.Bind(&r.Route, slices.Clip(l.FieldNames)) // Add checked that there is room
 				bound.Pool = refs[r.PoolID]
 				routes, all[j] = append(routes, bound), cmp.Or(all[j], bound)
 			}
 		}
 		if len(routes) > 0 {
 			l.Routes = slices.Insert(slices.Clone(l.Routes), x.base.listeners[l.Name].first, routes...)
-			l.ByHost, l.Hello = route.IndexHosts(l.Routes), l.Settings.Protocol == core.ServesTCP
+			l.ByHost, l.NeedsSNI = route.IndexHosts(l.Routes), l.Settings.Protocol == core.ServesTCP
 		}
 	}
 	cfg.Routes = slices.Insert(slices.Clone(cfg.Routes), len(cfg.Routes)-len(x.base.fallbacks), all...)

@@ -62,7 +62,7 @@ func baseOf(t testing.TB, text string) *Base {
 func announcers(lines ...string) (all []core.Announcer) {
 	for i, line := range lines {
 		f := strings.Fields(line)
-		by := core.Announcer{Member: core.Member{ID: core.MemberID("app" + f[0]), Addr: "10.1.0." + f[0] + ":7946"}, Heard: true}
+		by := core.Announcer{Member: core.Member{ID: core.MemberID("app" + f[0]), Addr: "10.1.0." + f[0] + ":7946"}, Reachable: true}
 		a := core.Announcement{Service: core.ServiceID(f[1]), Domains: strings.Split(f[2], ","), Protocol: "http", Addr: "10.1.0." + f[0] + ":80", Weight: core.WeightOne, Since: int64(i)}
 		for _, option := range f[3:] {
 			switch name, value, _ := strings.Cut(option, "="); name {
@@ -79,7 +79,7 @@ func announcers(lines ...string) (all []core.Announcer) {
 			case "sleeps":
 				a.Sleeps = true
 			case "silent":
-				by.Heard = false
+				by.Reachable = false
 			default:
 				a.Protocol = name
 			}
@@ -185,7 +185,7 @@ func TestAnnouncedRoutesPrecedeFallbacksNarrowestFirst(t *testing.T) {
 		}
 	}
 	want := "web own site, web acme site, web a a, web pay pay, web rest-2 rest, web b b, web a-3 a, web rest site, inner a-2 a, raw db db"
-	if strings.Join(got, ", ") != want || !cfg.Listeners[2].Hello || !slices.Equal(cfg.Listeners[0].Want, []string{"tenant"}) {
+	if strings.Join(got, ", ") != want || !cfg.Listeners[2].NeedsSNI || !slices.Equal(cfg.Listeners[0].FieldNames, []string{"tenant"}) {
 		t.Errorf("got %q\nwant %s", got, want)
 	}
 	sameAsItsFile(t, x)
@@ -231,7 +231,7 @@ func TestAtALimitTheYoungestServiceIsLeftOut(t *testing.T) {
 	// With four pools and three routes, the limit on pools is reached first.
 	config := strings.NewReplacer(`"/.well-known/*" }, pool: site`, `"/.well-known/*" }, pool: acme`, "site: {", "site: { fallback: a,").Replace(announcingConfig) +
 		"  acme: { nodes: 10.0.0.1:80, fallback: b }\n  a: { nodes: 10.0.0.1:80 }\n  b: { nodes: 10.0.0.1:80 }\n"
-	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": core.MaxWant, "1 s%d s%[1]d.internal": maxPools - 4} {
+	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": core.MaxRouteFields, "1 s%d s%[1]d.internal": maxPools - 4} {
 		var lines []string
 		for i := n; i >= 0; i-- {
 			lines = append(lines, fmt.Sprintf(format, i))
@@ -278,7 +278,7 @@ announced: { domains: "*"%s }`
 		x := baseOf(t, fmt.Sprintf(text, rule)).Extend(announcers("1 a a.org tcp"))
 		var wait []string
 		for _, l := range x.Config().Listeners {
-			if l.Hello {
+			if l.NeedsSNI {
 				wait = append(wait, l.Name)
 			}
 		}

@@ -13,7 +13,7 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 		switch {
 		case !ok, text == "try":
 		case text == "refuse":
-			s.NoTry = true
+			s.RefuseUnhealthy = true
 		case p.conf.ID == "":
 			d.fail(v, CodeValue, "write try or refuse", "announced services cannot fall back to a pool")
 		case d.isName(v, text):

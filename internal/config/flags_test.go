@@ -51,12 +51,12 @@ func TestRawConnectionsHaveTheirClientsAddressAsKey(t *testing.T) {
 		t.Fatal(ds)
 	}
 	for _, l := range cfg.Listeners {
-		if l.Settings.Protocol != core.ServesTCP || l.Hello || len(l.Routes) != 1 || l.Routes[0].Keys[0].Text != "client_ip" {
+		if l.Settings.Protocol != core.ServesTCP || l.NeedsSNI || len(l.Routes) != 1 || l.Routes[0].Keys[0].Text != "client_ip" {
 			t.Errorf("%+v", l)
 		}
 	}
 	cfg, ds = FromFlags(Flags{Nodes: []string{"a:9001"}, TCP: true, Key: "{sni}-{bytes[0:4]}"})
-	if cfg == nil || len(ds) > 0 || !cfg.Listeners[0].Hello {
+	if cfg == nil || len(ds) > 0 || !cfg.Listeners[0].NeedsSNI {
 		t.Errorf("%+v, %v", cfg, ds)
 	}
 }

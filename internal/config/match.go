@@ -35,7 +35,7 @@ func (r *routeDraft) readMatch(d *decoder, v value) (ok bool) {
 			if v.written() {
 				r.http = append(r.http, reference{v, "headers"})
 			}
-			d.eachEntry(v, "NAME", core.MaxWant, func(key, v value) { r.readField(d, key, v) })
+			d.eachEntry(v, "NAME", core.MaxRouteFields, func(key, v value) { r.readField(d, key, v) })
 		}, doc: "Headers that the request must have, each with exactly this value. An empty value allows any, and `false` means that the header must be absent; quote it to match the word. If a header occurs several times, the first one counts."},
 		setting{name: "query", kind: "values by name", nested: true, read: func(v value) {
 			if v.written() {

@@ -44,7 +44,7 @@ func (r *routeDraft) readRedirect(d *decoder, v value) {
 	d.section(v,
 		setting{name: "text", kind: "text", read: func(v value) { c.Text = d.redirectText(v) },
 			doc: "The text sent to the client, at most 4 KiB. `{node.name}`, `{node.host}`, `{node.port}`, `{node.address}`, `{key}` and `{balancer}` are replaced. Other braces stay, so the text may be JSON. Write it in double quotes if it has `\\n`. Without `text` and `ask`, clients are redirected as with `auto`."}.storeIn(&text),
-		setting{name: "ask", kind: "URL", read: func(v value) { c.Ask = d.callback(v) },
+		setting{name: "ask", kind: "URL", read: func(v value) { c.CallbackURL = d.callback(v) },
 			doc: "Your own callback, which gets a POST for each client. With 200 its body is sent to the client, 202 means that the node redirects the client itself, and 204 closes the connection. The URL's credentials and query are never shown."}.storeIn(&ask),
 		d.duration("timeout", "2s", time.Millisecond, time.Minute, &c.Timeout, "How long a call of `ask` may take. The default allows for one lost packet.").storeIn(&timeout),
 		choice(d, "when", "move", []string{"move", "start"}, []bool{false, true}, &c.AtStart,

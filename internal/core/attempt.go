@@ -41,8 +41,8 @@ type Attempt struct {
 	NewKiB uint16 // this attempt's part of Live.NewBytes
 	ID     NodeID
 	Addr   string
-	Key    KeyHash // 0 if the request has no key
-	Via    *Way    // the relaying peer; nil for a direct connection
+	Key    KeyHash    // 0 if the request has no key
+	Via    *RelayPath // the relaying peer; nil for a direct connection
 	Epoch  Epoch
 	Port   string // name of the port in Addr; "" for the node's main address
 
@@ -51,10 +51,10 @@ type Attempt struct {
 
 // Tried records the nodes that an exchange has already tried. The zero value is empty.
 type Tried struct {
-	N    uint8 // number of attempts made
-	Refs [MaxTries]NodeRef
-	Via  *Way // relaying peer of the last attempt, or nil
-	Fell bool // a node reset the connection after it was sent the request
+	N        uint8 // number of attempts made
+	Refs     [MaxTries]NodeRef
+	Via      *RelayPath // relaying peer of the last attempt, or nil
+	WasReset bool       // a node reset the connection after it was sent the request
 }
 
 // MaxTries is the maximum number of attempts for one exchange: the first and three retries. More
@@ -79,16 +79,16 @@ func (t *Tried) Add(r NodeRef) {
 	}
 }
 
-// Forgive allows the node of the last attempt to be tried again, because the failure was not the
+// AllowRepeat allows the node of the last attempt to be tried again, because the failure was not the
 // node's fault. The attempt still counts towards the limit.
-func (t *Tried) Forgive() {
+func (t *Tried) AllowRepeat() {
 	if t.N > 0 {
 		t.Refs[t.N-1] = NoNode
 	}
 }
 
-// Forgave reports whether the last attempt was forgiven.
-func (t *Tried) Forgave() bool { return t.N > 0 && t.Refs[t.N-1] == NoNode }
+// RepeatAllowed reports whether AllowRepeat was called for the last attempt.
+func (t *Tried) RepeatAllowed() bool { return t.N > 0 && t.Refs[t.N-1] == NoNode }
 
 // Stage is how far an attempt progressed.
 type Stage uint8
@@ -130,15 +130,15 @@ func (f Fault) String() string {
 
 // Outcome describes how an attempt ended.
 type Outcome struct {
-	Stage    Stage
-	Fault    Fault
-	Status   uint16 // the node's response status; 0 if there was no response
-	Reused   bool   // the connection was reused
-	Sent     bool   // some of the request was sent to the node
-	Answered bool   // some of the response was sent to the client
-	Busy     bool   // 503 with Retry-After: the node did not start on the request
-	Nanos    int64  // time from the attempt's start to the response head or the fault
-	Load     Load
+	Stage           Stage
+	Fault           Fault
+	Status          uint16 // the node's response status; 0 if there was no response
+	Reused          bool   // the connection was reused
+	Sent            bool   // some of the request was sent to the node
+	ResponseStarted bool   // some of the response was sent to the client
+	Busy            bool   // 503 with Retry-After: the node did not start on the request
+	Nanos           int64  // time from the attempt's start to the response head or the fault
+	Load            Load
 }
 
 // Load is the load that a node reported in a response. The zero value means no report.
@@ -156,9 +156,9 @@ const (
 	RefusedFull          // every node is at its hard limit; wait in the queue
 	RefusedTried         // every eligible node has been tried
 	RefusedOwner         // the key's owner is unreachable, and the pool is exclusive
-	// RefusedForNow is like RefusedOwner, but the balancers are still agreeing on the owner's
+	// RefusedOwnerInDoubt is like RefusedOwner, but the balancers are still agreeing on the owner's
 	// state. The caller should wait for at most Policy.HoldFor and try again.
-	RefusedForNow
+	RefusedOwnerInDoubt
 )
 
 func (r Refusal) String() string {

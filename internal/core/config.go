@@ -34,9 +34,9 @@ type Config struct {
 	// Digest covers all inputs: the text, and the environment variables and token keys that it
 	// uses.
 	Digest Digest
-	// Service is a digest of only the cluster name, routes and pools, which should match on all
+	// ClusterDigest covers only the cluster name, routes and pools, which should match on all
 	// balancers of a cluster. The code that serves the configuration sets it.
-	Service Digest
+	ClusterDigest Digest
 	// Effective is the whole configuration as YAML, with defaults and without secrets.
 	Effective []byte
 	// Files lists the files that were read, starting with the configuration file. A change to any
@@ -64,15 +64,15 @@ type Listener struct {
 	Address string // host:port, :port or unix:/path
 	// Service is the local service whose program accepts on this address directly. The engine
 	// accepts only while that program cannot start. Service is empty for an ordinary listener.
-	Service  ServiceID
-	Retry    *atomic.Int32 // Retry-After seconds for a local service; updated by the serving code
-	ServedBy string        // name of the Render whose program listens here instead of Roost, or ""
-	TLS      *TLS
-	Settings ListenerSettings
-	Want     []string   // lower-case names of the header fields that its routes use, by slot
-	Hello    bool       // its routes use the TLS server name (with ServesTCP)
-	Routes   []*Route   // its routes in order, bound to Want
-	ByHost   *HostIndex // index of Routes; nil if there are few
+	Service    ServiceID
+	Retry      *atomic.Int32 // Retry-After seconds for a local service; updated by the serving code
+	ServedBy   string        // name of the Render whose program listens here instead of Roost, or ""
+	TLS        *TLS
+	Settings   ListenerSettings
+	FieldNames []string   // lower-case names of the header fields that its routes use, by slot
+	NeedsSNI   bool       // its routes use the TLS server name (with ServesTCP)
+	Routes     []*Route   // its routes in order, bound to FieldNames
+	ByHost     *HostIndex // index of Routes; nil if there are few
 }
 
 // ListenProtocol is the protocol that a listener serves.
@@ -270,27 +270,27 @@ const (
 
 // PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
-	Protocol       NodeProtocol
-	SendProxy      uint8 // version of the PROXY header sent to nodes; 0 for none
-	ConnectTimeout time.Duration
-	HeadTimeout    time.Duration // maximum time from the end of the request to the response head
-	BodyTimeout    time.Duration // maximum time between two reads of a response body
-	MaxTries       int           // attempts per exchange, at most the constant MaxTries
-	MaxInFlight    int           // hard limit for a node of weight 1; 0 for no limit
-	QueueLen       int           // maximum number of queued requests in the whole pool
-	QueueTimeout   time.Duration
-	IdleConns      int // idle connections kept per node
-	IdleTimeout    time.Duration
-	ReplayBody     int // bytes of a request body buffered for a retry
-	RetryOn503     BusyRetry
-	RetryOnTimeout bool     // retry idempotent requests on another node after HeadTimeout
-	AllowLinkLocal bool     // allow dialling addresses that Forbidden reports
-	TLS            *NodeTLS // nil for cleartext
-	Relay          RelayUse
-	Moves          MoveSettings
-	Source         *[]netip.Addr // local addresses to dial from; nil lets the system choose
-	NoTry          bool          // when no node is healthy, refuse requests instead of trying unhealthy nodes
-	Fallback       PoolID        // pool that takes new requests while no node is healthy, or ""
+	Protocol        NodeProtocol
+	SendProxy       uint8 // version of the PROXY header sent to nodes; 0 for none
+	ConnectTimeout  time.Duration
+	HeadTimeout     time.Duration // maximum time from the end of the request to the response head
+	BodyTimeout     time.Duration // maximum time between two reads of a response body
+	MaxTries        int           // attempts per exchange, at most the constant MaxTries
+	MaxInFlight     int           // hard limit for a node of weight 1; 0 for no limit
+	QueueLen        int           // maximum number of queued requests in the whole pool
+	QueueTimeout    time.Duration
+	IdleConns       int // idle connections kept per node
+	IdleTimeout     time.Duration
+	ReplayBody      int // bytes of a request body buffered for a retry
+	RetryOn503      BusyRetry
+	RetryOnTimeout  bool     // retry idempotent requests on another node after HeadTimeout
+	AllowLinkLocal  bool     // allow dialling addresses that Forbidden reports
+	TLS             *NodeTLS // nil for cleartext
+	Relay           RelayUse
+	Moves           MoveSettings
+	Source          *[]netip.Addr // local addresses to dial from; nil lets the system choose
+	RefuseUnhealthy bool          // when no node is healthy, refuse requests instead of trying unhealthy nodes
+	Fallback        PoolID        // pool that takes new requests while no node is healthy, or ""
 	// NoSpread disables extra homes for hot keys, and bases limits only on this balancer's current
 	// requests.
 	NoSpread bool

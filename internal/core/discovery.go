@@ -38,16 +38,16 @@ type Announcement struct {
 	Since    int64  `json:"Since,omitempty"`    // Unix nanoseconds; in a conflict the earlier one wins
 	Draining int64  `json:"Draining,omitempty"` // time when draining began; 0 if not draining
 	Down     string `json:"Down,omitempty"`     // why the service cannot take traffic now
-	// Mistake is the reason why the agent cannot use a service file. Service is then the file's
+	// FileError is the reason why the agent cannot use a service file. Service is then the file's
 	// name.
-	Mistake string `json:"Mistake,omitempty"`
+	FileError string `json:"Mistake,omitempty"`
 }
 
 // Announcer is a member together with its announcements.
 type Announcer struct {
-	Member   Member
-	Heard    bool // the member is reachable; if not, Services are its last announcements
-	Services []Announcement
+	Member    Member
+	Reachable bool // the member is reachable; if not, Services are its last announcements
+	Services  []Announcement
 }
 
 // AnnounceRule allows agents to announce certain domains.

@@ -8,8 +8,8 @@ type Edits struct {
 
 	// Package replica maintains these fields when balancers share no store. Otherwise they are
 	// empty.
-	Marks map[EditKey]Stamp // time and author of each edit's last change, including its removal
-	Met   uint64            // start of the day of the last merge with a peer's edits, in Unix nanoseconds
+	Stamps    map[EditKey]Stamp // time and author of each edit's last change, including its removal
+	LastMerge uint64            // start of the day of the last merge with a peer's edits, in Unix nanoseconds
 }
 
 // EditKey identifies one edit across all pools. Stores use the same key.

@@ -9,7 +9,7 @@ import (
 	"roost/internal/core"
 )
 
-// Every value of a word's type has a name of its own: they are what operators see.
+// Operators see these names, so each value of an enumeration needs its own.
 func TestEveryValueHasAName(t *testing.T) {
 	names := func(last int, name func(int) fmt.Stringer) {
 		t.Helper()
@@ -25,9 +25,8 @@ func TestEveryValueHasAName(t *testing.T) {
 	names(int(core.WhyLeastBusy), func(i int) fmt.Stringer { return core.Why(i) })
 	names(int(core.FaultLocal), func(i int) fmt.Stringer { return core.Fault(i) })
 	names(int(core.RefusedOwner), func(i int) fmt.Stringer { return core.Refusal(i) })
-	names(int(core.Dead), func(i int) fmt.Stringer { return core.Verdict(i) })
-	names(int(core.DutyDown), func(i int) fmt.Stringer { return core.Duty(i) })
+	names(int(core.Unhealthy), func(i int) fmt.Stringer { return core.Health(i) })
+	names(int(core.AdminDown), func(i int) fmt.Stringer { return core.AdminState(i) })
 	names(int(core.ClosedByRoost), func(i int) fmt.Stringer { return core.Closer(i) })
 	names(int(core.MovedByShutdown), func(i int) fmt.Stringer { return core.MoveCause(i) })
-	names(int(core.Quarantined), func(i int) fmt.Stringer { return core.Cause(i) })
 }

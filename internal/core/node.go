@@ -120,85 +120,66 @@ func (s Stamp) Compare(t Stamp) int {
 	return cmp.Or(cmp.Compare(s.Wall, t.Wall), cmp.Compare(s.Count, t.Count), cmp.Compare(s.By, t.By))
 }
 
-// Verdict is a node's health state.
-type Verdict uint8
+// Health is a node's health state.
+type Health uint8
 
 const (
-	Unproven Verdict = iota // not checked yet; treated like Well, so startup need not wait for a check
-	Well
-	Ailing // degraded: gets half its weight
-	Dead   // unhealthy: gets no traffic unless no node is healthy
+	Checking Health = iota // not checked yet; treated as healthy, so startup need not wait for a check
+	Healthy
+	Degraded  // gets half its weight
+	Unhealthy // gets no traffic unless no node is healthy
 )
 
-func (v Verdict) String() string {
-	switch v {
-	case Well:
-		return "well"
-	case Ailing:
-		return "ailing"
-	case Dead:
-		return "dead"
-	}
-	return "unproven"
+func (h Health) String() string {
+	return [...]string{"checking", "healthy", "degraded", "unhealthy"}[h]
 }
 
-// Health returns the name shown to operators: checking, healthy, degraded or unhealthy. String
-// returns the older name, which JSON still has as "verdict".
-func (v Verdict) Health() string {
-	switch v {
-	case Well:
-		return "healthy"
-	case Ailing:
-		return "degraded"
-	case Dead:
-		return "unhealthy"
-	}
-	return "checking"
-}
+// Verdict returns the older name of the state, which JSON and logs still have beside the new one.
+func (h Health) Verdict() string { return [...]string{"unproven", "well", "ailing", "dead"}[h] }
 
-// HealthOf converts a result of Verdict.String to the corresponding result of Verdict.Health. Other
+// HealthOf converts a result of Health.Verdict to the corresponding result of Health.String. Other
 // strings are returned unchanged.
 func HealthOf(verdict string) string {
-	for v := Unproven; v <= Dead; v++ {
-		if v.String() == verdict {
-			return v.Health()
+	for v := Checking; v <= Unhealthy; v++ {
+		if v.Verdict() == verdict {
+			return v.String()
 		}
 	}
 	return verdict
 }
 
-// Duty is a node's admin state, as set by operators and the leader. It is derived from the holds
+// AdminState is a node's admin state, as set by operators and the leader. It is derived from the holds
 // and the roster, and is never stored.
-type Duty uint8
+type AdminState uint8
 
 const (
-	Up Duty = iota
-	Joining
-	DutyDraining
-	DutyDown
+	AdminUp AdminState = iota
+	AdminJoining
+	AdminDraining
+	AdminDown
 )
 
-func (d Duty) String() string {
+func (d AdminState) String() string {
 	switch d {
-	case Joining:
+	case AdminJoining:
 		return "joining"
-	case DutyDraining:
+	case AdminDraining:
 		return "draining"
-	case DutyDown:
+	case AdminDown:
 		return "down"
 	}
 	return "up"
 }
 
-// DutyOf derives a node's admin state from its holds. The strongest hold wins.
-func DutyOf(holds []Hold) Duty {
-	d := Up
+// AdminStateOf derives a node's admin state from its holds. The strongest hold wins.
+func AdminStateOf(holds []Hold) AdminState {
+	d := AdminUp
 	for _, h := range holds {
 		switch {
 		case h.Kind == Down:
-			return DutyDown
+			return AdminDown
 		case h.Kind == Draining:
-			d = DutyDraining
+			d = AdminDraining
 		}
 	}
 	return d

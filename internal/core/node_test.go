@@ -114,10 +114,10 @@ func TestForbiddenAreLinkLocalAndMetadataAddressesOnly(t *testing.T) {
 }
 
 func TestEveryVerdictHasStableNameAndHealthTerm(t *testing.T) {
-	for v, want := range map[core.Verdict][2]string{core.Unproven: {"unproven", "checking"}, core.Well: {"well", "healthy"},
-		core.Ailing: {"ailing", "degraded"}, core.Dead: {"dead", "unhealthy"}} {
-		if v.String() != want[0] || v.Health() != want[1] || core.HealthOf(want[0]) != want[1] || core.HealthOf(want[1]) != want[1] {
-			t.Errorf("%s is %s, and by its name %s; want %v", v, v.Health(), core.HealthOf(v.String()), want)
+	for v, want := range map[core.Health][2]string{core.Checking: {"unproven", "checking"}, core.Healthy: {"well", "healthy"},
+		core.Degraded: {"ailing", "degraded"}, core.Unhealthy: {"dead", "unhealthy"}} {
+		if v.Verdict() != want[0] || v.String() != want[1] || core.HealthOf(want[0]) != want[1] || core.HealthOf(want[1]) != want[1] {
+			t.Errorf("%s is %s, and by its name %s; want %v", v, v.String(), core.HealthOf(v.Verdict()), want)
 		}
 	}
 }
@@ -131,15 +131,15 @@ func TestStrongestHoldDecidesTheDuty(t *testing.T) {
 	}
 	for _, c := range []struct {
 		holds []core.Hold
-		want  core.Duty
+		want  core.AdminState
 	}{
-		{nil, core.Up},
-		{hold(core.Draining), core.DutyDraining},
-		{hold(core.Down), core.DutyDown},
-		{hold(core.Draining, core.Down), core.DutyDown},
-		{hold(core.Down, core.Draining), core.DutyDown},
+		{nil, core.AdminUp},
+		{hold(core.Draining), core.AdminDraining},
+		{hold(core.Down), core.AdminDown},
+		{hold(core.Draining, core.Down), core.AdminDown},
+		{hold(core.Down, core.Draining), core.AdminDown},
 	} {
-		if got := core.DutyOf(c.holds); got != c.want {
+		if got := core.AdminStateOf(c.holds); got != c.want {
 			t.Errorf("%v: %v, want %v", c.holds, got, c.want)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 )
 
-// MaxWant is the maximum number of distinct header fields that the routes of one listener may use.
-const MaxWant = 16
+// MaxRouteFields is the maximum number of distinct header fields that the routes of one listener may use.
+const MaxRouteFields = 16
 
 // MaxCaptures is the maximum number of captures in a path pattern.
 const MaxCaptures = 8
@@ -20,8 +20,8 @@ type Request struct {
 	SNI            string
 	Path           string // set by route.Match: the target's path with only unreserved octets decoded
 	Query          string // set by route.Match: raw, without '?'
-	Want           [MaxWant]string
-	Has            uint16              // bit i is set if Want[i] is present
+	Fields         [MaxRouteFields]string
+	Present        uint16              // bit i is set if Fields[i] is present
 	Pattern        uint16              // set by route.Match: which of the route's path patterns matched
 	Captures       [MaxCaptures]string // set by route.Match for the route it returns
 	Client         netip.Addr          // client address after applying the trusted proxies

@@ -92,7 +92,7 @@ type Match struct {
 	Methods []string // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
 	Fields  []FieldMatch
 	Paths   []Pattern    // alternatives to Path; captures with the same name share a slot
-	Query   []FieldMatch // query parameters, compared after decoding; Want is unused
+	Query   []FieldMatch // query parameters, compared after decoding; Slot is unused
 }
 
 // Pattern is a compiled path pattern.
@@ -135,7 +135,7 @@ func (m *Match) HostAt(i int) string {
 
 // FieldMatch requires a header field in the request.
 type FieldMatch struct {
-	Want  int    // slot in Request.Want
+	Slot  int    // slot in Request.Fields
 	Name  string // lower case
 	Exact string // required value; if "", the field only has to be present
 	// Absent reverses the condition: the request must not have the field.
@@ -225,7 +225,7 @@ const (
 	FromHost                     // without port, lower case
 	FromMethod
 	FromQuery    // Name is the query parameter
-	FromField    // Index is the slot in Request.Want
+	FromField    // Index is the slot in Request.Fields
 	FromCookie   // Index is the slot of "cookie", and Name is the cookie
 	FromJWT      // Name is the claim, and Token locates the token
 	FromClientIP // Request.Client, without zone
@@ -286,12 +286,12 @@ type Lookup struct {
 }
 
 // Redirect configures how a route's clients are sent the address of their node. If neither Text nor
-// Ask is set, their protocol's own redirect mechanism is used.
+// CallbackURL is set, their protocol's own redirect mechanism is used.
 type Redirect struct {
-	Text    string        // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
-	Ask     string        // URL of the user's callback
-	Timeout time.Duration // timeout for one callback; 0 means two seconds
-	AtStart bool          // redirect every new client at once, not only when its group moves
+	Text        string        // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
+	CallbackURL string        // URL of the user's callback
+	Timeout     time.Duration // timeout for one callback; 0 means two seconds
+	AtStart     bool          // redirect every new client at once, not only when its group moves
 	// Balancer is the host:port at which clients reach the balancers. If it is empty, the address
 	// that the client connected to is used.
 	Balancer string

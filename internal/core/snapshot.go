@@ -27,31 +27,31 @@ func (s *Snapshot) Listener(id ListenerID) *ListenerView {
 
 // ListenerView is the request path's view of a listener.
 type ListenerView struct {
-	Name     string
-	Address  string // as configured
-	Settings ListenerSettings
-	Routes   []*Route   // in order; the first match wins
-	ByHost   *HostIndex // index of Routes; if nil, all routes are tried
-	Retired  bool       // removed from the configuration; connections finish their work and close
-	Want     []string   // lower-case names of the header fields that routes use, by slot; at most MaxWant
+	Name       string
+	Address    string // as configured
+	Settings   ListenerSettings
+	Routes     []*Route   // in order; the first match wins
+	ByHost     *HostIndex // index of Routes; if nil, all routes are tried
+	Retired    bool       // removed from the configuration; connections finish their work and close
+	FieldNames []string   // lower-case names of the header fields that routes use, by slot; at most MaxRouteFields
 	// Retry is non-nil only for a local service's listener, and holds the seconds for Retry-After.
 	// The engine gets such a listener's clients only while the service's program cannot start.
 	Retry *atomic.Int32
-	// Hello is set if routes use the TLS server name. A listener that does not terminate TLS then
+	// NeedsSNI is set if routes use the TLS server name. A listener that does not terminate TLS then
 	// waits for the ClientHello.
-	Hello bool
+	NeedsSNI bool
 }
 
 // HostIndex finds the routes of a listener that may match a host. Package route builds and reads
 // it.
 type HostIndex struct {
-	Names  map[string]RouteSpan // keyed by host, in the form of Match.Host
-	Others RouteSpan            // routes that match any host or must be checked individually
-	Places []uint32             // indexes into ListenerView.Routes, ascending within a span
-	Stars  [4]uint64            // bit n is set if some name is a star followed by n bytes
+	Names           map[string]RouteSpan // keyed by host, in the form of Match.Host
+	Others          RouteSpan            // routes that match any host or must be checked individually
+	Indexes         []uint32             // indexes into ListenerView.Routes, ascending within a span
+	WildcardLengths [4]uint64            // bit n is set if some name is a star followed by n bytes
 }
 
-// RouteSpan is a range of HostIndex.Places.
+// RouteSpan is a range of HostIndex.Indexes.
 type RouteSpan struct{ From, To uint32 }
 
 // PoolView is the request path's view of a pool.
@@ -60,11 +60,11 @@ type PoolView struct {
 	Table    *Table
 	Liveness *Liveness // nodes that the balancers agree are dead
 	// Nodes is indexed by NodeRef and has the same length as Table.Roster.
-	Nodes    []NodeView
-	Weight   uint64 // sum of the weights of nodes that take new requests, in thousandths
-	Takers   int    // number of nodes that take new requests
-	Live     *PoolLive
-	Settings PoolSettings
+	Nodes       []NodeView
+	Weight      uint64 // sum of the weights of nodes that take new requests, in thousandths
+	ActiveNodes int    // number of nodes that take new requests
+	Live        *PoolLive
+	Settings    PoolSettings
 
 	Pace     Pace
 	Minority bool // ownership is Strict, and this side of a partition must not route keys
@@ -81,19 +81,19 @@ type NodeView struct {
 	Addr string
 	// Weight is the effective weight in thousandths: the node's share, halved while it is degraded
 	// and ramped up during slow start. A node with weight 0 gets no new traffic.
-	Weight  uint32
-	Verdict Verdict
-	Duty    Duty
-	Cut     bool // taken down by an operator or past its drain deadline; open connections are closed
-	Barred  bool // in the table but not validly announced; gets no new traffic, even as a last resort
-	Live    *Live
-	Via     *Way       // the relaying peer; nil for direct connections
-	Ports   *NodePorts // nil if Addr is the only address
+	Weight      uint32
+	Health      Health
+	AdminState  AdminState
+	Cut         bool // taken down by an operator or past its drain deadline; open connections are closed
+	Unannounced bool // in the table but not validly announced; gets no new traffic, even as a last resort
+	Live        *Live
+	Via         *RelayPath // the relaying peer; nil for direct connections
+	Ports       *NodePorts // nil if Addr is the only address
 }
 
-// Way identifies the peer that relays connections to a node that this balancer cannot reach
+// RelayPath identifies the peer that relays connections to a node that this balancer cannot reach
 // directly.
-type Way struct {
+type RelayPath struct {
 	Member MemberID
 	Pool   PoolID
 	Node   NodeID
@@ -119,8 +119,8 @@ type Live struct {
 
 	// Package control sets these fields from the loads of the last few seconds. They stay zero in a
 	// pool that does not spread load.
-	Elsewhere  atomic.Int64 // requests in flight from other balancers, in thousandths
-	Overloaded atomic.Bool  // the node has been far above the mean of its pool
+	PeerInFlight atomic.Int64 // requests in flight from other balancers, in thousandths
+	Overloaded   atomic.Bool  // the node has been far above the mean of its pool
 
 	// Cumulative counters, which package control reads ten times a second. They exclude attempts
 	// that the client aborted before the node responded and attempts on a stale pooled connection,
@@ -145,15 +145,15 @@ type Live struct {
 	Failing atomic.Uint64
 	Served  atomic.Uint64
 
-	// Back is the time when the node last recovered, in Unix nanoseconds. Package control sets it.
+	// RecoveredAt is the time when the node last recovered, in Unix nanoseconds. Package control sets it.
 	// Attempts that began earlier do not reflect on the recovered node.
-	Back atomic.Int64
+	RecoveredAt atomic.Int64
 
-	// Heard is the time when data last arrived from the node, accurate to a second. Lost is the
+	// LastData is the time when data last arrived from the node, accurate to a second. Lost is the
 	// time when package control decided to close all connections to the node because it is
 	// unhealthy and sends nothing, or 0. Both are in Unix nanoseconds.
-	Heard atomic.Int64
-	Lost  atomic.Int64
+	LastData atomic.Int64
+	Lost     atomic.Int64
 
 	// NextConn and NextMove are the earliest times, on the engine's clock, for the next new long
 	// connection to the node and for the next move to it from another node.
@@ -172,11 +172,11 @@ type Live struct {
 	_       [256 - 4*LatencyBuckets]byte
 }
 
-// Hear records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
+// NoteData records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
 // second, so it is cheap enough to call on every read.
-func (l *Live) Hear(now int64) {
-	if now-l.Heard.Load() >= int64(time.Second) {
-		l.Heard.Store(now)
+func (l *Live) NoteData(now int64) {
+	if now-l.LastData.Load() >= int64(time.Second) {
+		l.LastData.Store(now)
 	}
 }
 
@@ -184,7 +184,7 @@ func (l *Live) Hear(now int64) {
 // arrives from the node again, even before package control has noticed.
 func (l *Live) IsLost() bool {
 	at := l.Lost.Load()
-	return at != 0 && l.Heard.Load() < at
+	return at != 0 && l.LastData.Load() < at
 }
 
 // KeySet is an approximate set of keys. Each key maps to one of 64 bits, so a few keys rarely
@@ -227,7 +227,7 @@ type PoolLive struct {
 	InFlight atomic.Int64 // sum over all nodes
 	Waiting  atomic.Int64 // requests queued because every node is at its hard limit
 
-	Elsewhere atomic.Int64 // sum of Live.Elsewhere over the nodes that take requests
+	PeerInFlight atomic.Int64 // sum of Live.PeerInFlight over the nodes that take requests
 
 	// Keys counts requests in flight by key, in the cache line that each request writes anyway.
 	// Package control adds MoreKeys while several keys are active. The bit layout of a counter is

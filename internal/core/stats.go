@@ -6,16 +6,16 @@ import (
 
 // LoopStats holds the statistics of one event loop. Counts cover the loop's whole lifetime.
 type LoopStats struct {
-	Turns       int64         // batches of events processed
-	LongestTurn time.Duration // longest turn since the last reading, and so the longest wait for other events
-	Connections int64         // open client connections
-	Accepted    int64
-	Given       int64 // connections accepted and handed to a less loaded loop
-	Passed      int64 // always 0, as there is only one engine
-	Resting     int64 // idle connections to nodes
-	Shaken      int64 // completed TLS handshakes
-	Unshaken    int64 // TLS handshakes that failed, timed out or exceeded the limit
-	Shaking     int64 // TLS handshakes in progress or queued
+	Turns             int64         // batches of events processed
+	LongestTurn       time.Duration // longest turn since the last reading, and so the longest wait for other events
+	Connections       int64         // open client connections
+	Accepted          int64
+	HandedOff         int64 // connections accepted and handed to a less loaded loop
+	Passed            int64 // always 0, as there is only one engine
+	IdleNodeConns     int64 // idle connections to nodes
+	Handshakes        int64 // completed TLS handshakes
+	FailedHandshakes  int64 // TLS handshakes that failed, timed out or exceeded the limit
+	PendingHandshakes int64 // TLS handshakes in progress or queued
 }
 
 // Outcomes counts the results that a pool's clients received.
@@ -27,8 +27,8 @@ type Outcomes struct {
 
 // GossipStats holds gossip counters for operators.
 type GossipStats struct {
-	Refused map[string]uint64 // rejected messages, by reason: key, cluster, protocol, replayed
-	Dropped uint64            // messages dropped because of a limit
-	Garbled uint64            // malformed messages that had the right key
-	Twins   int               // current processes that share their name with an earlier one
+	Refused        map[string]uint64 // rejected messages, by reason: key, cluster, protocol, replayed
+	Dropped        uint64            // messages dropped because of a limit
+	Malformed      uint64            // malformed messages that had the right key
+	DuplicateNames int               // current processes that share their name with an earlier one
 }

@@ -12,19 +12,19 @@ func (e *ChangeError) Error() string { return e.Text }
 
 // Values of ChangeError.Code.
 const (
-	CodeNoPool       = "no_such_pool"
-	CodeNoNode       = "no_such_node"
-	CodeNoPin        = "no_such_pin"
-	CodeNoService    = "no_such_service"
-	CodeListedByFile = "listed_elsewhere" // the node was not added through the API
-	CodeLastNode     = "last_node"        // the last open node of its pool; Force overrides
-	CodeNodeExists   = "node_exists"      // with other properties, or the same address under another name
-	CodeBadChange    = "invalid"          // an invalid address, name or weight
-	CodeNoMember     = "no_such_member"
-	CodeMemberHeard  = "member_heard"   // a reachable member cannot be forgotten; it would rejoin at once
-	CodeRevMoved     = "revision_moved" // another change was made since the caller read the revision
-	CodeStoreAway    = "store_unavailable"
-	CodeEnding       = "ending" // the process is draining or being replaced; retry shortly
+	CodeNoPool           = "no_such_pool"
+	CodeNoNode           = "no_such_node"
+	CodeNoPin            = "no_such_pin"
+	CodeNoService        = "no_such_service"
+	CodeListedElsewhere  = "listed_elsewhere" // the node was not added through the API
+	CodeLastNode         = "last_node"        // the last open node of its pool; Force overrides
+	CodeNodeExists       = "node_exists"      // with other properties, or the same address under another name
+	CodeBadChange        = "invalid"          // an invalid address, name or weight
+	CodeNoMember         = "no_such_member"
+	CodeMemberReachable  = "member_heard"   // a reachable member cannot be forgotten; it would rejoin at once
+	CodeRevisionChanged  = "revision_moved" // another change was made since the caller read the revision
+	CodeStoreUnavailable = "store_unavailable"
+	CodeShuttingDown     = "ending" // the process is draining or being replaced; retry shortly
 )
 
 // Preview describes the effect that a change would have. Slots and Pins are based on [Table.Homes].

@@ -83,25 +83,20 @@ type RosterNode struct {
 // Cause is the reason why a key is placed separately from its slot.
 type Cause uint8
 
+// These values are stored in tables.
 const (
-	Pin Cause = iota + 1
-	// Deprecated: Tables have no hot keys. Each balancer finds them by itself; see [WhyHot].
-	HotKey
-	MovedGroup
-	// Deprecated: Keys are never quarantined.
-	Quarantined
+	Pin        Cause = 1
+	MovedGroup Cause = 3
+	// MaxCause is the highest value that a stored table may have. The values 2 and 4 are reserved.
+	MaxCause Cause = 4
 )
 
 func (c Cause) String() string {
 	switch c {
 	case Pin:
 		return "pin"
-	case HotKey:
-		return "hot"
 	case MovedGroup:
 		return "moved"
-	case Quarantined:
-		return "quarantined"
 	}
 	return "none"
 }
@@ -403,9 +398,9 @@ type Manifest struct {
 	// voter lists it. Without a store's lease, Voters also defines the order of leader succession
 	// and the majority, neither of which depends on clocks.
 	Voters []MemberID
-	// Silent lists the voters that were unreachable when the manifest was made. The term rises
+	// Unreachable lists the voters that were unreachable when the manifest was made. The term rises
 	// whenever a voter is added to this list, so that any decisions it makes in isolation have an
 	// earlier epoch.
-	Silent []MemberID
-	Tables map[PoolID]Digest
+	Unreachable []MemberID
+	Tables      map[PoolID]Digest
 }

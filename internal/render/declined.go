@@ -64,7 +64,7 @@ func noteIgnoredPoolSettings(w *writer, p *core.Pool, indent string) {
 	if p.Settings.Remember > 0 {
 		w.note(indent, "pool %s: remember is not applied", p.ID)
 	}
-	if p.Settings.NoTry || p.Settings.Fallback != "" {
+	if p.Settings.RefuseUnhealthy || p.Settings.Fallback != "" {
 		w.note(indent, "pool %s: fallback is not applied", p.ID)
 	}
 }

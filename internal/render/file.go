@@ -88,9 +88,9 @@ func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
 		for _, n := range pools[i].Nodes {
 			node := core.Node{ID: n.ID, Addr: n.Address, Ports: portNumbers(n.Ports), Weight: uint32(math.Round(n.Weight * core.WeightOne))}
 			switch n.Duty {
-			case core.DutyDraining.String():
+			case core.AdminDraining.String():
 				node.Holds = []core.Hold{{Kind: core.Draining}}
-			case core.DutyDown.String():
+			case core.AdminDown.String():
 				node.Holds = []core.Hold{{Kind: core.Down}}
 			}
 			nodes[pools[i].ID] = append(nodes[pools[i].ID], node)
@@ -114,11 +114,11 @@ func TakeDownDead(pools []core.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
 			n := &pools[i].Nodes[j]
-			if n.Verdict != core.Dead.String() {
+			if n.Verdict != core.Unhealthy.Verdict() {
 				continue
 			}
 			if e, _ := parseEndpoint(n.Address); !pools[i].Panic || e.path == "" && !e.addrPort().IsValid() {
-				n.Duty, n.AdminState = core.DutyDown.String(), core.DutyDown.String()
+				n.Duty, n.AdminState = core.AdminDown.String(), core.AdminDown.String()
 			}
 		}
 	}

@@ -202,8 +202,8 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale) []node {
 			w.note(indent, "node %s is left out: its address %s cannot be rendered", n.ID, n.Addr)
 		case core.Forbidden(ip) && !p.Settings.AllowLinkLocal:
 			w.note(indent, "node %s is left out: %s is link-local or a metadata service", n.ID, n.Addr)
-		case core.DutyOf(n.Holds) != core.Up:
-			w.note(indent, "node %s is left out: it is %s", n.ID, core.DutyOf(n.Holds))
+		case core.AdminStateOf(n.Holds) != core.AdminUp:
+			w.note(indent, "node %s is left out: it is %s", n.ID, core.AdminStateOf(n.Holds))
 		default:
 			probed := cmp.Or(n.Ports[p.Health.Port], p.Ports[p.Health.Port])
 			nodes, weights = append(nodes, node{endpoint: e, id: n.ID, probed: int(probed)}), append(weights, uint64(max(n.Weight, 1)))

@@ -25,7 +25,7 @@ announced: [ { domains: "*.test" } ]
 	announce := func(name string) {
 		services = append(services, core.Announcement{Service: core.ServiceID(name), Domains: []string{name + ".test"}, Protocol: "http",
 			Addr: node, Weight: core.WeightOne})
-		lb.announced.Take([]core.Announcer{{Member: core.Member{ID: "agent", Addr: "127.0.0.1:7946"}, Heard: true, Services: services}})
+		lb.announced.Take([]core.Announcer{{Member: core.Member{ID: "agent", Addr: "127.0.0.1:7946"}, Reachable: true, Services: services}})
 		lb.await("the service is announced", func(s core.Status) bool { return len(s.Announced) == len(services) })
 	}
 	check := func(host string, wantClose bool) {

@@ -68,8 +68,8 @@ func (b *Balancer) waitForLock(ctx context.Context) error {
 }
 
 var (
-	errEnding   = &core.ChangeError{Code: core.CodeEnding, Text: "this balancer is draining and no longer accepts changes"}
-	errReplaced = &core.ChangeError{Code: core.CodeEnding, Text: "this process was replaced by an upgrade; try again"}
+	errEnding   = &core.ChangeError{Code: core.CodeShuttingDown, Text: "this balancer is draining and no longer accepts changes"}
+	errReplaced = &core.ChangeError{Code: core.CodeShuttingDown, Text: "this process was replaced by an upgrade; try again"}
 )
 
 // acceptsChanges returns nil if changes are allowed now, and otherwise the reason why not.
@@ -78,7 +78,7 @@ func (b *Balancer) acceptsChanges() error {
 	case b.draining.Load():
 		return errEnding
 	case b.upgrading.Load():
-		return &core.ChangeError{Code: core.CodeEnding, Text: "an upgrade is in progress; try again in a moment"}
+		return &core.ChangeError{Code: core.CodeShuttingDown, Text: "an upgrade is in progress; try again in a moment"}
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (b *Balancer) change(ctx context.Context, c core.Change, check func() error
 			return 0, err
 		}
 		err = b.saveEdits(next)
-		if made, ok := errors.AsType[*core.ChangeError](err); ok && made.Code == core.CodeRevMoved && b.sharesStore && time.Now().Before(deadline) {
+		if made, ok := errors.AsType[*core.ChangeError](err); ok && made.Code == core.CodeRevisionChanged && b.sharesStore && time.Now().Before(deadline) {
 			continue // retry on top of the conflicting change
 		}
 		if err != nil {
@@ -218,7 +218,7 @@ func storeAway(err error) error {
 	if _, told := errors.AsType[*core.ChangeError](err); err == nil || told {
 		return err
 	}
-	return &core.ChangeError{Code: core.CodeStoreAway, Text: err.Error()}
+	return &core.ChangeError{Code: core.CodeStoreUnavailable, Text: err.Error()}
 }
 
 // merges reports whether balancers exchange and merge their edits.
@@ -259,7 +259,7 @@ func (b *Balancer) applyStored() error {
 		return b.restoreEdits(theirs, served)
 	}
 	if err := b.applyEdits(theirs); err != nil {
-		return &core.ChangeError{Code: core.CodeStoreAway, Text: "cannot apply edits that another process wrote to the store: " + err.Error()}
+		return &core.ChangeError{Code: core.CodeStoreUnavailable, Text: "cannot apply edits that another process wrote to the store: " + err.Error()}
 	}
 	b.edits.stored = theirs
 	if b.sharesStore {
@@ -317,7 +317,7 @@ func (b *Balancer) revertEdits(next *core.Edits, why error) error {
 	}
 	if err != nil {
 		b.edits.stored = next // the store has next, but control still has the previous edits
-		return &core.ChangeError{Code: core.CodeStoreAway, Text: fmt.Sprintf("%v; reverting the change in the store also failed: %v", why, err)}
+		return &core.ChangeError{Code: core.CodeStoreUnavailable, Text: fmt.Sprintf("%v; reverting the change in the store also failed: %v", why, err)}
 	}
 	b.edits.stored = before
 	return &core.ChangeError{Code: core.CodeBadChange, Text: errors.Join(why, b.applyEdits(before)).Error()}
@@ -368,11 +368,11 @@ func (b *Balancer) Mend(ctx context.Context) (api.Mended, error) {
 
 // describeRemarkedEdits describes the edits whose marks differ between before and after.
 func describeRemarkedEdits(before, after *core.Edits) (lines []string) {
-	if after.Met != before.Met {
+	if after.LastMerge != before.LastMerge {
 		lines = append(lines, "date of the last contact with another balancer")
 	}
-	for k, s := range after.Marks {
-		if s == before.Marks[k] {
+	for k, s := range after.Stamps {
+		if s == before.Stamps[k] {
 			continue
 		}
 		line := "pool " + string(k.Pool) + ": "
@@ -393,7 +393,7 @@ func describeRemarkedEdits(before, after *core.Edits) (lines []string) {
 }
 
 func revMoved(rev uint64) error {
-	return &core.ChangeError{Code: core.CodeRevMoved, Text: fmt.Sprintf("another change was made in the meantime; the ETag is now \"%d\": review the current state and try again", rev)}
+	return &core.ChangeError{Code: core.CodeRevisionChanged, Text: fmt.Sprintf("another change was made in the meantime; the ETag is now \"%d\": review the current state and try again", rev)}
 }
 
 // List replaces the nodes that one node source lists for a pool.

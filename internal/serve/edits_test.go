@@ -184,7 +184,7 @@ func TestAChangeMadeOnAnOldRevisionIsRefused(t *testing.T) {
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{})
 	rev := lb.change(core.SetHomes{Pool: "fn", Homes: 2})
 	old := rev - 1
-	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, &old); code(err) != core.CodeRevMoved {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, &old); code(err) != core.CodeRevisionChanged {
 		t.Errorf("on the revision before: %v", err)
 	}
 	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, &rev); err != nil {
@@ -204,7 +204,7 @@ func TestConflictingStoredEditsAreAppliedAndChangeIsRefused(t *testing.T) {
 	if err := s.Save(t.Context(), &core.Edits{}, theirs); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != core.CodeRevMoved {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != core.CodeRevisionChanged {
 		t.Fatalf("change: %v", err)
 	}
 	if s := lb.Status(); s.Revision != 1 || s.Pools[0].Homes != 2 || s.Store.Fault != "" {
@@ -233,7 +233,7 @@ func TestAChangeThatOnlySeemedToFailIsServedWithoutARestart(t *testing.T) {
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{store: &mute{faultyStore: newFaultyStore()},
 		before: checksOften})
-	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil); code(err) != core.CodeStoreAway {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil); code(err) != core.CodeStoreUnavailable {
 		t.Fatalf("change: %v", err)
 	}
 	lb.await("what the store holds is served", func(s core.Status) bool { return s.Revision == 1 && s.Pools[0].Homes == 2 })
@@ -260,7 +260,7 @@ func TestStoreFailureBlocksOnlyChangesAndRecovers(t *testing.T) {
 			conn := dial(t, lb.addr("web"))
 			s.fail(&store.Error{Kind: kind, Store: "/x/roost.db", Err: errors.New("disk says so")})
 			_, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil)
-			if code(err) != core.CodeStoreAway || !strings.Contains(err.Error(), "disk says so") {
+			if code(err) != core.CodeStoreUnavailable || !strings.Contains(err.Error(), "disk says so") {
 				t.Fatalf("change: %v", err)
 			}
 			if s := lb.Status(); !strings.Contains(s.Store.Fault, "disk says so") || s.Pools[0].Homes != 3 || !s.Ready {
@@ -480,7 +480,7 @@ func TestListingIsAppliedAndVisibleToLaterChanges(t *testing.T) {
 	if body, _ := dial(t, lb.addr("web")).get("/x"); body != "b /x" {
 		t.Errorf("traffic: %q", body)
 	}
-	if _, err := lb.Change(t.Context(), core.RemoveNode{Pool: "fn", Node: core.NodeID(b)}, nil); code(err) != core.CodeListedByFile {
+	if _, err := lb.Change(t.Context(), core.RemoveNode{Pool: "fn", Node: core.NodeID(b)}, nil); code(err) != core.CodeListedElsewhere {
 		t.Errorf("remove what a source lists: %v", err)
 	}
 }
@@ -552,13 +552,13 @@ func TestPeerEditDuringChangeIsAppliedAfterwards(t *testing.T) {
 func TestMendedEditsAreDescribed(t *testing.T) {
 	t.Parallel()
 	old, now := core.Stamp{Wall: 1}, core.Stamp{Wall: 2}
-	before, after := &core.Edits{Marks: map[core.EditKey]core.Stamp{}, Met: 2}, &core.Edits{Marks: map[core.EditKey]core.Stamp{}, Met: 1}
+	before, after := &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: 2}, &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: 1}
 	for _, k := range []core.EditKey{{Kind: "node", Pool: "fn", Name: "a"}, {Kind: "weight", Pool: "fn", Name: "a"}, {Kind: "hold", Pool: "fn", Name: "a"},
 		{Kind: "homes", Pool: "fn"}, {Kind: "pin", Pool: "fn", Name: "0a"}, {Kind: "pin", Pool: "fn", Name: "0b"}} {
-		before.Marks[k], after.Marks[k] = old, now
+		before.Stamps[k], after.Stamps[k] = old, now
 	}
 	same := core.EditKey{Kind: "node", Pool: "fn", Name: "same"}
-	before.Marks[same], after.Marks[same] = old, old
+	before.Stamps[same], after.Stamps[same] = old, old
 	want := []string{"date of the last contact with another balancer",
 		"pool fn: hold of node a", "pool fn: homes", "pool fn: node a", "pool fn: pins", "pool fn: weight of node a"}
 	if got := describeRemarkedEdits(before, after); !slices.Equal(got, want) {

@@ -85,7 +85,7 @@ func (b *Balancer) deferredChangeWarnings(now *core.Config) (ms []core.Mistake) 
 var errNoCluster = errors.New("this balancer is not in a cluster")
 
 // dialThroughPeer connects to an unreachable node by relaying through a peer that can reach it.
-func (b *Balancer) dialThroughPeer(ctx context.Context, way *core.Way) (net.Conn, error) {
+func (b *Balancer) dialThroughPeer(ctx context.Context, way *core.RelayPath) (net.Conn, error) {
 	cluster := b.peers.Cluster()
 	if cluster == nil {
 		return nil, errNoCluster

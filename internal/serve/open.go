@@ -266,7 +266,7 @@ func (p *problem) explain() error {
 // It calls open to open n sockets on an address, passing the listeners that are about to be closed.
 // If there are problems, the caller must still close the returned pendingConfig.
 func (b *Balancer) prepare(cfg *core.Config, open func(address string, n int, leaving []net.Listener) (net.Listener, error)) (*pendingConfig, []problem) {
-	cfg.Service = changes.Service(cfg)
+	cfg.ClusterDigest = changes.ClusterDigest(cfg)
 	next := &pendingConfig{cfg: cfg}
 	var problems []problem
 	fail := func(path string, err error) { problems = append(problems, problem{path, err}) }

@@ -33,7 +33,7 @@ func (b *Balancer) ChangeAsShown(ctx context.Context, c core.Change, etag string
 	return b.changeIf(ctx, c, func() error {
 		t, err := b.control.Try(ctx, withTime(c, time.Now()))
 		if err == nil && t.ETag() != etag {
-			return &core.ChangeError{Code: core.CodeRevMoved, Text: "something has changed since the dry run; repeat the dry run"}
+			return &core.ChangeError{Code: core.CodeRevisionChanged, Text: "something has changed since the dry run; repeat the dry run"}
 		}
 		return err
 	})

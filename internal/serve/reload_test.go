@@ -345,7 +345,7 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 		t.Errorf("reload: %+v", r)
 	}
 	_, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil)
-	if c, ok := err.(*core.ChangeError); !ok || c.Code != core.CodeEnding {
+	if c, ok := err.(*core.ChangeError); !ok || c.Code != core.CodeShuttingDown {
 		t.Errorf("change: %v", err)
 	}
 	// The status changes before the listener drains. A closed idle connection shows that it does.

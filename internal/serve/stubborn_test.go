@@ -154,7 +154,7 @@ func TestChangeWaitingOnUpgradeProceedsOnlyIfUpgradeFails(t *testing.T) {
 	waits := make(chan error, 1)
 	go func() { waits <- lb.Balancer.waitForLock(t.Context()) }()
 	close(lb.replaced)
-	if c, ok := (<-waits).(*core.ChangeError); !ok || c.Code != core.CodeEnding {
+	if c, ok := (<-waits).(*core.ChangeError); !ok || c.Code != core.CodeShuttingDown {
 		t.Errorf("who waits when another process serves: %v", c)
 	}
 }

@@ -77,7 +77,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 // startChild starts the new process with our sockets, and returns once it is serving.
 func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	if b.storage.Status().Kind == "memory" && b.edits.stored.Rev > 0 {
-		return nil, &core.ChangeError{Code: core.CodeStoreAway, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.edits.stored.Rev)}
+		return nil, &core.ChangeError{Code: core.CodeStoreUnavailable, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.edits.stored.Rev)}
 	}
 	b.peers.Save(ctx)
 	b.saveHistory(ctx)

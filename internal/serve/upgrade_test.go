@@ -157,7 +157,7 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 			break
 		}
 	}
-	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != core.CodeEnding {
+	if _, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 1}, nil); code(err) != core.CodeShuttingDown {
 		t.Errorf("a change in the old process: %v", err)
 	}
 	close(stop)

@@ -34,7 +34,7 @@ type epochValue struct {
 // bytes. It returns an error if [DecodeManifest] could not restore the manifest, or if the epoch is
 // zero, which is never published.
 func EncodeManifest(m *core.Manifest) ([]byte, error) {
-	v := manifestValue{epochValue(m.Epoch), m.Voters, m.Silent, m.Tables}
+	v := manifestValue{epochValue(m.Epoch), m.Voters, m.Unreachable, m.Tables}
 	if err := v.check(); err != nil {
 		return nil, fmt.Errorf("encode the manifest of version %s: %w", m.Epoch, err)
 	}
@@ -57,7 +57,7 @@ func DecodeManifest(store string, encoded []byte) (*core.Manifest, error) {
 	if err != nil {
 		return nil, &Error{kind, store, fmt.Errorf("read the manifest: %w", err)}
 	}
-	return &core.Manifest{Epoch: core.Epoch(v.Epoch), Voters: v.Voters, Silent: v.Silent, Tables: v.Tables}, nil
+	return &core.Manifest{Epoch: core.Epoch(v.Epoch), Voters: v.Voters, Unreachable: v.Silent, Tables: v.Tables}, nil
 }
 
 func (v *manifestValue) check() error {

@@ -132,7 +132,7 @@ func (m *memory) Publish(ctx context.Context, l Lease, next *core.Manifest, tabl
 }
 
 func clone(m *core.Manifest) *core.Manifest {
-	return &core.Manifest{Epoch: m.Epoch, Voters: slices.Clone(m.Voters), Silent: slices.Clone(m.Silent), Tables: maps.Clone(m.Tables)}
+	return &core.Manifest{Epoch: m.Epoch, Voters: slices.Clone(m.Voters), Unreachable: slices.Clone(m.Unreachable), Tables: maps.Clone(m.Tables)}
 }
 
 func (m *memory) Lead(ctx context.Context, b Bid) (l Lease, err error) {

@@ -132,14 +132,14 @@ func Encode(e *core.Edits) ([]Record, error) {
 			enc.add(Key{"homes", pool, ""}, homesValue{edits.Homes})
 		}
 	}
-	for k, s := range e.Marks {
+	for k, s := range e.Stamps {
 		if !isEdit(k.Kind) {
 			return nil, fmt.Errorf("encode mark of %s: unknown record kind", Key(k))
 		}
 		enc.add(Key{markOf + k.Kind, k.Pool, k.Name}, markValue{s.Wall, s.Count, s.By}, string(s.By))
 	}
-	if e.Met > 0 {
-		enc.add(Key{Kind: "met"}, metValue{e.Met})
+	if e.LastMerge > 0 {
+		enc.add(Key{Kind: "met"}, metValue{e.LastMerge})
 	}
 	slices.SortFunc(enc.records, func(a, b Record) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
@@ -234,10 +234,10 @@ func (r *Record) decodeInto(e *core.Edits) (Kind, error) {
 	if edit, ok := strings.CutPrefix(r.Kind, markOf); ok && isEdit(edit) {
 		var v markValue
 		kind, err := r.checkAndDecode(&v)
-		if e.Marks == nil {
-			e.Marks = map[core.EditKey]core.Stamp{}
+		if e.Stamps == nil {
+			e.Stamps = map[core.EditKey]core.Stamp{}
 		}
-		e.Marks[core.EditKey{Kind: edit, Pool: r.Pool, Name: r.Name}] = core.Stamp{Wall: v.Wall, Count: v.Count, By: v.By}
+		e.Stamps[core.EditKey{Kind: edit, Pool: r.Pool, Name: r.Name}] = core.Stamp{Wall: v.Wall, Count: v.Count, By: v.By}
 		return kind, err
 	}
 	if r.Key == (Key{Kind: "met"}) {
@@ -246,7 +246,7 @@ func (r *Record) decodeInto(e *core.Edits) (Kind, error) {
 		if err == nil && v.Wall == 0 {
 			return Corrupt, errors.New("timestamp is zero")
 		}
-		e.Met = v.Wall
+		e.LastMerge = v.Wall
 		return kind, err
 	}
 	pool := e.Pools[r.Pool]

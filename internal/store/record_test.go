@@ -29,10 +29,10 @@ func TestRecordEncodingIsStable(t *testing.T) {
 			Homes: 4,
 		},
 		"ws": {Homes: 1},
-	}, Marks: map[core.EditKey]core.Stamp{
+	}, Stamps: map[core.EditKey]core.Stamp{
 		{Kind: "homes", Pool: "ws"}:                {Wall: 5, Count: 6, By: "lb"},
 		{Kind: "node", Pool: "gone", Name: "x:80"}: {Wall: 7},
-	}, Met: 8}
+	}, LastMerge: 8}
 	records, err := Encode(e)
 	if err != nil {
 		t.Fatal(err)

@@ -86,7 +86,7 @@ func (s *steps) forward(snap *core.Snapshot, rt *core.Route, given []string, now
 		a.Notes = append(a.Notes, fmt.Sprintf("pool %s has no healthy node, so the request goes to its fallback pool", rt.PoolID))
 	case p.Settings.Fallback != "":
 		a.Notes = append(a.Notes, fmt.Sprintf("if no node is healthy, the request goes to pool %s", p.Settings.Fallback))
-	case p.Settings.NoTry:
+	case p.Settings.RefuseUnhealthy:
 		a.Notes = append(a.Notes, "if no node is healthy, the request is refused")
 	}
 	a.Epoch, a.Digest, a.Slots = p.Table.Epoch.String(), p.Table.Digest.String(), p.Table.Slots()
@@ -125,7 +125,7 @@ func copyPool(p *core.PoolView) *core.PoolView {
 	s := *p
 	s.Live, s.Nodes = &core.PoolLive{}, make([]core.NodeView, len(p.Nodes))
 	s.Live.InFlight.Store(p.Live.InFlight.Load())
-	s.Live.Elsewhere.Store(p.Live.Elsewhere.Load())
+	s.Live.PeerInFlight.Store(p.Live.PeerInFlight.Load())
 	copyCounters(s.Live.Keys[:], p.Live.Keys[:])
 	if more := p.Live.MoreKeys.Load(); more != nil {
 		counters := make([]atomic.Uint64, len(*more))
@@ -140,7 +140,7 @@ func copyPool(p *core.PoolView) *core.PoolView {
 		live[i].NewBytes.Store(p.Nodes[i].Live.NewBytes.Load())
 		live[i].HoldUntil.Store(p.Nodes[i].Live.HoldUntil.Load())
 		live[i].Load.Store(p.Nodes[i].Live.Load.Load())
-		live[i].Elsewhere.Store(p.Nodes[i].Live.Elsewhere.Load())
+		live[i].PeerInFlight.Store(p.Nodes[i].Live.PeerInFlight.Load())
 		live[i].Overloaded.Store(p.Nodes[i].Live.Overloaded.Load())
 	}
 	return &s
@@ -202,9 +202,9 @@ func addCandidates(a *api.Explanation, p *core.PoolView, k core.KeyHash, now int
 		}
 		seen[ref] = true
 		n := &p.Nodes[ref]
-		a.Candidates = append(a.Candidates, api.Candidate{Node: n.ID, Address: n.Addr, Home: home, Verdict: n.Verdict.String(),
-			Health: n.Verdict.Health(), Duty: n.Duty.String(), AdminState: n.Duty.String(), InFlight: n.Live.InFlight.Load(),
-			Elsewhere: math.Round(float64(n.Live.Elsewhere.Load())/100) / 10, Limit: limit(p, n, now)})
+		a.Candidates = append(a.Candidates, api.Candidate{Node: n.ID, Address: n.Addr, Home: home, Verdict: n.Health.Verdict(),
+			Health: n.Health.String(), Duty: n.AdminState.String(), AdminState: n.AdminState.String(), InFlight: n.Live.InFlight.Load(),
+			Elsewhere: math.Round(float64(n.Live.PeerInFlight.Load())/100) / 10, Limit: limit(p, n, now)})
 	}
 	for _, ref := range hot {
 		isHot[ref] = true

@@ -54,15 +54,15 @@ func busy(t *testing.T) *core.Snapshot {
 	snap := snapshot(t)
 	p := &snap.Pools[0]
 	p.Live.InFlight.Store(30)
-	p.Weight, p.Takers = 2*core.WeightOne, 2
+	p.Weight, p.ActiveNodes = 2*core.WeightOne, 2
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		n.Verdict = core.Well
+		n.Health = core.Healthy
 		switch n.ID {
 		case "a":
 			n.Live.InFlight.Store(30)
 		case "b":
-			n.Verdict, n.Weight = core.Dead, 0
+			n.Health, n.Weight = core.Unhealthy, 0
 			p.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1 << i}}
 		}
 	}
@@ -185,8 +185,8 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 	for range 5 {
 		pick.Begin(p, &core.Key{Bytes: []byte("app/hello")}, &core.Tried{}, 0, 0)
 	}
-	p.Live.Elsewhere.Store(2500)
-	p.Nodes[0].Live.Elsewhere.Store(2500)
+	p.Live.PeerInFlight.Store(2500)
+	p.Nodes[0].Live.PeerInFlight.Store(2500)
 	p.Nodes[0].Live.Overloaded.Store(true)
 	var got bytes.Buffer
 	for range 2 { // explaining counts nothing
@@ -261,7 +261,7 @@ func TestExplainReportsRelayedNode(t *testing.T) {
 	snap := snapshot(t)
 	for i := range snap.Pools[0].Nodes {
 		n := &snap.Pools[0].Nodes[i]
-		n.Via = &core.Way{Member: "lb2", Pool: "fn", Node: n.ID}
+		n.Via = &core.RelayPath{Member: "lb2", Pool: "fn", Node: n.ID}
 	}
 	a, err := explain.Explain(snap, api.Request{URL: "http://x/r/app/hello"}, true)
 	if err != nil || a.Via != "lb2" || !strings.Contains(strings.Join(a.Notes, "\n"), "is relayed through lb2") {

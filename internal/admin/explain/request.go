@@ -78,10 +78,10 @@ func parseRequest(lv *core.ListenerView, q api.Request) (*core.Request, error) {
 		if name == "host" {
 			r.Host = value
 		}
-		for i, w := range lv.Want {
-			if w == name && r.Has&(1<<i) == 0 {
-				r.Want[i] = value
-				r.Has |= 1 << i
+		for i, w := range lv.FieldNames {
+			if w == name && r.Present&(1<<i) == 0 {
+				r.Fields[i] = value
+				r.Present |= 1 << i
 			}
 		}
 	}

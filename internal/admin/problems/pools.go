@@ -25,15 +25,15 @@ const (
 // over health, since a drained node is expected to stop.
 func State(n *core.NodeStatus) string {
 	switch {
-	case n.Duty == core.DutyDraining.String(), n.Duty == core.DutyDown.String() && n.Held == nil: // no hold: removed, but not yet idle
+	case n.Duty == core.AdminDraining.String(), n.Duty == core.AdminDown.String() && n.Held == nil: // no hold: removed, but not yet idle
 		return api.StateDraining
-	case n.Duty == core.DutyDown.String():
+	case n.Duty == core.AdminDown.String():
 		return api.StateDown
-	case n.Verdict == core.Ailing.String(), n.Via != "":
+	case n.Verdict == core.Degraded.Verdict(), n.Via != "":
 		return api.StateDegraded
-	case n.Verdict == core.Dead.String():
+	case n.Verdict == core.Unhealthy.Verdict():
 		return api.StateUnhealthy
-	case n.Verdict == core.Unproven.String():
+	case n.Verdict == core.Checking.Verdict():
 		return api.StateChecking
 	}
 	return api.StateHealthy

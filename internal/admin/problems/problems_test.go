@@ -15,20 +15,20 @@ import (
 
 func testTime() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
-func node(id core.NodeID, verdict core.Verdict) core.NodeStatus {
-	return core.NodeStatus{ID: id, Verdict: verdict.String(), Duty: core.Up.String()}
+func node(id core.NodeID, verdict core.Health) core.NodeStatus {
+	return core.NodeStatus{ID: id, Verdict: verdict.Verdict(), Duty: core.AdminUp.String()}
 }
 
-func drained(id core.NodeID, verdict core.Verdict) core.NodeStatus {
+func drained(id core.NodeID, verdict core.Health) core.NodeStatus {
 	n := node(id, verdict)
-	n.Duty = core.DutyDraining.String()
+	n.Duty = core.AdminDraining.String()
 	return n
 }
 
 // healthy returns the status of a balancer with the listener web and the pool app.
 func healthy() *core.Status {
 	return &core.Status{Ready: true, Reload: core.ReloadStatus{OK: true}, Listeners: []core.ListenerStatus{{Name: "web"}},
-		Pools: []core.PoolStatus{{ID: "app", Nodes: []core.NodeStatus{node("n1", core.Well)}}}}
+		Pools: []core.PoolStatus{{ID: "app", Nodes: []core.NodeStatus{node("n1", core.Healthy)}}}}
 }
 
 // summary lists the severity and code of each problem, and its node if it has one.
@@ -128,10 +128,10 @@ func TestOutageReplacesFailingRequests(t *testing.T) {
 	traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
 	for want, nodes := range map[string][]core.NodeStatus{
 		"error pool_empty":                               nil,
-		"error all_nodes_drained":                        {drained("n1", core.Well), drained("n2", core.Dead)},
-		"error no_healthy_node, warn node_unhealthy n2":  {drained("n1", core.Well), node("n2", core.Dead)},
-		"error requests_failing, warn node_unhealthy n2": {node("n1", core.Well), node("n2", core.Dead)},
-		"error requests_failing":                         {node("n1", core.Unproven)},
+		"error all_nodes_drained":                        {drained("n1", core.Healthy), drained("n2", core.Unhealthy)},
+		"error no_healthy_node, warn node_unhealthy n2":  {drained("n1", core.Healthy), node("n2", core.Unhealthy)},
+		"error requests_failing, warn node_unhealthy n2": {node("n1", core.Healthy), node("n2", core.Unhealthy)},
+		"error requests_failing":                         {node("n1", core.Checking)},
 	} {
 		s := healthy()
 		s.Pools[0].Nodes = nodes
@@ -143,9 +143,9 @@ func TestOutageReplacesFailingRequests(t *testing.T) {
 
 func TestProblemsAreOrderedBySeverityThenCodeThenNewest(t *testing.T) {
 	s, now := healthy(), testTime()
-	older, newer := node("older", core.Dead), node("newer", core.Dead)
+	older, newer := node("older", core.Unhealthy), node("newer", core.Unhealthy)
 	older.Since, newer.Since = now.Add(-time.Hour), now.Add(-time.Minute)
-	s.Pools[0].Nodes = append(s.Pools[0].Nodes, node("ailing", core.Ailing), older, newer)
+	s.Pools[0].Nodes = append(s.Pools[0].Nodes, node("ailing", core.Degraded), older, newer)
 	s.Reload.OK, s.Draining = false, true
 	traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
 	const want = "error requests_failing, warn shutting_down, warn node_unhealthy newer, warn node_unhealthy older, warn node_degraded ailing, warn reload_failed"

@@ -40,7 +40,7 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 				},
 				func() { w.stir(r, r.IntN(5)) },
 				func() { w.keys.report.Nodes[r.IntN(5)] = warm.NodeKeys{} },
-				func() { w.judge(r.IntN(2), r.IntN(5), core.Verdict(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
+				func() { w.judge(r.IntN(2), r.IntN(5), core.Health(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
 				func() {
 					w.keys.counts.Home++
 					w.keys.counts.Busy += r.Float64()

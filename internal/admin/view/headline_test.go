@@ -15,7 +15,7 @@ func TestHeadlines(t *testing.T) {
 	kill := func(w *world, pool int, nodes ...int) {
 		for _, n := range nodes {
 			w.pass(1)
-			w.judge(pool, n, core.Dead, "refused")
+			w.judge(pool, n, core.Unhealthy, "refused")
 		}
 	}
 	fail := func(w *world) { serve(w); kill(w, 0, 1); w.move(warm.Failed, "n1", 617, "n0", "n2") }
@@ -25,7 +25,7 @@ func TestHeadlines(t *testing.T) {
 		do   func(*world)
 	}{
 		{"info: No requests yet." + healthy, func(*world) {}},
-		{"info: No requests yet. No node has failed.", func(w *world) { w.judge(0, 0, core.Unproven, "") }},
+		{"info: No requests yet. No node has failed.", func(w *world) { w.judge(0, 0, core.Checking, "") }},
 		{"info: No requests in the last ten seconds." + healthy, func(w *world) { serve(w); w.pass(5) }},
 		{"info: 9 connections open, none new in the last ten seconds." + healthy, func(w *world) { w.status.Pools[0].Nodes[0].Connections = 9 }},
 		{"info: Requests have no key, so they have no home; 'roost explain' shows why." + healthy, serve},
@@ -42,7 +42,7 @@ func TestHeadlines(t *testing.T) {
 		{"error: Pool p1 has no healthy node; the last to fail was n2: refused.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
 		{"warn: Node n2 in pool p0 is unhealthy: refused. 2 of 3 nodes have failed. 1,617 keys moved to n0; all others stayed.",
 			func(w *world) { fail(w); kill(w, 0, 2); w.move(warm.Failed, "n2", 1000, "n0") }},
-		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Ailing, "slow"); kill(w, 1, 0) }},
+		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Degraded, "slow"); kill(w, 1, 0) }},
 		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
 			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &core.Held{Since: time.Now()}

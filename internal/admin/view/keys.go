@@ -126,22 +126,22 @@ func causeText(m *warm.Move) string {
 // movedText summarizes moves that have the same cause.
 func (s *scene) movedText(moves ...*warm.Move) string {
 	var keys float64
-	var takers []core.NodeID
+	var targets []core.NodeID
 	for _, m := range moves {
 		for _, to := range m.To {
 			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice
-				keys, takers = keys+to.Keys, append(takers, to.Node)
+				keys, targets = keys+to.Keys, append(targets, to.Node)
 			}
 		}
 	}
-	slices.Sort(takers)
-	switch takers = slices.Compact(takers); {
+	slices.Sort(targets)
+	switch targets = slices.Compact(targets); {
 	case moves[0].Cause == warm.Returned:
 		return s.countKeys(keys) + " moved back"
 	case s.meter.sampled: // a sample may miss some destination nodes
 		return s.countKeys(keys) + " moved to other nodes"
-	case len(takers) == 1:
-		return s.countKeys(keys) + " moved to " + string(takers[0])
+	case len(targets) == 1:
+		return s.countKeys(keys) + " moved to " + string(targets[0])
 	}
-	return s.countKeys(keys) + " moved to " + human.Count(len(takers), "other node")
+	return s.countKeys(keys) + " moved to " + human.Count(len(targets), "other node")
 }

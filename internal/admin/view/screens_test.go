@@ -45,7 +45,7 @@ func TestRefusalsAreAProblemForAMinute(t *testing.T) {
 func TestProblemsOfAViewAreBoundedAndHideKeys(t *testing.T) {
 	inWorld(t, 100, 2, func(t *testing.T, w *world) {
 		for i := range 99 {
-			w.judge(i, 0, core.Dead, "refused")
+			w.judge(i, 0, core.Unhealthy, "refused")
 		}
 		w.status.Pools[99].Notes = []string{`the pin of key "hush" lacks "n9"`}
 		v := w.look("p99")
@@ -69,7 +69,7 @@ func TestOverviewListsEveryPart(t *testing.T) {
 			Nodes: []core.AnnouncedNode{{Address: "10.0.100.100:8080", From: "web1", State: "up"}}}}
 		w.status.Members = core.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true, Members: []core.MemberStatus{
 			{ID: "lb1", Roles: "balancer", Address: "a:1", Heard: true}, {ID: "web1", Roles: "agent", Address: "b:1"}}}
-		w.judge(0, 1, core.Dead, "refused")
+		w.judge(0, 1, core.Unhealthy, "refused")
 		w.pass(20, func() { w.request("web", "api", 200, 1); w.serve(0, 0, 200, 1, time.Millisecond) })
 		v := w.show(api.Screen{Overview: true})
 		var got []string

@@ -124,9 +124,9 @@ func (w *world) serve(pool, node int, requests, errors uint64, took time.Duratio
 	o.Served, o.Failed = o.Served+requests, o.Failed+errors
 }
 
-func (w *world) judge(pool, node int, verdict core.Verdict, reason string) {
+func (w *world) judge(pool, node int, verdict core.Health, reason string) {
 	n := &w.status.Pools[pool].Nodes[node]
-	n.Verdict, n.Reason, n.Since = verdict.String(), reason, time.Now().UTC()
+	n.Verdict, n.Reason, n.Since = verdict.Verdict(), reason, time.Now().UTC()
 }
 
 // move adds a move in which each of to takes so many keys.

@@ -156,7 +156,7 @@ func (d delegate) NotifyMsg(b []byte) {
 	} // other kinds come from a newer minor version and are ignored
 	if err != nil {
 		c.mu.Lock()
-		c.stats.Garbled++
+		c.stats.Malformed++
 		c.mu.Unlock()
 	}
 }

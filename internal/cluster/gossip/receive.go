@@ -34,7 +34,7 @@ func (c *Cluster) receiveTopics(entries []byte, pass bool) {
 		}
 	})
 	if err != nil {
-		c.stats.Garbled++
+		c.stats.Malformed++
 	}
 	c.mu.Unlock()
 	wake(c.wakeNotifier)
@@ -60,7 +60,7 @@ func (d delegate) MergeRemoteState(state []byte, _ bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil || r.short {
-		c.stats.Garbled++
+		c.stats.Malformed++
 		return
 	}
 	p := c.peers[from]

@@ -18,7 +18,7 @@ type Stats struct {
 
 	Refused    Refused
 	Dropped    uint64 // messages, topics and streams dropped because of a limit
-	Garbled    uint64 // messages that were decrypted but malformed
+	Malformed  uint64 // messages that were decrypted but malformed
 	Unsent     uint64 // sends that failed twice; the member gets the data later
 	Duplicates int    // processes that have shared a name too long for it to be a restart
 }

@@ -37,7 +37,7 @@ func (p *Peers) Forget(ctx context.Context, id core.MemberID) error {
 		return &core.ChangeError{Code: core.CodeNoMember, Text: fmt.Sprintf("there is no member %q", id)}
 	}
 	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
-		return &core.ChangeError{Code: core.CodeMemberHeard, Text: err.Error()}
+		return &core.ChangeError{Code: core.CodeMemberReachable, Text: err.Error()}
 	}
 	p.askAll(ctx, wire.Question{Forget: id}) // unreachable balancers get this from the manifest
 	if _, err := cluster.Forget(ctx, id); err != nil {
@@ -61,7 +61,7 @@ func (p *Peers) Stats() core.GossipStats {
 	}
 	s := cluster.Stats()
 	return core.GossipStats{Refused: map[string]uint64{"key": s.Refused.Key, "cluster": s.Refused.Cluster, "protocol": s.Refused.Protocol,
-		"replayed": s.Refused.Replayed}, Dropped: s.Dropped, Garbled: s.Garbled, Twins: s.Duplicates}
+		"replayed": s.Refused.Replayed}, Dropped: s.Dropped, Malformed: s.Malformed, DuplicateNames: s.Duplicates}
 }
 
 // askAll sends a request to all other reachable balancers. It returns the responses and the

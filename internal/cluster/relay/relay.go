@@ -209,7 +209,7 @@ func findNode(s *core.Snapshot, req ConnectRequest) (*core.PoolView, *core.NodeV
 			p := &s.Pools[i]
 			for j := range p.Nodes {
 				if n := &p.Nodes[j]; p.ID == req.Pool && n.ID == req.Node && n.Addr != "" {
-					if n.Duty == core.DutyDown {
+					if n.AdminState == core.AdminDown {
 						return nil, nil, errClosed
 					}
 					return p, n, nil

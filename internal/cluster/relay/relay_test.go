@@ -35,9 +35,9 @@ func open(t *testing.T) *house {
 	h.snap.Store(&core.Snapshot{Pools: []core.PoolView{
 		{ID: "other", Nodes: []core.NodeView{{ID: "n", Addr: "10.0.0.9:1", Live: &core.Live{}}}},
 		{ID: "fn", Settings: core.PoolSettings{ConnectTimeout: time.Minute, BodyTimeout: time.Minute}, Nodes: []core.NodeView{
-			{ID: "down", Addr: "10.0.0.2:80", Duty: core.DutyDown, Live: &core.Live{}},
+			{ID: "down", Addr: "10.0.0.2:80", AdminState: core.AdminDown, Live: &core.Live{}},
 			{ID: "nowhere", Live: &core.Live{}},
-			{ID: "n", Addr: "10.0.0.1:80", Live: h.live, Via: &core.Way{Member: "lb3"}}, // which is not used
+			{ID: "n", Addr: "10.0.0.1:80", Live: h.live, Via: &core.RelayPath{Member: "lb3"}}, // which is not used
 		}}}})
 	var mu sync.Mutex
 	h.Relay = New(Options{Snapshot: &h.snap, Log: slog.New(slog.DiscardHandler), Connections: func() int64 { return 5 },

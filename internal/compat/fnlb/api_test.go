@@ -64,7 +64,7 @@ func TestAPIResponsesMatchFnlbByteForByte(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			b := &balancer{verdicts: map[core.NodeID]core.Verdict{"127.0.0.1:21001": core.Well, "127.0.0.1:22002": core.Ailing, "127.0.0.1:29999": core.Unproven}}
+			b := &balancer{verdicts: map[core.NodeID]core.Health{"127.0.0.1:21001": core.Healthy, "127.0.0.1:22002": core.Degraded, "127.0.0.1:29999": core.Checking}}
 			lb := b.lb(t)
 			if _, err := lb.Begin(t.Context(), []string{"127.0.0.1:29999", "127.0.0.1:21001", "127.0.0.1:22002"}); err != nil {
 				t.Fatal(err)
@@ -94,7 +94,7 @@ func TestTableErrorIsReturnedWithItsMessage(t *testing.T) {
 }
 
 func TestAChangeReachesTheBalancerAtOnceAndGarbageStaysOffline(t *testing.T) {
-	b := &balancer{verdicts: map[core.NodeID]core.Verdict{"a:1": core.Well}}
+	b := &balancer{verdicts: map[core.NodeID]core.Health{"a:1": core.Healthy}}
 	lb := b.lb(t)
 	for _, n := range []string{"a:1", "garbage", ""} {
 		ask(t, lb.Handler(), "PUT", "/1/lb/nodes", `{"node":"`+n+`"}`)

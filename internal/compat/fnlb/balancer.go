@@ -167,7 +167,7 @@ func (l *LB) states() map[string]string {
 			continue
 		}
 		for _, n := range p.Nodes {
-			online[n.ID] = n.Verdict == core.Well.String() || n.Verdict == core.Ailing.String()
+			online[n.ID] = n.Verdict == core.Healthy.Verdict() || n.Verdict == core.Degraded.Verdict()
 		}
 	}
 	states := map[string]string{}

@@ -50,7 +50,7 @@ type balancer struct {
 	table    table
 	mu       sync.Mutex
 	listed   []core.Listing
-	verdicts map[core.NodeID]core.Verdict
+	verdicts map[core.NodeID]core.Health
 }
 
 func (b *balancer) lb(t *testing.T) *LB {
@@ -83,7 +83,7 @@ func (b *balancer) status() core.Status {
 	defer b.mu.Unlock()
 	p := core.PoolStatus{ID: Pool}
 	for id, v := range b.verdicts {
-		p.Nodes = append(p.Nodes, core.NodeStatus{ID: id, Verdict: v.String()})
+		p.Nodes = append(p.Nodes, core.NodeStatus{ID: id, Verdict: v.Verdict()})
 	}
 	return core.Status{Pools: []core.PoolStatus{{ID: ownPool, Nodes: []core.NodeStatus{{ID: "self", Verdict: "well"}}}, p}}
 }

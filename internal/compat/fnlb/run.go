@@ -216,7 +216,7 @@ func socketDirectory(state string) (dir string, done func(), err error) {
 // ignoreShutdown drops the error that a balancer returns for changes during a shutdown or after an
 // upgrade.
 func ignoreShutdown(err error) error {
-	if e := (*core.ChangeError)(nil); errors.As(err, &e) && e.Code == core.CodeEnding {
+	if e := (*core.ChangeError)(nil); errors.As(err, &e) && e.Code == core.CodeShuttingDown {
 		return nil
 	}
 	return err

@@ -39,7 +39,7 @@ func decide(peers []peer, isFree func(port uint16) bool) *outcome {
 	for _, p := range peers {
 		member := core.Member{ID: core.MemberID(p.name), Addr: p.addr.String()}
 		for port, services := range p.services() {
-			byPort[port] = append(byPort[port], core.Announcer{Member: member, Heard: p.lost.IsZero(), Services: services})
+			byPort[port] = append(byPort[port], core.Announcer{Member: member, Reachable: p.lost.IsZero(), Services: services})
 		}
 	}
 	anyName := apps.NewRules(&core.Config{Announced: []core.AnnounceRule{{Domains: []string{"*"}}}})
@@ -73,7 +73,7 @@ func (o *outcome) leftOut() (all []core.LeftOut) {
 // applications are listed under port 0.
 func (p *peer) services() map[uint16][]core.Announcement {
 	if p.unreadable != nil {
-		return map[uint16][]core.Announcement{0: {{Service: "everything", Mistake: "the announcement can't be read: " + p.unreadable.Error()}}}
+		return map[uint16][]core.Announcement{0: {{Service: "everything", FileError: "the announcement can't be read: " + p.unreadable.Error()}}}
 	}
 	all := map[uint16][]core.Announcement{}
 	var since int64
@@ -86,7 +86,7 @@ func (p *peer) services() map[uint16][]core.Announcement {
 			mistake = cmp.Or(mistake, key+": "+fmt.Sprintf(format, args...))
 		})
 		if mistake != "" {
-			all[0] = append(all[0], core.Announcement{Service: core.ServiceID(cmp.Or(a.Name, "an application")), Mistake: mistake})
+			all[0] = append(all[0], core.Announcement{Service: core.ServiceID(cmp.Or(a.Name, "an application")), FileError: mistake})
 			continue
 		}
 		all[c.listenPort] = append(all[c.listenPort], core.Announcement{Service: core.ServiceID(fmt.Sprintf("%d-%s", c.listenPort, c.name)),

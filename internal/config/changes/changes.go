@@ -313,7 +313,7 @@ func acmeSettings(t *core.TLS) []setting {
 }
 
 func fallback(s *core.PoolSettings) string {
-	if s.NoTry {
+	if s.RefuseUnhealthy {
 		return "refuse"
 	}
 	return cmp.Or(string(s.Fallback), "try")
@@ -475,8 +475,8 @@ func isLocal(s setting) bool {
 	return slices.Contains([]string{"listeners", "before the redirect of", "source", "key.look_up.file", "redirect_to_node.balancer", "secrets in URLs"}, s.name)
 }
 
-// Service returns a digest of the settings that all balancers of a cluster should have in common.
-func Service(c *core.Config) core.Digest {
+// ClusterDigest returns a digest of the settings that all balancers of a cluster should have in common.
+func ClusterDigest(c *core.Config) core.Digest {
 	h := sha256.New()
 	var name, lines []byte
 	for _, p := range parts(c, false) { // balancers merge their node lists

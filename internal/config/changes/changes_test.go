@@ -103,10 +103,10 @@ func TestLongListsShowOnlyTheDifference(t *testing.T) {
 	if got := Between(one, was); len(got) != 1 || !strings.HasPrefix(got[0], "route r: match.host 1 → 1002, added: b.example shop0") {
 		t.Errorf("from one host to many: %q", got)
 	}
-	if Service(was) == Service(now) {
+	if ClusterDigest(was) == ClusterDigest(now) {
 		t.Error("files with other hosts have one digest")
 	}
-	if list := parse(t, "routes: [ { name: r, match: { host: [ A.example. ] } } ]\npools: { p: { nodes: [ 127.0.0.1:1 ] } }\n"); Service(one) != Service(list) {
+	if list := parse(t, "routes: [ { name: r, match: { host: [ A.example. ] } } ]\npools: { p: { nodes: [ 127.0.0.1:1 ] } }\n"); ClusterDigest(one) != ClusterDigest(list) {
 		t.Error("a list of one host has another digest than the host")
 	}
 }
@@ -122,7 +122,7 @@ pools:
   web: { nodes: [ 127.0.0.1:3 ], owner: available, homes: 1, retry: { tries: 2 } }
 `
 	for _, text := range []string{text, strings.Replace(text, "tries: 2", "tries: 2, on_503: true", 1)} {
-		if got, want := Service(parse(t, text)).String(), "1923062f1fdd"; got != want {
+		if got, want := ClusterDigest(parse(t, text)).String(), "1923062f1fdd"; got != want {
 			t.Errorf("%s, want %s: %s", got, want, text)
 		}
 	}
@@ -154,7 +154,7 @@ announced: [ { domains: example.com, pool: { pins: { k: { homes: %[2]s } } } } ]
 		if got := strings.Join(Between(was, now), "\n"); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		if Service(was) != Service(now) {
+		if ClusterDigest(was) != ClusterDigest(now) {
 			t.Errorf("%s: the digest changed, unlike that of released versions", want)
 		}
 	}

@@ -59,7 +59,7 @@ func routeGroups(s []setting, r *core.Route, known lookupTexts) []setting {
 	}
 	var redirect, balancer string
 	if c := r.Redirect; c != nil {
-		redirect, balancer, urls = redirectText(c), c.Balancer, append(urls, c.Ask)
+		redirect, balancer, urls = redirectText(c), c.Balancer, append(urls, c.CallbackURL)
 	}
 	var secrets []string
 	for _, text := range urls {
@@ -74,8 +74,8 @@ func routeGroups(s []setting, r *core.Route, known lookupTexts) []setting {
 
 func redirectText(c *core.Redirect) string {
 	text := "auto"
-	if c.Ask != "" {
-		text = fmt.Sprintf("ask %s (timeout %s)", publicPart(c.Ask), c.Timeout)
+	if c.CallbackURL != "" {
+		text = fmt.Sprintf("ask %s (timeout %s)", publicPart(c.CallbackURL), c.Timeout)
 	} else if c.Text != "" {
 		text = fmt.Sprintf("%q", c.Text)
 	}

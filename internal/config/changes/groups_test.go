@@ -49,7 +49,7 @@ pools:
 		if got := strings.Join(Between(was, now), "\n"); !regexp.MustCompile(c.said).MatchString(got) || strings.Contains(got, "hush") {
 			t.Errorf("%s: got %q, want %q", c.new, got, c.said)
 		}
-		if differs := Service(was) != Service(now); differs != c.shared {
+		if differs := ClusterDigest(was) != ClusterDigest(now); differs != c.shared {
 			t.Errorf("%s: the digest differs: %v", c.new, differs)
 		}
 	}

@@ -19,7 +19,7 @@ type pool struct {
 }
 
 func newPool(nodes int) *pool {
-	return &pool{PoolView: core.PoolView{Live: &core.PoolLive{}, Takers: nodes}}
+	return &pool{PoolView: core.PoolView{Live: &core.PoolLive{}, ActiveNodes: nodes}}
 }
 
 // start begins n requests of a key.

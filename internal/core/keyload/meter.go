@@ -114,7 +114,7 @@ func (m *Meter) start(p *core.PoolLive) {
 
 // grow allocates MoreKeys, or replaces it if the pool has outgrown it.
 func (m *Meter) grow(p *core.PoolView) {
-	if want := min(countersPerNode<<bits.Len(uint(max(p.Takers, 1)-1)), maxCounters); want > len(m.moreHistories) {
+	if want := min(countersPerNode<<bits.Len(uint(max(p.ActiveNodes, 1)-1)), maxCounters); want > len(m.moreHistories) {
 		counters := make([]atomic.Uint64, want)
 		m.moreHistories = make([]history, want)
 		p.Live.MoreKeys.Store(&counters)

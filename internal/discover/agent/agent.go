@@ -68,7 +68,7 @@ func Run(ctx context.Context, o Options) error {
 	a.publish = func(say control.Announcements) error {
 		var up []core.ServiceID
 		for _, s := range say.Services {
-			if s.Down == "" && s.Mistake == "" && s.Draining == 0 {
+			if s.Down == "" && s.FileError == "" && s.Draining == 0 {
 				up = append(up, s.Service)
 			}
 		}

@@ -60,7 +60,7 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 			l, ok := say.(control.Lists)
 			return ok && len(l.Listings) == 1 && l.Listings[0].Pool == "fn" && l.Listings[0].Source == core.Source{Kind: "agent", From: "ag"} &&
 				len(l.Listings[0].Nodes) == 1 && l.Listings[0].Nodes[0].Ports["mqtt"] == 1883 &&
-				l.Listings[0].Nodes[0].Addr == node.Addr && (core.DutyOf(l.Listings[0].Nodes[0].Holds) == core.DutyDraining) == drained
+				l.Listings[0].Nodes[0].Addr == node.Addr && (core.AdminStateOf(l.Listings[0].Nodes[0].Holds) == core.AdminDraining) == drained
 		}
 	}
 	there, half := false, false

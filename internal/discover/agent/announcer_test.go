@@ -163,7 +163,7 @@ func TestInvalidFileDoesNotAffectOthers(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s:%d", s.ID, s.Port))
 		}
 		for _, m := range r.mistakes {
-			got = append(got, fmt.Sprintf("%s: %s", m.Service, m.Mistake))
+			got = append(got, fmt.Sprintf("%s: %s", m.Service, m.FileError))
 		}
 		if strings.Join(got, ", ") != step[2] {
 			t.Errorf("with %q in %s: %q, want %s", step[1], step[0], got, step[2])

@@ -94,7 +94,7 @@ func (f *files) read() reading {
 	}
 	mistake := func(file, text string) {
 		warn(file + ": " + text)
-		r.mistakes = append(r.mistakes, core.Announcement{Service: core.ServiceID(filepath.Base(file)), Mistake: text})
+		r.mistakes = append(r.mistakes, core.Announcement{Service: core.ServiceID(filepath.Base(file)), FileError: text})
 	}
 	names := f.list(warn)
 	f.tokens = nil

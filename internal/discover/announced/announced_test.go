@@ -61,7 +61,7 @@ func serving(t *testing.T) (*Services, func() string) {
 }
 
 func announcer(member core.MemberID, service core.ServiceID, heard bool) core.Announcer {
-	return core.Announcer{Member: core.Member{ID: member, Addr: "10.0.0.1:7946"}, Heard: heard,
+	return core.Announcer{Member: core.Member{ID: member, Addr: "10.0.0.1:7946"}, Reachable: heard,
 		Services: []core.Announcement{{Service: service, Domains: []string{string(service) + ".test"}, Protocol: "http", Addr: "10.0.0.1:3000", Weight: core.WeightOne}}}
 }
 
@@ -119,7 +119,7 @@ func TestStatusHasHealthChecksAndMissingCertificates(t *testing.T) {
 	describe()
 	for name, warnings := range map[string]int{"*.test": 0, "SHOP.test": 0, "blog.test": 1} {
 		status := core.Status{
-			Pools:     []core.PoolStatus{{ID: "shop", Nodes: []core.NodeStatus{{Address: "10.0.0.1:3000", Verdict: core.Dead.String()}}}},
+			Pools:     []core.PoolStatus{{ID: "shop", Nodes: []core.NodeStatus{{Address: "10.0.0.1:3000", Verdict: core.Unhealthy.Verdict()}}}},
 			Listeners: []core.ListenerStatus{{Name: s.Config().Listeners[0].Name, Certificates: []core.CertStatus{{Names: []string{name}}}}},
 		}
 		s.Describe(&status)

@@ -50,7 +50,7 @@ func (a *announcers) next(current []core.Announcer, now time.Time) *announcers {
 		// Keep only draining services, which indicate a graceful shutdown. The others timed out
 		// after their agent was long unreachable, or were removed on request.
 		d.Services = slices.DeleteFunc(slices.Clone(d.Services), func(s core.Announcement) bool { return s.Draining == 0 || services[s.Service] })
-		d.Heard = false
+		d.Reachable = false
 		if len(d.Services) > 0 {
 			next.departed = append(next.departed, d)
 		}

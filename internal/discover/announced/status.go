@@ -34,7 +34,7 @@ func (s *Services) Describe(status *core.Status) {
 func markUnhealthy(a *core.AnnouncedStatus, pool *core.PoolStatus) {
 	reasons := map[string]string{}
 	for i := range pool.Nodes {
-		if n := &pool.Nodes[i]; n.Verdict == core.Dead.String() {
+		if n := &pool.Nodes[i]; n.Verdict == core.Unhealthy.Verdict() {
 			reasons[n.Address] = cmp.Or(n.Reason, "it fails the balancer's health checks")
 		}
 	}

@@ -33,7 +33,7 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 	}
 	view.Table, view.Nodes = table, make([]core.NodeView, len(p.Nodes))
 	for i, told := range p.Nodes {
-		n := core.NodeView{ID: table.Roster[i].ID, Addr: told.Address, Barred: told.Barred}
+		n := core.NodeView{ID: table.Roster[i].ID, Addr: told.Address, Unannounced: told.Unannounced}
 		if was := left[n.ID]; was != nil {
 			n.Live, n.Addr = was.Live, cmp.Or(n.Addr, was.Addr)
 			delete(left, n.ID)
@@ -41,7 +41,7 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 			n.Live = &core.Live{}
 		}
 		if told.Via != "" {
-			n.Via = &core.Way{Member: told.Via, Pool: view.ID, Node: n.ID}
+			n.Via = &core.RelayPath{Member: told.Via, Pool: view.ID, Node: n.ID}
 		}
 		if told.Public != "" || len(told.Ports) > 0 {
 			n.Ports = &core.NodePorts{Public: told.Public, Addrs: told.Ports}

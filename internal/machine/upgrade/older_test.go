@@ -17,7 +17,7 @@ func TestOlderProcessesApplyCurrentRules(t *testing.T) {
 	snapshot := func(change func(n *core.NodeView)) *core.Snapshot {
 		p := core.PoolView{ID: "fn", Table: table, Liveness: &core.Liveness{Dead: []uint64{1 << 4}}}
 		for _, r := range table.Roster {
-			n := core.NodeView{ID: r.ID, Addr: "a:1", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}
+			n := core.NodeView{ID: r.ID, Addr: "a:1", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
 			change(&n)
 			p.Nodes = append(p.Nodes, n)
 		}
@@ -26,13 +26,13 @@ func TestOlderProcessesApplyCurrentRules(t *testing.T) {
 	latest := snapshot(func(n *core.NodeView) {
 		switch n.ID {
 		case "draining":
-			n.Duty, n.Weight = core.DutyDraining, 0
+			n.AdminState, n.Weight = core.AdminDraining, 0
 		case "down":
-			n.Duty, n.Weight, n.Cut = core.DutyDown, 0, true
+			n.AdminState, n.Weight, n.Cut = core.AdminDown, 0, true
 		case "dead":
-			n.Verdict, n.Weight = core.Dead, 0
+			n.Health, n.Weight = core.Unhealthy, 0
 		case "removed":
-			n.Duty, n.Weight = core.DutyDown, 0
+			n.AdminState, n.Weight = core.AdminDown, 0
 		}
 	})
 	deadline := time.Unix(100, 0)
@@ -40,17 +40,17 @@ func TestOlderProcessesApplyCurrentRules(t *testing.T) {
 		return core.Status{Pools: []core.PoolStatus{{ID: "fn", Nodes: []core.NodeStatus{{ID: "draining", Held: &core.Held{Deadline: &deadline}}}}}}
 	}
 	rules := Rules(latest, status)
-	older := snapshot(func(n *core.NodeView) { n.Weight = 0; n.Verdict = core.Dead }) // all has changed since
+	older := snapshot(func(n *core.NodeView) { n.Weight = 0; n.Health = core.Unhealthy }) // all has changed since
 	got := applyRules(older, rules, 8)
 	p := got.Pools[0]
-	if got.Seq != 8 || p.Weight != 2*core.WeightOne || p.Takers != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
+	if got.Seq != 8 || p.Weight != 2*core.WeightOne || p.ActiveNodes != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
 		t.Errorf("%+v", p)
 	}
 	for i, n := range p.Nodes {
 		want := latest.Pools[0].Nodes[i]
 		want.Live = older.Pools[0].Nodes[i].Live
 		if n.ID == "removed" { // both take nothing new, and neither is cut
-			want.Duty = core.DutyDraining
+			want.AdminState = core.AdminDraining
 		}
 		if n != want {
 			t.Errorf("%+v\nwant %+v", n, want)
@@ -62,7 +62,7 @@ func TestOlderProcessesApplyCurrentRules(t *testing.T) {
 	rules = Rules(latest, status)
 	silent := p.Nodes[3].Live
 	heard := time.Unix(90, 0).UnixNano()
-	silent.Heard.Store(heard)
+	silent.LastData.Store(heard)
 	for _, x := range []struct {
 		at   int64
 		lost bool

@@ -42,11 +42,11 @@ type Placement struct {
 
 // PlacedNode describes how to reach a node.
 type PlacedNode struct {
-	Address string            `json:"address,omitempty"`
-	Ports   map[string]string `json:"ports,omitempty"`
-	Public  string            `json:"public,omitempty"`
-	Barred  bool              `json:"barred,omitempty"`
-	Via     core.MemberID     `json:"via,omitempty"`
+	Address     string            `json:"address,omitempty"`
+	Ports       map[string]string `json:"ports,omitempty"`
+	Public      string            `json:"public,omitempty"`
+	Unannounced bool              `json:"barred,omitempty"`
+	Via         core.MemberID     `json:"via,omitempty"`
 }
 
 // The acknowledgment timeout doubles from confirmWithin up to maxConfirmWait, because an older
@@ -125,7 +125,7 @@ func (s *sentPool) next(view *core.PoolView, has OpenPool, tables Tables, now ti
 func samePlacement(a, b *core.PoolView) bool {
 	return a.Table.Digest == b.Table.Digest && a.Pace == b.Pace && a.Minority == b.Minority && a.Settings.Moves == b.Settings.Moves &&
 		slices.EqualFunc(a.Nodes, b.Nodes, func(a, b core.NodeView) bool {
-			return a.Addr == b.Addr && a.Ports == b.Ports && a.Barred == b.Barred && a.Via == b.Via
+			return a.Addr == b.Addr && a.Ports == b.Ports && a.Unannounced == b.Unannounced && a.Via == b.Via
 		})
 }
 
@@ -133,7 +133,7 @@ func placementOf(view *core.PoolView) Placement {
 	p := Placement{Pool: view.ID, Digest: view.Table.Digest, Nodes: make([]PlacedNode, len(view.Nodes)), Rate: view.Pace.Rate,
 		Paused: view.Pace.Paused, Minority: view.Minority, PoolRate: view.Settings.Moves.Rate, LimitsNew: view.Settings.Moves.LimitsNew}
 	for i, n := range view.Nodes {
-		p.Nodes[i] = PlacedNode{Address: n.Addr, Barred: n.Barred}
+		p.Nodes[i] = PlacedNode{Address: n.Addr, Unannounced: n.Unannounced}
 		if n.Via != nil {
 			p.Nodes[i].Via = n.Via.Member
 		}

@@ -235,7 +235,7 @@ func FuzzPlacements(f *testing.F) {
 func TestOlderProcessReceivesRelayRouteToNode(t *testing.T) {
 	p := pairOf(fleet("ab"))
 	p.deliver(p.news(fleet("ab")))
-	latest, way := fleet("ab"), core.Way{Member: "lb2", Pool: "fleet", Node: "b"}
+	latest, way := fleet("ab"), core.RelayPath{Member: "lb2", Pool: "fleet", Node: "b"}
 	latest.Pools[0].Nodes[1].Via = &way
 	if got := p.deliver(p.news(latest)).Nodes[1].Via; got == nil || *got != way {
 		t.Errorf("%+v", got)

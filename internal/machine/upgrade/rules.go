@@ -11,7 +11,7 @@ import (
 // deadlines.
 func Rules(s *core.Snapshot, status func() core.Status) []Ruling {
 	deadlines := map[[2]string]int64{}
-	drains := func(n core.NodeView) bool { return n.Duty == core.DutyDraining }
+	drains := func(n core.NodeView) bool { return n.AdminState == core.AdminDraining }
 	// status is expensive, so call it only if a node is draining.
 	if slices.ContainsFunc(s.Pools, func(p core.PoolView) bool { return slices.ContainsFunc(p.Nodes, drains) }) {
 		for _, p := range status().Pools {
@@ -27,8 +27,8 @@ func Rules(s *core.Snapshot, status func() core.Status) []Ruling {
 		p := &s.Pools[i]
 		for j := range p.Nodes {
 			n := &p.Nodes[j]
-			r := Ruling{Pool: p.ID, Node: n.ID, Closed: n.Duty >= core.DutyDraining, Cut: n.Cut,
-				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Dead: n.Verdict == core.Dead, Lost: n.Live.Lost.Load() != 0,
+			r := Ruling{Pool: p.ID, Node: n.ID, Closed: n.AdminState >= core.AdminDraining, Cut: n.Cut,
+				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Dead: n.Health == core.Unhealthy, Lost: n.Live.Lost.Load() != 0,
 				Agreed: p.Liveness.IsDead(core.NodeRef(j))}
 			if r.Closed || r.Cut || r.Dead || r.Lost || r.Agreed {
 				all = append(all, r)
@@ -45,7 +45,7 @@ func markLost(s *core.Snapshot, rules []Ruling, now int64) {
 		p := &s.Pools[i]
 		for j := range p.Nodes {
 			n := &p.Nodes[j]
-			lost := n.Verdict == core.Dead && now-n.Live.Heard.Load() >= int64(lostAfter) &&
+			lost := n.Health == core.Unhealthy && now-n.Live.LastData.Load() >= int64(lostAfter) &&
 				slices.ContainsFunc(rules, func(r Ruling) bool { return r.Lost && r.Pool == p.ID && r.Node == n.ID })
 			if was := n.Live.Lost.Load() != 0; lost && !was {
 				n.Live.Lost.Store(now)
@@ -84,30 +84,30 @@ func applyRules(s *core.Snapshot, rules []Ruling, seq uint64) *core.Snapshot {
 	out.Seq, out.Pools = seq, slices.Clone(s.Pools)
 	for i := range out.Pools {
 		p := &out.Pools[i]
-		p.Nodes, p.Weight, p.Takers = slices.Clone(p.Nodes), 0, 0
+		p.Nodes, p.Weight, p.ActiveNodes = slices.Clone(p.Nodes), 0, 0
 		dead := &core.Liveness{Rev: p.Liveness.Rev + seq, Dead: make([]uint64, (len(p.Nodes)+63)/64)}
 		p.Liveness = dead
 		for j := range p.Nodes {
 			n, r := &p.Nodes[j], cmp.Or(by[nodeKey{p.ID, p.Nodes[j].ID}], &Ruling{})
-			n.Duty, n.Cut, n.Verdict, n.Weight = core.Up, r.Cut, core.Well, p.Table.Roster[j].Share
-			if n.Addr == "" || n.Barred {
+			n.AdminState, n.Cut, n.Health, n.Weight = core.AdminUp, r.Cut, core.Healthy, p.Table.Roster[j].Share
+			if n.Addr == "" || n.Unannounced {
 				n.Weight = 0
 			}
 			if r.Closed {
-				n.Duty, n.Weight = core.DutyDraining, 0
+				n.AdminState, n.Weight = core.AdminDraining, 0
 			}
 			if r.Cut {
-				n.Duty = core.DutyDown
+				n.AdminState = core.AdminDown
 			}
 			if r.Dead {
-				n.Verdict, n.Weight = core.Dead, 0
+				n.Health, n.Weight = core.Unhealthy, 0
 			}
 			if r.Agreed {
 				dead.Dead[j>>6] |= 1 << (j & 63)
 			}
 			if n.Weight > 0 {
 				p.Weight += uint64(n.Weight)
-				p.Takers++
+				p.ActiveNodes++
 			}
 		}
 	}

@@ -178,8 +178,8 @@ func (d *decision) problem(o offer) string {
 	addr, err := netip.ParseAddrPort(o.Addr)
 	agent, _ := netip.ParseAddrPort(o.from.Member.Addr)
 	switch ip := addr.Addr(); {
-	case o.Mistake != "":
-		return o.Mistake
+	case o.FileError != "":
+		return o.FileError
 	case len(o.Domains) == 0 || len(o.Domains) > MaxDomains:
 		return fmt.Sprintf("the service has %d domains; must be 1 to %d", len(o.Domains), MaxDomains)
 	case o.Weight < 1 || o.Weight > core.MaxWeight:
@@ -230,7 +230,7 @@ func (d *decision) admit(g group) (app Application, ok bool) {
 func (d *decision) nodes(g group) (nodes []core.Node) {
 	// A machine may have a new agent while the old agent's last announcement is still in effect.
 	g = slices.SortedFunc(slices.Values(g), func(a, b offer) int {
-		return cmp.Or(cmp.Compare(a.Addr, b.Addr), trueFirst(a.from.Heard, b.from.Heard), compareAge(a, b))
+		return cmp.Or(cmp.Compare(a.Addr, b.Addr), trueFirst(a.from.Reachable, b.from.Reachable), compareAge(a, b))
 	})
 	g = slices.CompactFunc(g, func(a, b offer) bool { return a.Addr == b.Addr })
 	anyStays := slices.ContainsFunc(g, func(o offer) bool { return o.Down == "" && o.Draining == 0 && d.takenOver(o) == "" })
@@ -239,7 +239,7 @@ func (d *decision) nodes(g group) (nodes []core.Node) {
 		status := core.AnnouncedNode{Address: o.Addr, From: o.from.Member.ID, State: "up"}
 		// While the agent is unreachable, only probes can detect that the machine of a sleeping
 		// service is gone.
-		n := core.Node{ID: core.NodeID(o.Addr), Addr: o.Addr, Weight: o.Weight, Sleeps: o.Sleeps && o.from.Heard}
+		n := core.Node{ID: core.NodeID(o.Addr), Addr: o.Addr, Weight: o.Weight, Sleeps: o.Sleeps && o.from.Reachable}
 		if o.Draining != 0 {
 			status.State = "draining"
 			if anyStays { // if all nodes are draining, they keep serving
@@ -260,13 +260,13 @@ func (d *decision) nodes(g group) (nodes []core.Node) {
 // another service, or "" otherwise. Health checks cannot detect this, because the other service
 // passes them.
 func (d *decision) takenOver(o offer) string {
-	if o.from.Heard {
+	if o.from.Reachable {
 		return ""
 	}
 	var later []core.ServiceID
 	for _, c := range d.atAddress[o.Addr] {
 		// The successor's agent may be unreachable too.
-		if c.from.Member.ID != o.from.Member.ID && (c.from.Heard || c.Since > o.Since) {
+		if c.from.Member.ID != o.from.Member.ID && (c.from.Reachable || c.Since > o.Since) {
 			later = append(later, c.Service)
 		}
 	}

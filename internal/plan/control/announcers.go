@@ -35,10 +35,10 @@ func (w *World) reportAnnouncers(now int64) {
 			}
 			c.setTimer(deadline)
 		}
-		all = append(all, core.Announcer{Member: p.member, Heard: p.heard, Services: p.announced})
+		all = append(all, core.Announcer{Member: p.member, Reachable: p.heard, Services: p.announced})
 	}
 	same := func(a, b core.Announcer) bool {
-		return a.Member == b.Member && a.Heard == b.Heard && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0]
+		return a.Member == b.Member && a.Reachable == b.Reachable && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0]
 	}
 	if !slices.EqualFunc(all, w.announcers, same) {
 		w.announcers = all

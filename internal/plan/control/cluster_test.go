@@ -190,13 +190,13 @@ func TestBalancersBootedAtOnceWithDifferentNodesEndWithOneTable(t *testing.T) {
 	c.resendAll()
 	c.run(100)
 	m := c.agreed()
-	if len(m.Voters) != 3 || len(m.Silent) > 0 {
-		t.Errorf("voters %v, silent %v", m.Voters, m.Silent)
+	if len(m.Voters) != 3 || len(m.Unreachable) > 0 {
+		t.Errorf("voters %v, silent %v", m.Voters, m.Unreachable)
 	}
 	for _, id := range c.ids() {
 		p := &c.balancers[id].snap.Pools[0]
-		if got := names(p.Table); got != "n1 n2 n3 n4" || p.Takers != 4 {
-			t.Errorf("%s has %s, %d take requests", id, got, p.Takers)
+		if got := names(p.Table); got != "n1 n2 n3 n4" || p.ActiveNodes != 4 {
+			t.Errorf("%s has %s, %d take requests", id, got, p.ActiveNodes)
 		}
 	}
 }
@@ -233,8 +233,8 @@ func TestMajorityPartitionWinsAndItsKeysDoNotMove(t *testing.T) {
 	c.resendAll()
 	c.run(100)
 	m := c.agreed()
-	if len(m.Silent) > 0 || len(m.Voters) != 5 {
-		t.Errorf("voters %v, silent %v", m.Voters, m.Silent)
+	if len(m.Unreachable) > 0 || len(m.Voters) != 5 {
+		t.Errorf("voters %v, silent %v", m.Voters, m.Unreachable)
 	}
 	for _, id := range c.ids() {
 		if n := c.balancers[id].moved; n > 0 || c.balancers[id].disk.table("fn").Digest != before.Digest {
@@ -362,7 +362,7 @@ func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
 	hold := core.Hold{Kind: core.Draining, Since: core.Stamp{Wall: 1}, Deadline: time.Second}
 	snap, _ := steps(t, w, Configured{twoNodes(1)}, MembersChanged{[]core.Member{a, b}}, lists(),
 		Edited{&core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Holds: map[core.NodeID]core.Hold{"a": hold}}}}})
-	if snap.Pools[0].Nodes[0].Duty != core.DutyDraining {
+	if snap.Pools[0].Nodes[0].AdminState != core.AdminDraining {
 		t.Fatalf("it does not drain: %+v", snap.Pools[0].Nodes[0])
 	}
 	table := w.cluster.tables["fn"]

@@ -74,8 +74,8 @@ func TestFailureReportsOfFiftyBalancersAreMergedOnce(t *testing.T) {
 			}
 		}
 	}
-	if turns > 1 || len(w.cluster.manifest.Silent) != 1 {
-		t.Errorf("%d times, silent are %v", turns, w.cluster.manifest.Silent)
+	if turns > 1 || len(w.cluster.manifest.Unreachable) != 1 {
+		t.Errorf("%d times, silent are %v", turns, w.cluster.manifest.Unreachable)
 	}
 }
 

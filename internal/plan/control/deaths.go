@@ -70,11 +70,11 @@ const (
 // reach returns this balancer's Reach for n.
 func (n *node) reach(p *pool) Reach {
 	switch {
-	case !n.listed || n.health.Verdict == core.Unproven || n.health.Verdict == core.Ailing:
+	case !n.listed || n.health.State == core.Checking || n.health.State == core.Degraded:
 		return Unknown
-	case n.health.Verdict == core.Dead && !n.deadByResponses && n.refuses:
+	case n.health.State == core.Unhealthy && !n.deadByResponses && n.refuses:
 		return Refused
-	case n.health.Verdict == core.Dead && !n.deadByResponses:
+	case n.health.State == core.Unhealthy && !n.deadByResponses:
 		return Silent
 	case p.healthSettings(n).Kind == core.HealthNone:
 		return Unknown // without probes the current state is unknown
@@ -277,7 +277,7 @@ func (w *World) shouldProbe(p *pool, n *node) bool {
 	if len(c.balancers) <= probersPerNode {
 		return true
 	}
-	if c.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) || n.health.Verdict == core.Dead || n.health.Verdict == core.Ailing {
+	if c.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {
 		return true
 	}
 	better, mine := 0, score(n.conf.ID, c.self.ID)

@@ -43,7 +43,7 @@ func (f *failure) begin(now int64) {
 // again, it gets no second grace time.
 func (n *node) recover(p *pool) {
 	n.dead, n.failure.kept = false, ""
-	if n.health.Verdict != core.Unproven || p.healthSettings(n).Kind != core.HealthNone {
+	if n.health.State != core.Checking || p.healthSettings(n).Kind != core.HealthNone {
 		n.failure = failure{}
 	}
 }
@@ -61,7 +61,7 @@ func (w *World) isServing(now int64, p *pool, n *node) bool {
 		return false
 	}
 	// A recovering node passes probes for a while before it counts as healthy again.
-	responds, heard := n.refuses || n.passedAt > n.health.Since, n.live.Heard.Load()
+	responds, heard := n.refuses || n.passedAt > n.health.Since, n.live.LastData.Load()
 	return responds || heard > cmp.Or(n.silence.from, n.health.Since) && now-heard < int64(servingFor)
 }
 

@@ -76,7 +76,7 @@ func TestNodeWithLiveConnectionsIsFullNotDead(t *testing.T) {
 		c.failA(refused)
 		for range 6 {
 			if !refused { // a node that does not even refuse must show traffic
-				live.Heard.Store(c.now)
+				live.LastData.Store(c.now)
 			}
 			c.runFor(testGrace)
 		}
@@ -94,7 +94,7 @@ func TestOpenConnectionsDoNotKeepASilentNodeAlive(t *testing.T) {
 	c := newGraceFleet(t, "lb1")
 	c.all(fleetCensus())
 	c.pool("lb1").Nodes[0].Live.Conns.Store(100)
-	c.pool("lb1").Nodes[0].Live.Heard.Store(c.now)
+	c.pool("lb1").Nodes[0].Live.LastData.Store(c.now)
 	c.runFor(time.Second)
 	c.failA(false)
 	c.runFor(testGrace + time.Second)
@@ -133,7 +133,7 @@ func TestSleepersSurviveReplacingEveryBalancer(t *testing.T) {
 	}
 	c.all(graceConfig(core.Available, "abc"))
 	c.runFor(time.Minute)
-	if got := c.owners("lb1", keys); !slices.Equal(got, began) || c.pool("lb1").Takers != 3 {
+	if got := c.owners("lb1", keys); !slices.Equal(got, began) || c.pool("lb1").ActiveNodes != 3 {
 		t.Errorf("owners were %v, and are %v", began, got)
 	}
 }
@@ -186,7 +186,7 @@ func TestRecoveringNodeKeepsItsIdleConnections(t *testing.T) {
 	c.failA(true)
 	c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", OK: true}})
 	c.runFor(2 * testGrace)
-	if got := c.pool("lb1").Nodes[0].Verdict; got != core.Dead {
+	if got := c.pool("lb1").Nodes[0].Health; got != core.Unhealthy {
 		t.Fatalf("after one passed probe the node is %v", got)
 	}
 	c.wantDeadA("while it recovers", false)

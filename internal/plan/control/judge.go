@@ -24,7 +24,7 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 	}
 	before := n.health
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
-	if !r.OK && before.Verdict == core.Well {
+	if !r.OK && before.State == core.Healthy {
 		// It takes several failed probes to declare a node dead. Do not wait a full interval for
 		// each.
 		w.do(Urge{r.Pool, r.Node})
@@ -67,8 +67,8 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 		trouble := passive.ConnectFail+passive.Broken > 0
 		silent := p.adjustPassive(&passive, settings)
 		n.health.RequestsEnded(settings, now, passive)
-		n.deadByResponses = !silent && (n.deadByResponses || before.Verdict != core.Dead)
-		if trouble && before.Verdict != core.Dead && settings.Kind != core.HealthNone {
+		n.deadByResponses = !silent && (n.deadByResponses || before.State != core.Unhealthy)
+		if trouble && before.State != core.Unhealthy && settings.Kind != core.HealthNone {
 			w.do(Urge{p.conf.ID, n.conf.ID})
 		}
 	}
@@ -91,31 +91,31 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 	w.agreeOnDeath(now, p, n)
 	n.via = w.findRelay(p, n)
 	p.checkView(now, n)
-	if n.health.Verdict == before.Verdict {
+	if n.health.State == before.State {
 		if n.health.Reason != before.Reason {
 			p.facts = nil
 		}
 		return
 	}
 	p.facts = nil
-	if before.Verdict == core.Dead {
-		n.live.Back.Store(now)
+	if before.State == core.Unhealthy {
+		n.live.RecoveredAt.Store(now)
 		n.live.HoldUntil.Store(0) // requests may wait for the node
 	}
-	attrs := append(n.logAttrs(p), slog.String("health", n.health.Verdict.Health()), slog.String("was", before.Verdict.String()),
-		slog.String("was_health", before.Verdict.Health()))
+	attrs := append(n.logAttrs(p), slog.String("health", n.health.State.String()), slog.String("was", before.State.Verdict()),
+		slog.String("was_health", before.State.String()))
 	if n.health.Reason != "" {
 		attrs = append(attrs, slog.String("reason", n.health.Reason))
 	}
 	level := slog.LevelInfo
 	switch {
-	case n.health.Verdict == core.Dead || n.health.Verdict == core.Ailing:
+	case n.health.State == core.Unhealthy || n.health.State == core.Degraded:
 		level = slog.LevelWarn
-	case before.Verdict == core.Unproven:
+	case before.State == core.Checking:
 		level = slog.LevelDebug // at startup every node becomes healthy
 	}
-	message := "node is " + n.health.Verdict.Health()
-	if n.health.Verdict == core.Unproven {
+	message := "node is " + n.health.State.String()
+	if n.health.State == core.Checking {
 		message = "node is being checked"
 	}
 	w.log(level, message, attrs...)
@@ -203,7 +203,7 @@ func (p *pool) adjustPassive(passive *health.Passive, settings *core.HealthSetti
 func (p *pool) countDeadByResponses() int {
 	n := 0
 	for _, o := range p.nodes {
-		if o.listed && o.health.Verdict == core.Dead && o.deadByResponses {
+		if o.listed && o.health.State == core.Unhealthy && o.deadByResponses {
 			n++
 		}
 	}
@@ -254,7 +254,7 @@ func (w *World) endLostConns(now int64, p *pool, n *node) {
 	if p.inPanic {
 		after = lostInPanic
 	}
-	heard := max(n.silence.from, n.live.Heard.Load())
+	heard := max(n.silence.from, n.live.LastData.Load())
 	lost := n.dead && n.silence.from != 0 && n.silence.to-heard >= int64(after)
 	switch was := n.live.Lost.Load() != 0; {
 	case lost && !was:

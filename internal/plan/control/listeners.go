@@ -28,7 +28,7 @@ func listenerViews(old []core.ListenerView, cfg *core.Config) []core.ListenerVie
 	}
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		views[l.ID] = core.ListenerView{Name: l.Name, Address: l.Address, Retry: l.Retry, Settings: l.Settings, Routes: l.Routes, ByHost: l.ByHost, Want: l.Want, Hello: l.Hello}
+		views[l.ID] = core.ListenerView{Name: l.Name, Address: l.Address, Retry: l.Retry, Settings: l.Settings, Routes: l.Routes, ByHost: l.ByHost, FieldNames: l.FieldNames, NeedsSNI: l.NeedsSNI}
 	}
 	return views
 }
@@ -40,8 +40,8 @@ func retiredView(v core.ListenerView, now []core.Listener, refs map[core.PoolID]
 	v.Retired = true
 	for i := range now {
 		if heir := &now[i]; heir.Service == "" && overlap(heir.Address, v.Address) && heir.Settings.Protocol == v.Settings.Protocol {
-			v.Routes, v.ByHost, v.Want, v.Hello = heir.Routes, heir.ByHost, heir.Want, heir.Hello
-			set := &heir.Settings // these belong to Routes and Want
+			v.Routes, v.ByHost, v.FieldNames, v.NeedsSNI = heir.Routes, heir.ByHost, heir.FieldNames, heir.NeedsSNI
+			set := &heir.Settings // these belong to Routes and FieldNames
 			v.Settings.Headers, v.Settings.RequestIDs, v.Settings.Restricted = set.Headers, set.RequestIDs, set.Restricted
 			return v
 		}

@@ -121,13 +121,13 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 		if n := r.snapshot.Load().Pools[0].Nodes; len(n) != 3 || r.Status().Revision != 7 {
 			t.Errorf("early edits were lost: %+v, revision %d", n, r.Status().Revision)
 		}
-		if err := r.Edit(t.Context(), nil); err != nil || r.snapshot.Load().Pools[0].Nodes[2].Duty != core.DutyDown || r.Status().Revision != 0 {
+		if err := r.Edit(t.Context(), nil); err != nil || r.snapshot.Load().Pools[0].Nodes[2].AdminState != core.AdminDown || r.Status().Revision != 0 {
 			t.Errorf("no edits: %v, %+v", err, r.snapshot.Load().Pools[0].Nodes)
 		}
 		if err := r.List(t.Context(), core.Listing{Source: core.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []core.Node{c}}); err != nil {
 			t.Fatal(err)
 		}
-		if n := r.snapshot.Load().Pools[0].Nodes[2]; n.Duty != core.Up || n.Weight != core.WeightOne {
+		if n := r.snapshot.Load().Pools[0].Nodes[2]; n.AdminState != core.AdminUp || n.Weight != core.WeightOne {
 			t.Errorf("the listed node is %+v", n)
 		}
 		if st := r.Status().Pools[0].Nodes[2]; len(st.Sources) != 1 || st.Sources[0] != "lb_nodes" {
@@ -226,7 +226,7 @@ func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 		a.Live.ConnectFail.Add(1)
 		<-time.After(tickEvery)
 		synctest.Wait()
-		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.Weight != 0 || now.Verdict != core.Dead || now.Live != a.Live {
+		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.Weight != 0 || now.Health != core.Unhealthy || now.Live != a.Live {
 			t.Errorf("%v after a connect failure node a is %+v", tickEvery, now)
 		}
 		if len(r.urged) != 1 || r.urged[0] != "a" {

@@ -86,7 +86,7 @@ func (c *clusterState) nextManifest(now int64, tables map[core.PoolID]*core.Tabl
 	if prev == nil {
 		prev = &core.Manifest{Epoch: core.Epoch{Era: 1}}
 	}
-	m := &core.Manifest{Epoch: prev.Epoch, Voters: prev.Voters, Silent: prev.Silent, Tables: map[core.PoolID]core.Digest{}}
+	m := &core.Manifest{Epoch: prev.Epoch, Voters: prev.Voters, Unreachable: prev.Unreachable, Tables: map[core.PoolID]core.Digest{}}
 	for id, t := range tables {
 		m.Tables[id] = t.Digest
 	}
@@ -96,12 +96,12 @@ func (c *clusterState) nextManifest(now int64, tables map[core.PoolID]*core.Tabl
 		m.Voters, _ = c.nextVoters(now, prev.Voters)
 		newTerm = m.Epoch.Term != c.leaseTerm
 	case c.self.ID == "": // a standalone balancer has no voters
-		m.Voters, m.Silent = nil, nil
+		m.Voters, m.Unreachable = nil, nil
 	case c.majorityConfirmed():
-		m.Voters, m.Silent = c.nextVoters(now, prev.Voters)
-		newTerm = newTerm || !slices.Equal(m.Voters, prev.Voters) || slices.ContainsFunc(m.Silent, func(id core.MemberID) bool { return !slices.Contains(prev.Silent, id) })
+		m.Voters, m.Unreachable = c.nextVoters(now, prev.Voters)
+		newTerm = newTerm || !slices.Equal(m.Voters, prev.Voters) || slices.ContainsFunc(m.Unreachable, func(id core.MemberID) bool { return !slices.Contains(prev.Unreachable, id) })
 	}
-	same := maps.Equal(m.Tables, prev.Tables) && slices.Equal(m.Voters, prev.Voters) && slices.Equal(m.Silent, prev.Silent)
+	same := maps.Equal(m.Tables, prev.Tables) && slices.Equal(m.Voters, prev.Voters) && slices.Equal(m.Unreachable, prev.Unreachable)
 	if same && !newTerm && !c.storeBehind() {
 		return nil
 	}

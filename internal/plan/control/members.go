@@ -266,7 +266,7 @@ func (w *World) sendToPeers(now int64, tick bool) {
 	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
 	s.Lease = c.leaseTerm != 0 && c.strict
 	if w.cfg != nil {
-		s.Config = w.cfg.Service.String()
+		s.Config = w.cfg.ClusterDigest.String()
 	}
 	if w.edits != nil && c.hasStore() {
 		s.Rev = w.edits.Rev

@@ -85,8 +85,8 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 			in.Nodes[i].Doubted = true
 			continue
 		}
-		in.Nodes[i] = moves.Node{Draining: core.DutyOf(n.conf.Holds) >= core.DutyDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
-			Doubted: n.health.Verdict >= core.Ailing || w.cluster.isSuspect(nodeKey{p.conf.ID, r.ID})}
+		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
+			Doubted: n.health.State >= core.Degraded || w.cluster.isSuspect(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)
 		}
@@ -178,7 +178,7 @@ func (w *World) takeStep(now int64, p *pool) bool {
 	// A new table is also needed once the last group has left a draining node.
 	return slices.ContainsFunc(p.nodes, func(n *node) bool {
 		r := &p.table.Roster[n.ref]
-		return n.listed && core.DutyOf(n.conf.Holds) == core.DutyDraining && r.Share > 0 && !r.Closed && !m.DelaysDrain(r.ID)
+		return n.listed && core.AdminStateOf(n.conf.Holds) == core.AdminDraining && r.Share > 0 && !r.Closed && !m.DelaysDrain(r.ID)
 	})
 }
 
@@ -197,7 +197,7 @@ func (w *World) awaitsCensus(now int64, conf *core.Pool, t *core.Table) bool {
 		w.censusBy = now + int64(censusWait)
 	}
 	unusable := func(r core.RosterNode) bool {
-		return r.Share > 0 && !r.Closed && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.DutyOf(n.Holds) != core.DutyDown })
+		return r.Share > 0 && !r.Closed && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.AdminStateOf(n.Holds) != core.AdminDown })
 	}
 	if now >= w.censusBy || slices.ContainsFunc(t.Roster, unusable) {
 		return false
@@ -231,7 +231,7 @@ func (w *World) groupsOf(now int64, conf *core.Pool, current *core.Table) (*move
 func (m *mover) keepDraining(nodes []core.Node) []core.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
-		if core.DutyOf(nodes[i].Holds) == core.DutyDraining && m.DelaysDrain(nodes[i].ID) {
+		if core.AdminStateOf(nodes[i].Holds) == core.AdminDraining && m.DelaysDrain(nodes[i].ID) {
 			nodes[i].Holds = nil
 		}
 	}
@@ -268,7 +268,7 @@ func (p *pool) moveProgress(s, before *core.MovesStatus) (all []core.MoveProgres
 		}
 	}
 	for _, load := range s.Nodes {
-		if n := p.allNodes[load.ID]; n != nil && load.Open > 0 && core.DutyOf(n.conf.Holds) >= core.DutyDraining {
+		if n := p.allNodes[load.ID]; n != nil && load.Open > 0 && core.AdminStateOf(n.conf.Holds) >= core.AdminDraining {
 			start := 0
 			if i := slices.IndexFunc(before.Nodes, func(was core.NodeLoad) bool { return was.ID == load.ID }); i >= 0 {
 				start = before.Nodes[i].Open

@@ -54,8 +54,8 @@ type node struct {
 	failure         failure
 	dead            bool // dead for all balancers, so its keys have moved
 	ports           *core.NodePorts
-	memory          float64   // memory use reported by the last probe
-	via             *core.Way // relay through a peer; nil if there is none
+	memory          float64         // memory use reported by the last probe
+	via             *core.RelayPath // relay through a peer; nil if there is none
 }
 
 // maxTableLogs is the number of new tables that one rebuild logs at level Info. Further ones are
@@ -215,9 +215,9 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 		n.listed = false
 		return
 	}
-	was := core.Up
+	was := core.AdminUp
 	if n.listed {
-		was = core.DutyOf(n.conf.Holds)
+		was = core.AdminStateOf(n.conf.Holds)
 	}
 	if ports := core.PortsOf(c, p.conf.Ports); !reflect.DeepEqual(ports, n.ports) {
 		n.ports = ports
@@ -227,17 +227,17 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 	}
 	n.listed, n.conf = true, *c
 	n.sources, n.hold = sourceKinds(c.Sources), decidingHold(c.Holds)
-	duty := core.DutyOf(c.Holds)
-	if duty == was {
+	state := core.AdminStateOf(c.Holds)
+	if state == was {
 		return
 	}
-	attrs := append(n.logAttrs(p), slog.String("admin_state", duty.String()))
+	attrs := append(n.logAttrs(p), slog.String("admin_state", state.String()))
 	if n.hold != nil {
 		if attrs = append(attrs, slog.String("cause", n.hold.Cause)); n.hold.Deadline != nil {
 			attrs = append(attrs, slog.Time("deadline", *n.hold.Deadline))
 		}
 	}
-	w.log(slog.LevelInfo, "node is "+duty.String(), attrs...)
+	w.log(slog.LevelInfo, "node is "+state.String(), attrs...)
 }
 
 // reset clears n's health state, because the node is now a different process.
@@ -262,9 +262,9 @@ func sourceKinds(sources []core.Source) []string {
 
 // decidingHold returns the hold that determines the admin state, or nil.
 func decidingHold(holds []core.Hold) *core.Held {
-	duty := core.DutyOf(holds)
+	state := core.AdminStateOf(holds)
 	for _, h := range holds {
-		if core.DutyOf([]core.Hold{h}) != duty {
+		if core.AdminStateOf([]core.Hold{h}) != state {
 			continue
 		}
 		told := &core.Held{Cause: h.Cause, Since: time.Unix(0, int64(h.Since.Wall)).UTC()}
@@ -345,10 +345,10 @@ func (p *pool) weight(now int64, n *node) uint32 {
 	if r.Closed || r.Share == 0 || n.conf.Addr == "" {
 		return 0
 	}
-	if p.conf.Announced && (!n.listed || core.DutyOf(n.conf.Holds) >= core.DutyDraining) {
+	if p.conf.Announced && (!n.listed || core.AdminStateOf(n.conf.Holds) >= core.AdminDraining) {
 		return 0 // an agent's update applies immediately, even without a leader
 	}
-	if p.mover != nil && core.DutyOf(n.conf.Holds) >= core.DutyDraining {
+	if p.mover != nil && core.AdminStateOf(n.conf.Holds) >= core.AdminDraining {
 		return 0 // open in the table only for the groups that have yet to move
 	}
 	f := n.health.Factor(p.healthSettings(n), now)
@@ -366,7 +366,7 @@ func (p *pool) checkView(now int64, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
 	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via
-	p.stale = p.stale || p.urgent || weight != v.Weight || n.health.Verdict != v.Verdict || n.dead != p.view.Liveness.IsDead(n.ref)
+	p.stale = p.stale || p.urgent || weight != v.Weight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
 }
 
 // buildView rebuilds the pool's view.
@@ -377,12 +377,12 @@ func (p *pool) buildView(now int64) {
 	p.cutOff = false
 	p.cutOff = !slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
 	for i, n := range p.nodes {
-		x := core.NodeView{ID: n.conf.ID, Addr: n.conf.Addr, Verdict: n.health.Verdict, Duty: core.DutyOf(n.conf.Holds), Live: n.live, Via: n.via, Ports: n.ports}
+		x := core.NodeView{ID: n.conf.ID, Addr: n.conf.Addr, Health: n.health.State, AdminState: core.AdminStateOf(n.conf.Holds), Live: n.live, Via: n.via, Ports: n.ports}
 		switch {
 		case !n.listed:
-			x.Duty = core.DutyDown // but not cut, so open requests can finish
-			x.Barred = p.conf.Announced
-		case x.Duty == core.DutyDown:
+			x.AdminState = core.AdminDown // but not cut, so open requests can finish
+			x.Unannounced = p.conf.Announced
+		case x.AdminState == core.AdminDown:
 			x.Cut = true
 		case !p.table.Roster[i].Closed:
 			open++
@@ -390,7 +390,7 @@ func (p *pool) buildView(now int64) {
 		x.Weight = p.weight(now, n)
 		if x.Weight > 0 {
 			v.Weight += uint64(x.Weight)
-			v.Takers++
+			v.ActiveNodes++
 		}
 		if n.listed && n.dead {
 			dead[i>>6] |= 1 << (i & 63)
@@ -401,7 +401,7 @@ func (p *pool) buildView(now int64) {
 		v.Nodes = p.view.Nodes
 	}
 	v.Liveness = nextLiveness(p.view.Liveness, dead)
-	p.inPanic = open > 0 && v.Takers == 0
+	p.inPanic = open > 0 && v.ActiveNodes == 0
 	p.view, p.viewedAt, p.stale, p.urgent, p.facts = v, now, false, false, nil
 }
 

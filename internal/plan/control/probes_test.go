@@ -95,14 +95,14 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	log.await(t, "node is healthy", "node=b")
 	b.Close()
 	log.await(t, "node is unhealthy", "node=b", "connect: connection refused")
-	if p := publish(); p.Nodes[1].Weight != 0 || !p.Liveness.IsDead(1) || p.Takers != 1 {
+	if p := publish(); p.Nodes[1].Weight != 0 || !p.Liveness.IsDead(1) || p.ActiveNodes != 1 {
 		t.Errorf("b is dead, and the view is %+v", p)
 	}
 	b = serveOn(t, address)
 	defer b.Close()
 	log.await(t, "node is healthy", "node=b", "health=healthy was=dead was_health=unhealthy")
 	p := publish()
-	if p.Nodes[1].Weight != core.WeightOne || p.Liveness.IsDead(1) || p.Takers != 2 {
+	if p.Nodes[1].Weight != core.WeightOne || p.Liveness.IsDead(1) || p.ActiveNodes != 2 {
 		t.Errorf("b is back, and the view is %+v", p)
 	}
 	p.Nodes[0].Live.Requests.Add(1)

@@ -75,7 +75,7 @@ func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
 				r, activity, _ := idleRig(t)
 				fail(r, activity)
 				pass(tickEvery)
-				if v := r.firstNode().Verdict; v != core.Dead {
+				if v := r.firstNode().Health; v != core.Unhealthy {
 					t.Errorf("the node is %v", v)
 				}
 			})

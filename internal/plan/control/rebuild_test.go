@@ -30,13 +30,13 @@ func steps(t *testing.T, w *World, events ...Event) (snap *core.Snapshot, log []
 
 func TestRetiredListenerAndOldSnapshotsKeepTheirSettings(t *testing.T) {
 	cfg := twoNodes(1)
-	cfg.Listeners = []core.Listener{{ID: 1, Name: "web", Settings: core.ListenerSettings{MaxConns: 7}, Want: []string{"x-key"},
+	cfg.Listeners = []core.Listener{{ID: 1, Name: "web", Settings: core.ListenerSettings{MaxConns: 7}, FieldNames: []string{"x-key"},
 		Routes: []*core.Route{{Name: "r", PoolID: "fn"}, {Name: "s", PoolID: "other", Pool: 1}}, ByHost: &core.HostIndex{}}}
 	cfg.Pools = append(cfg.Pools, cfg.Pools[0])
 	cfg.Pools[1].ID = "other"
 	w := NewWorld(newOrigin(1))
 	before, _ := steps(t, w, Configured{cfg})
-	if v := before.Listeners[1]; v.ByHost == nil || v.Settings.MaxConns != 7 || !slices.Equal(v.Want, []string{"x-key"}) || v.Retired {
+	if v := before.Listeners[1]; v.ByHost == nil || v.Settings.MaxConns != 7 || !slices.Equal(v.FieldNames, []string{"x-key"}) || v.Retired {
 		t.Errorf("configured: %+v", v)
 	}
 
@@ -45,7 +45,7 @@ func TestRetiredListenerAndOldSnapshotsKeepTheirSettings(t *testing.T) {
 	without.Pools = []core.Pool{cfg.Pools[1]}
 	after, _ := steps(t, w, Configured{&without})
 	v := after.Listeners[1]
-	if v.Name != "web" || v.Settings.MaxConns != 7 || !slices.Equal(v.Want, []string{"x-key"}) || !v.Retired || len(v.Routes) != 1 || v.Routes[0].Name != "s" || v.Routes[0].Pool != 0 {
+	if v.Name != "web" || v.Settings.MaxConns != 7 || !slices.Equal(v.FieldNames, []string{"x-key"}) || !v.Retired || len(v.Routes) != 1 || v.Routes[0].Name != "s" || v.Routes[0].Pool != 0 {
 		t.Errorf("retired: %+v", v)
 	}
 	if v.ByHost != nil {
@@ -75,10 +75,10 @@ func TestRetiredListenerFollowsSuccessorOnItsAddress(t *testing.T) {
 		w := NewWorld(newOrigin(1))
 		steps(t, w, Configured{cfg})
 		moved := *cfg
-		moved.Listeners = []core.Listener{{ID: 1, Name: "new", Address: x.now, Want: []string{"x-key"}, Routes: []*core.Route{{Name: "s", PoolID: "fn"}}, ByHost: &core.HostIndex{}}}
+		moved.Listeners = []core.Listener{{ID: 1, Name: "new", Address: x.now, FieldNames: []string{"x-key"}, Routes: []*core.Route{{Name: "s", PoolID: "fn"}}, ByHost: &core.HostIndex{}}}
 		snap, _ := steps(t, w, Configured{&moved})
 		v := snap.Listeners[0]
-		if follows := v.Routes[0].Name == "s"; follows != x.follows || follows != (len(v.Want) == 1) || follows != (v.ByHost != nil) || v.Name != "old" || !v.Retired {
+		if follows := v.Routes[0].Name == "s"; follows != x.follows || follows != (len(v.FieldNames) == 1) || follows != (v.ByHost != nil) || v.Name != "old" || !v.Retired {
 			t.Errorf("from %s to %s: %+v", x.was, x.now, v)
 		}
 	}
@@ -182,11 +182,11 @@ func TestSourcesOfOneKindAreIndependent(t *testing.T) {
 		t.Errorf("its sources: %v", s)
 	}
 	snap, _ := steps(t, w, from("m1"))
-	if n := snap.Pools[0].Nodes; len(n) != 3 || n[2].Duty != core.Up {
+	if n := snap.Pools[0].Nodes; len(n) != 3 || n[2].AdminState != core.AdminUp {
 		t.Errorf("m2 lists c, and the nodes are %+v", n)
 	}
 	snap, _ = steps(t, w, from("m1", c), from("m2"), from("m1"))
-	if n := snap.Pools[0].Nodes[2]; n.Duty != core.DutyDown || n.Cut {
+	if n := snap.Pools[0].Nodes[2]; n.AdminState != core.AdminDown || n.Cut {
 		t.Errorf("nobody lists c, and it is %+v", n)
 	}
 }

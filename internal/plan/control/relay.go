@@ -6,7 +6,7 @@ import "roost/internal/core"
 // nil if no relay is needed or available. It chooses among the balancers that reach n by rendezvous
 // hashing, so that all connections to one node go through one balancer while different nodes are
 // spread over all of them.
-func (w *World) findRelay(p *pool, n *node) *core.Way {
+func (w *World) findRelay(p *pool, n *node) *core.RelayPath {
 	if p.conf.Settings.Relay == core.RelayOff || n.dead || !n.reach(p).unreachable() {
 		return nil
 	}
@@ -26,5 +26,5 @@ func (w *World) findRelay(p *pool, n *node) *core.Way {
 	case n.via != nil && n.via.Member == best:
 		return n.via // keep the pointer, which is the key for idle connections
 	}
-	return &core.Way{Member: best, Pool: p.conf.ID, Node: n.conf.ID}
+	return &core.RelayPath{Member: best, Pool: p.conf.ID, Node: n.conf.ID}
 }

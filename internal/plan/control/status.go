@@ -41,7 +41,7 @@ func (w *World) updateFacts() {
 	if w.edits != nil {
 		f.status.Revision = w.edits.Rev
 	}
-	f.status.Members, f.yields = w.cluster.status(w.cfg.Service.String()), w.cluster.yields(w.cluster.self.ID)
+	f.status.Members, f.yields = w.cluster.status(w.cfg.ClusterDigest.String()), w.cluster.yields(w.cluster.self.ID)
 	f.reachesAll = !w.cluster.missesVoter()
 	for i := range f.status.Members.Members {
 		m := &f.status.Members.Members[i]
@@ -73,8 +73,8 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 	f.nodes, f.removed = make([]*core.Live, len(p.nodes)), make([]bool, len(p.nodes))
 	for i, n := range p.nodes {
 		v := &p.view.Nodes[i]
-		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Zone: n.conf.Zone, Sources: n.sources, Duty: v.Duty.String(), Held: n.hold,
-			Verdict: n.health.Verdict.String(), Health: n.health.Verdict.Health(), AdminState: v.Duty.String(),
+		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Zone: n.conf.Zone, Sources: n.sources, Duty: v.AdminState.String(), Held: n.hold,
+			Verdict: n.health.State.Verdict(), Health: n.health.State.String(), AdminState: v.AdminState.String(),
 			Reason: n.health.Reason, Since: time.Unix(0, n.health.Since).UTC(),
 			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.Weight) / core.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}

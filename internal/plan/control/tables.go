@@ -163,7 +163,7 @@ func (c *clusterState) allVotersListed() bool {
 // that differ only in order.
 func sameTable(a, b *core.Intent) bool {
 	node := func(a, b core.Node) bool {
-		open := func(n *core.Node) bool { return core.DutyOf(n.Holds) < core.DutyDraining }
+		open := func(n *core.Node) bool { return core.AdminStateOf(n.Holds) < core.AdminDraining }
 		return a.ID == b.ID && a.Weight == b.Weight && a.Zone == b.Zone && open(&a) == open(&b)
 	}
 	pin := func(a, b core.PinIntent) bool {

@@ -231,9 +231,9 @@ func describe(p *core.PoolView) string {
 	fmt.Fprintf(&b, "%s %d.%d.%d:", p.ID, p.Table.Epoch.Era, p.Table.Epoch.Term, p.Table.Epoch.Seq)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.Weight, n.Verdict)
-		if n.Duty != core.Up {
-			fmt.Fprintf(&b, "/%v", n.Duty)
+		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.Weight, n.Health)
+		if n.AdminState != core.AdminUp {
+			fmt.Fprintf(&b, "/%v", n.AdminState)
 		}
 		if n.Cut {
 			b.WriteString("/cut")
@@ -242,7 +242,7 @@ func describe(p *core.PoolView) string {
 			b.WriteString("/agreed")
 		}
 	}
-	fmt.Fprintf(&b, "; weight %d of %d", p.Weight, p.Takers)
+	fmt.Fprintf(&b, "; weight %d of %d", p.Weight, p.ActiveNodes)
 	return b.String()
 }
 
@@ -299,7 +299,7 @@ func (s *player) count(pool, id string, fields []string) {
 			n.live.Requests.Add(uint64(by))
 			n.live.Served.Store((1<<by - 1) << 32)
 		case "heard": // on a connection
-			n.live.Heard.Store(int64(s.now))
+			n.live.LastData.Store(int64(s.now))
 		case "double_ends":
 			n.live.DoubleEnds.Add(uint64(by))
 		case "in_flight":

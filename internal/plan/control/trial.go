@@ -81,7 +81,7 @@ func (f *fork) try() (*preview.Trial, error) {
 		return nil, err
 	}
 	if f.base.prev == nil || f.awaitsCensus {
-		return nil, &core.ChangeError{Code: core.CodeEnding, Text: fmt.Sprintf("the table of pool %q is not available yet: try again in a moment", f.change.On())}
+		return nil, &core.ChangeError{Code: core.CodeShuttingDown, Text: fmt.Sprintf("the table of pool %q is not available yet: try again in a moment", f.change.On())}
 	}
 	t := &preview.Trial{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign}
 	if m := f.pool.mover; m != nil && f.base.current != nil {

@@ -201,7 +201,7 @@ func (w *World) updateView(now int64, p *pool) {
 	case p.inPanic && !was:
 		w.log(slog.LevelError, "no node of the pool is healthy: requests are tried anyway", slog.String("pool", string(p.conf.ID)))
 	case was && !p.inPanic:
-		w.log(slog.LevelInfo, "pool has nodes again", slog.String("pool", string(p.conf.ID)), slog.Int("nodes", p.view.Takers))
+		w.log(slog.LevelInfo, "pool has nodes again", slog.String("pool", string(p.conf.ID)), slog.Int("nodes", p.view.ActiveNodes))
 	}
 }
 

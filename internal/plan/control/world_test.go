@@ -133,10 +133,10 @@ func (l *history) checkMerged(t *rapid.T, s *core.Snapshot) {
 		for _, n := range s.Pools[i].Nodes {
 			c := listed[n.ID]
 			switch {
-			case c == nil && (n.Cut || n.Duty != core.DutyDown || n.Weight != 0):
+			case c == nil && (n.Cut || n.AdminState != core.AdminDown || n.Weight != 0):
 				t.Fatalf("pool %s: nobody lists node %s, which is %+v", merged[i].ID, n.ID, n)
 			case c == nil:
-			case n.Addr != c.Addr || n.Duty != core.DutyOf(c.Holds) || n.Cut != (n.Duty == core.DutyDown):
+			case n.Addr != c.Addr || n.AdminState != core.AdminStateOf(c.Holds) || n.Cut != (n.AdminState == core.AdminDown):
 				t.Fatalf("pool %s: node %s is %+v, and should be %+v", merged[i].ID, n.ID, n, c)
 			default:
 				seen++
@@ -192,12 +192,12 @@ func (l *history) checkPool(t *rapid.T, p *core.PoolView) {
 		switch {
 		case n.ID != r.ID || n.Live == nil:
 			t.Fatalf("pool %s: node %d is %s, in the roster %s", p.ID, i, n.ID, r.ID)
-		case (n.Verdict == core.Dead || r.Closed || r.Share == 0) != (n.Weight == 0):
-			t.Fatalf("pool %s: node %s is %v, share %d, closed %v, and has weight %d", p.ID, n.ID, n.Verdict, r.Share, r.Closed, n.Weight)
+		case (n.Health == core.Unhealthy || r.Closed || r.Share == 0) != (n.Weight == 0):
+			t.Fatalf("pool %s: node %s is %v, share %d, closed %v, and has weight %d", p.ID, n.ID, n.Health, r.Share, r.Closed, n.Weight)
 		case n.Weight > r.Share:
 			t.Fatalf("pool %s: node %s has weight %d of %d", p.ID, n.ID, n.Weight, r.Share)
-		case p.Liveness.IsDead(core.NodeRef(i)) && n.Verdict != core.Dead:
-			t.Fatalf("pool %s: node %s is agreed dead and %v", p.ID, n.ID, n.Verdict)
+		case p.Liveness.IsDead(core.NodeRef(i)) && n.Health != core.Unhealthy:
+			t.Fatalf("pool %s: node %s is agreed dead and %v", p.ID, n.ID, n.Health)
 		}
 		if held := l.open[nodeAt{p.ID, n.ID}]; held != nil && held != n.Live {
 			t.Fatalf("pool %s: node %s lost its live counters with requests in flight", p.ID, n.ID)
@@ -207,8 +207,8 @@ func (l *history) checkPool(t *rapid.T, p *core.PoolView) {
 		}
 		weight += uint64(n.Weight)
 	}
-	if weight != p.Weight || takers != p.Takers {
-		t.Fatalf("pool %s: weight %d of %d, its nodes sum up to %d of %d", p.ID, p.Weight, p.Takers, weight, takers)
+	if weight != p.Weight || takers != p.ActiveNodes {
+		t.Fatalf("pool %s: weight %d of %d, its nodes sum up to %d of %d", p.ID, p.Weight, p.ActiveNodes, weight, takers)
 	}
 }
 
@@ -224,7 +224,7 @@ func (l *history) checkStatus(t *rapid.T, s core.Status) {
 			slots, effective, inFlight = slots+n.Slots, effective+n.Effective, inFlight+n.InFlight
 		}
 		if len(p.Nodes) > 0 && v.Weight > 0 && slots != v.Table.Slots() || int64(effective*core.WeightOne+0.5) != int64(v.Weight) || inFlight > p.InFlight ||
-			p.Panic != (v.Takers == 0 && slices.ContainsFunc(v.Table.Roster, func(r core.RosterNode) bool { return r.Share > 0 && !r.Closed })) {
+			p.Panic != (v.ActiveNodes == 0 && slices.ContainsFunc(v.Table.Roster, func(r core.RosterNode) bool { return r.Share > 0 && !r.Closed })) {
 			t.Fatalf("status %+v of %+v", p, v)
 		}
 	}
@@ -235,7 +235,7 @@ func text(s *core.Snapshot) (lines []string) {
 	lines = append(lines, fmt.Sprint(s.Seq, s.Config, len(s.Listeners)))
 	for i := range s.Pools {
 		p := &s.Pools[i]
-		lines = append(lines, fmt.Sprint(p.ID, p.Table.Epoch, p.Table.Digest, *p.Liveness, p.Weight, p.Takers, p.Nodes))
+		lines = append(lines, fmt.Sprint(p.ID, p.Table.Epoch, p.Table.Digest, *p.Liveness, p.Weight, p.ActiveNodes, p.Nodes))
 	}
 	return lines
 }
@@ -318,7 +318,7 @@ func (l *history) restart(t *rapid.T) {
 func wish(p *core.Pool) string {
 	var nodes []string
 	for _, n := range p.Intent.Nodes {
-		nodes = append(nodes, fmt.Sprint(n.ID, n.Weight, n.Zone, core.DutyOf(n.Holds) >= core.DutyDraining))
+		nodes = append(nodes, fmt.Sprint(n.ID, n.Weight, n.Zone, core.AdminStateOf(n.Holds) >= core.AdminDraining))
 	}
 	slices.Sort(nodes)
 	return fmt.Sprint(nodes, p.Intent.Pins, p.Intent.Policy)
@@ -465,8 +465,8 @@ func (l *history) settle(t *rapid.T) {
 			t.Fatalf("pool %s keeps %d nodes of %d", p.conf.ID, len(p.allNodes), len(p.nodes))
 		}
 		for j, n := range p.nodes {
-			if v := &l.snap.Pools[i].Nodes[j]; v.Verdict != n.health.Verdict || v.Weight != p.weight(l.now, n) {
-				t.Fatalf("pool %s: node %s is published as %v with %d, and is %v with %d", p.conf.ID, n.conf.ID, v.Verdict, v.Weight, n.health.Verdict, p.weight(l.now, n))
+			if v := &l.snap.Pools[i].Nodes[j]; v.Health != n.health.State || v.Weight != p.weight(l.now, n) {
+				t.Fatalf("pool %s: node %s is published as %v with %d, and is %v with %d", p.conf.ID, n.conf.ID, v.Health, v.Weight, n.health.State, p.weight(l.now, n))
 			}
 		}
 	}

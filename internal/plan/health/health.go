@@ -19,9 +19,9 @@ import (
 // Node is the health state of one node. The zero value is a node that has not been probed yet. It
 // receives traffic, so that startup need not wait for probes.
 type Node struct {
-	Verdict core.Verdict
-	Reason  string // why the node is dead, ailing or on probation; empty if healthy
-	Since   int64  // time of the last verdict change in Unix nanoseconds; 0 if none
+	State  core.Health
+	Reason string // why the node is unhealthy, degraded or on probation; empty if healthy
+	Since  int64  // time of the last verdict change in Unix nanoseconds; 0 if none
 
 	passes, failures int         // consecutive probe results
 	errorsInRow      uint64      // consecutive bad responses
@@ -34,15 +34,15 @@ type Node struct {
 	servedSince          int64       // start of the current span
 
 	reported struct { // state at the last call of changed
-		verdict   core.Verdict
+		verdict   core.Health
 		reduction uint32 // fullFactor minus the factor
 	}
 }
 
 const (
-	// fullFactor is the factor of a node that takes its full share, in thousandths. ailingFactor is
-	// the factor of an ailing node.
-	fullFactor, ailingFactor = 1000, 500
+	// fullFactor is the factor of a node that takes its full share, in thousandths. degradedFactor is
+	// the factor of a degraded node.
+	fullFactor, degradedFactor = 1000, 500
 	// slowSteps is the number of steps in slow start. Each needs a new snapshot, and ten are smooth
 	// enough.
 	slowSteps = 10
@@ -75,29 +75,29 @@ type Passive struct {
 // Probed records a probe result and reports whether the verdict or the factor changed.
 //
 // The first probe sets the verdict immediately, since there is no earlier evidence. After that, one
-// failure makes the node ailing, which only halves its share. cfg.Fall consecutive failures make it
-// dead, and one success makes an ailing node healthy again. A dead node recovers, with slow start,
+// failure makes the node degraded, which only halves its share. cfg.Fall consecutive failures make it
+// unhealthy, and one success makes a degraded node healthy again. An unhealthy node recovers, with slow start,
 // after cfg.Rise consecutive successes once its ejection has ended.
 func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed bool) {
 	if p.OK {
 		n.passes, n.failures = n.passes+1, 0
-		switch n.Verdict {
-		case core.Unproven, core.Ailing:
-			n.setVerdict(core.Well, "", now)
-		case core.Dead:
+		switch n.State {
+		case core.Checking, core.Degraded:
+			n.setState(core.Healthy, "", now)
+		case core.Unhealthy:
 			n.endEjection(cfg, now)
 		}
 		return n.changed(cfg, now)
 	}
 	n.passes, n.failures = 0, n.failures+1
 	switch {
-	case n.Verdict == core.Dead && now < n.ejectedUntil: // keep the ejection's more specific reason
-	case n.Verdict == core.Dead:
+	case n.State == core.Unhealthy && now < n.ejectedUntil: // keep the ejection's more specific reason
+	case n.State == core.Unhealthy:
 		n.Reason = p.Reason
-	case n.Verdict == core.Unproven || n.failures >= cfg.Fall:
-		n.setVerdict(core.Dead, p.Reason, now)
+	case n.State == core.Checking || n.failures >= cfg.Fall:
+		n.setState(core.Unhealthy, p.Reason, now)
 	default:
-		n.setVerdict(core.Ailing, p.Reason, now)
+		n.setState(core.Degraded, p.Reason, now)
 	}
 	return n.changed(cfg, now)
 }
@@ -111,7 +111,7 @@ func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed boo
 // across calls without a good response. A node that fails every request is ejected within a call or
 // two.
 func (n *Node) RequestsEnded(cfg *core.HealthSettings, now int64, p Passive) (changed bool) {
-	if n.Verdict == core.Dead {
+	if n.State == core.Unhealthy {
 		return false // late requests, or those tried in panic, must not extend the ejection
 	}
 	n.errorsInRow += p.Broken + p.Errors
@@ -126,7 +126,7 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now int64, p Passive) (ch
 	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && n.isAtFault(cfg.Burst, p.Others):
 		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
 	case cfg.Kind == core.HealthNone && p.Good > 0:
-		n.setVerdict(core.Well, "", now) // without probes, this is the best evidence
+		n.setState(core.Healthy, "", now) // without probes, this is the best evidence
 	}
 	return n.changed(cfg, now)
 }
@@ -173,7 +173,7 @@ func (n *Node) eject(cfg *core.HealthSettings, now int64, probed bool, reason st
 	}
 	n.ejections = min(n.ejections+1, maxDoublings)
 	n.passes = 0 // earlier successes no longer count
-	n.setVerdict(core.Dead, reason, now)
+	n.setState(core.Unhealthy, reason, now)
 }
 
 // Tick ends expired ejections and advances slow start. It reports whether the verdict or the factor
@@ -183,7 +183,7 @@ func (n *Node) Tick(cfg *core.HealthSettings, now int64) (changed bool) {
 		n.served, n.servedBefore, n.servedSince = 0, n.served, now
 	}
 	switch {
-	case n.Verdict == core.Dead:
+	case n.State == core.Unhealthy:
 		n.endEjection(cfg, now)
 	case n.ejections > 0 && now-n.returnedAt >= backoffResetPeriods*int64(cfg.Eject):
 		n.ejections = 0
@@ -200,31 +200,31 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	n.ejectedUntil = 0
 	switch {
 	case n.passes >= max(1, cfg.Rise):
-		n.setVerdict(core.Well, "", now)
+		n.setState(core.Healthy, "", now)
 	case cfg.Kind == core.HealthNone:
-		n.setVerdict(core.Unproven, "on probation after: "+n.Reason, now)
+		n.setState(core.Checking, "on probation after: "+n.Reason, now)
 	default:
 		return
 	}
 	n.errorsInRow, n.failingKeys, n.returnedAt = 0, 0, now
 }
 
-func (n *Node) setVerdict(v core.Verdict, reason string, now int64) {
-	if n.Verdict != v {
-		n.Verdict, n.Since = v, now
+func (n *Node) setState(v core.Health, reason string, now int64) {
+	if n.State != v {
+		n.State, n.Since = v, now
 	}
 	n.Reason = reason
 }
 
 // Factor returns the fraction of its planned share that the node should receive, in thousandths:
-// none when dead, half when ailing, and from a tenth to all of it during slow start.
+// none when unhealthy, half when degraded, and from a tenth to all of it during slow start.
 func (n *Node) Factor(cfg *core.HealthSettings, now int64) uint32 {
 	f := uint32(fullFactor)
-	switch n.Verdict {
-	case core.Dead:
+	switch n.State {
+	case core.Unhealthy:
 		return 0
-	case core.Ailing:
-		f = ailingFactor
+	case core.Degraded:
+		f = degradedFactor
 	}
 	if age := now - n.returnedAt; n.returnedAt != 0 && age < int64(cfg.SlowStart) {
 		step := 1 + age*slowSteps/int64(cfg.SlowStart)
@@ -236,12 +236,12 @@ func (n *Node) Factor(cfg *core.HealthSettings, now int64) uint32 {
 // changed reports whether the verdict or the factor has changed since the last call.
 func (n *Node) changed(cfg *core.HealthSettings, now int64) bool {
 	before := n.reported
-	n.reported.verdict, n.reported.reduction = n.Verdict, fullFactor-n.Factor(cfg, now)
+	n.reported.verdict, n.reported.reduction = n.State, fullFactor-n.Factor(cfg, now)
 	return n.reported != before
 }
 
 // Steady reports whether the node takes its full share, and did so at the last update. Time alone
 // then changes neither its verdict nor its factor.
 func (n *Node) Steady() bool {
-	return (n.Verdict == core.Well || n.Verdict == core.Unproven) && n.reported.verdict == n.Verdict && n.reported.reduction == 0
+	return (n.State == core.Healthy || n.State == core.Checking) && n.reported.verdict == n.State && n.reported.reduction == 0
 }

@@ -150,7 +150,7 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 	default:
 		return "", fmt.Errorf("no event %q", what)
 	}
-	says := fmt.Sprintf("%s %d", n.Verdict, n.Factor(cfg, now))
+	says := fmt.Sprintf("%s %d", n.State, n.Factor(cfg, now))
 	if n.Since != 0 {
 		says += fmt.Sprintf(" since %v", time.Duration(n.Since-start))
 	}
@@ -177,11 +177,11 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 		var n health.Node
 		now := int64(start)
 		row := uint64(0) // errors in a row, by the documented approximation
-		lastVerdict, lastFactor := n.Verdict, uint32(1000)
+		lastVerdict, lastFactor := n.State, uint32(1000)
 		fails, passes := 0, 0
 		for range 200 {
 			now += int64(rnd.IntN(3000)) * int64(time.Millisecond)
-			before := n.Verdict
+			before := n.State
 			var changed, cause, probed, passed bool
 			switch rnd.IntN(5) {
 			case 0, 1:
@@ -194,7 +194,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 				} else {
 					passes, fails = 0, fails+1
 				}
-				cause = !passed && (before == core.Unproven || fails >= cfg.Fall)
+				cause = !passed && (before == core.Checking || fails >= cfg.Fall)
 				changed = n.Probed(&cfg, now, health.Probe{OK: passed, Reason: "probe"})
 			case 2:
 				p := health.Passive{ConnectFail: uint64(max(0, rnd.IntN(8)-6)), Broken: uint64(rnd.IntN(2)), Errors: uint64(rnd.IntN(2)), Good: uint64(rnd.IntN(2))}
@@ -208,28 +208,28 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			}
 			factor := n.Factor(&cfg, now)
 			switch {
-			case before != core.Dead && (n.Verdict == core.Dead) != cause:
-				t.Fatalf("seed %d: %v became %v, cause %v", seed, before, n.Verdict, cause)
-			case n.Verdict == core.Dead && (factor != 0 || n.Reason == ""):
+			case before != core.Unhealthy && (n.State == core.Unhealthy) != cause:
+				t.Fatalf("seed %d: %v became %v, cause %v", seed, before, n.State, cause)
+			case n.State == core.Unhealthy && (factor != 0 || n.Reason == ""):
 				t.Fatalf("seed %d: dead with factor %d, reason %q", seed, factor, n.Reason)
-			case n.Verdict != core.Dead && (factor < 100 || factor > 1000):
-				t.Fatalf("seed %d: %v with factor %d", seed, n.Verdict, factor)
-			case n.Verdict == core.Well && n.Reason != "":
+			case n.State != core.Unhealthy && (factor < 100 || factor > 1000):
+				t.Fatalf("seed %d: %v with factor %d", seed, n.State, factor)
+			case n.State == core.Healthy && n.Reason != "":
 				t.Fatalf("seed %d: well, but %q", seed, n.Reason)
-			case n.Verdict == core.Ailing && !(probed && !passed) && before != core.Ailing:
+			case n.State == core.Degraded && !(probed && !passed) && before != core.Degraded:
 				t.Fatalf("seed %d: ailing from %v without a failed probe", seed, before)
-			case before == core.Dead && n.Verdict != core.Dead && cfg.Kind != core.HealthNone && passes < cfg.Rise:
+			case before == core.Unhealthy && n.State != core.Unhealthy && cfg.Kind != core.HealthNone && passes < cfg.Rise:
 				t.Fatalf("seed %d: back after %d good probes, rise is %d", seed, passes, cfg.Rise)
-			case changed != (n.Verdict != lastVerdict || factor != lastFactor):
-				t.Fatalf("seed %d: changed is %v: %v %d, before %v %d", seed, changed, n.Verdict, factor, lastVerdict, lastFactor)
+			case changed != (n.State != lastVerdict || factor != lastFactor):
+				t.Fatalf("seed %d: changed is %v: %v %d, before %v %d", seed, changed, n.State, factor, lastVerdict, lastFactor)
 			}
-			if before == core.Dead && n.Verdict != core.Dead {
+			if before == core.Unhealthy && n.State != core.Unhealthy {
 				row = 0
 			}
-			if before != core.Dead && n.Verdict == core.Dead && !probed {
+			if before != core.Unhealthy && n.State == core.Unhealthy && !probed {
 				passes = 0
 			}
-			lastVerdict, lastFactor = n.Verdict, factor
+			lastVerdict, lastFactor = n.State, factor
 		}
 		// When nothing fails any more, the node comes back whole within the longest ejection, its probes and slow
 		// start.
@@ -241,7 +241,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			}
 		}
 		if n.Tick(&cfg, now); n.Factor(&cfg, now) != 1000 {
-			t.Fatalf("seed %d: %v with factor %d long after the last failure", seed, n.Verdict, n.Factor(&cfg, now))
+			t.Fatalf("seed %d: %v with factor %d long after the last failure", seed, n.State, n.Factor(&cfg, now))
 		}
 	}
 }

@@ -179,7 +179,7 @@ func findNode(nodes []core.Node, id core.NodeID) (int, bool) {
 func (a *applier) removeNode(id core.NodeID) (bool, error) {
 	mine, found := findNode(a.edits.Nodes, id)
 	if other := a.listedElsewhere(id); other != nil {
-		return false, refuse(core.CodeListedByFile, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
+		return false, refuse(core.CodeListedElsewhere, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
 			quoted(string(a.pool.ID)), sourceName(other), a.flag, id)
 	}
 	if !found {
@@ -248,7 +248,7 @@ func (a *applier) setHold(id core.NodeID, h core.Hold, force bool) (bool, error)
 // isLastAvailable reports whether a node is the only one in its pool whose holds allow new
 // requests.
 func (a *applier) isLastAvailable(id core.NodeID) bool {
-	open := func(n *core.Node) bool { return core.DutyOf(n.Holds) < core.DutyDraining }
+	open := func(n *core.Node) bool { return core.AdminStateOf(n.Holds) < core.AdminDraining }
 	for i := range a.pool.Intent.Nodes {
 		if n := &a.pool.Intent.Nodes[i]; n.ID != id && open(n) {
 			return false
@@ -304,7 +304,7 @@ func (a *applier) removePin(key string) (bool, error) {
 	i, found := a.findPin(key)
 	if !found {
 		if slices.ContainsFunc(a.conf.Intent.Pins, func(p core.PinIntent) bool { return p.Key == key }) {
-			return false, refuse(core.CodeListedByFile, "the configuration pins key %s of pool %s; remove the pin there, or override it with another: roost keys pin%s KEY NODE...",
+			return false, refuse(core.CodeListedElsewhere, "the configuration pins key %s of pool %s; remove the pin there, or override it with another: roost keys pin%s KEY NODE...",
 				quoted(key), quoted(string(a.pool.ID)), a.flag)
 		}
 		return false, refuse(core.CodeNoPin, "pool %s has no pin of key %s; to see them: roost keys ls%s", quoted(string(a.pool.ID)), quoted(key), a.flag)

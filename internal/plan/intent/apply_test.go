@@ -134,7 +134,7 @@ func (m *model) change(c core.Change) string {
 			for _, kind := range kinds {
 				for _, n := range modelList(conf, core.PoolEdits{}, m.listed, kind) {
 					if n.ID == c.Node {
-						return core.CodeListedByFile
+						return core.CodeListedElsewhere
 					}
 				}
 			}
@@ -213,7 +213,7 @@ func (m *model) change(c core.Change) string {
 		if _, pinned := e.pins[c.Key]; !pinned {
 			for _, pin := range conf.Intent.Pins {
 				if pin.Key == c.Key {
-					return core.CodeListedByFile
+					return core.CodeListedElsewhere
 				}
 			}
 			return core.CodeNoPin
@@ -342,8 +342,8 @@ func TestRefusalsIncludeARemedy(t *testing.T) {
 		code, text string
 	}{
 		{cfg, nil, core.SetHomes{Pool: "x"}, core.CodeNoPool, `there is no pool "x"; to see them: roost pools ls`},
-		{cfg, nil, core.RemoveNode{Pool: "fn", Node: "a"}, core.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down a`},
-		{&several, nil, core.RemoveNode{Pool: "fn", Node: "a"}, core.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down --pool fn a`},
+		{cfg, nil, core.RemoveNode{Pool: "fn", Node: "a"}, core.CodeListedElsewhere, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down a`},
+		{&several, nil, core.RemoveNode{Pool: "fn", Node: "a"}, core.CodeListedElsewhere, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down --pool fn a`},
 		{cfg, nil, core.RemoveNode{Pool: "fn", Node: "x"}, core.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
 		{one(), alone, core.RemoveNode{Pool: "fn", Node: "c"}, core.CodeLastNode, `node "c" is the last available node of pool "fn": without it every request there fails; drain it first, with --force`},
 		{cfg, drained, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Down}}, core.CodeLastNode, `node "a" is the last available node of pool "fn": without it every request there fails; use --force to do it anyway`},
@@ -364,7 +364,7 @@ func TestRefusalsIncludeARemedy(t *testing.T) {
 		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k"}}, core.CodeBadChange, `key "k" cannot be pinned: nodes or a number of homes is required`},
 		{cfg, nil, core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "\xff", Homes: 1}}, core.CodeBadChange, `key "\xff" cannot be pinned: the key is not valid UTF-8, so it cannot be stored or displayed`},
 		{cfg, nil, core.RemovePin{Pool: "fn", Key: "k"}, core.CodeNoPin, `pool "fn" has no pin of key "k"; to see them: roost keys ls`},
-		{cfg, nil, core.RemovePin{Pool: "fn", Key: "theirs"}, core.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; remove the pin there, or override it with another: roost keys pin KEY NODE...`},
+		{cfg, nil, core.RemovePin{Pool: "fn", Key: "theirs"}, core.CodeListedElsewhere, `the configuration pins key "theirs" of pool "fn"; remove the pin there, or override it with another: roost keys pin KEY NODE...`},
 		{cfg, nil, core.SetHomes{Pool: "fn", Homes: 5}, core.CodeBadChange, `the number of homes must be 1 to 4; to give one key more, pin it: roost keys pin`},
 	} {
 		next, err := Apply(c.cfg, c.e, nil, c.change)

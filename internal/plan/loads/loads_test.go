@@ -54,12 +54,12 @@ func (b *balancer) change(change func(*core.PoolView)) {
 	b.pools = slices.Clone(b.pools)
 	for i := range b.pools {
 		p := &b.pools[i]
-		p.Nodes, p.Table, p.Weight, p.Takers = slices.Clone(p.Nodes), &core.Table{}, 0, 0
+		p.Nodes, p.Table, p.Weight, p.ActiveNodes = slices.Clone(p.Nodes), &core.Table{}, 0, 0
 		change(p)
 		for _, n := range p.Nodes {
 			p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: n.ID, Share: core.WeightOne})
 			p.Weight += uint64(n.Weight)
-			p.Takers += min(int(n.Weight), 1)
+			p.ActiveNodes += min(int(n.Weight), 1)
 		}
 	}
 	b.Follow(b.pools)
@@ -103,7 +103,7 @@ func (c *cluster) wantElsewhere(when string, want ...float64) {
 	c.t.Helper()
 	for _, p := range c.all[0].pools {
 		for i, w := range want {
-			if got := float64(p.Nodes[i].Live.Elsewhere.Load()) / 1000; math.Abs(got-w) > 0.05*w {
+			if got := float64(p.Nodes[i].Live.PeerInFlight.Load()) / 1000; math.Abs(got-w) > 0.05*w {
 				c.t.Fatalf("%s: node %d of pool %s has %v requests of other balancers, want %v", when, i, p.ID, got, w)
 			}
 		}
@@ -117,7 +117,7 @@ func TestBalancersAddUpTheLoadsOfTheOthers(t *testing.T) {
 	c.all[2].set(20, 0, 0)
 	c.pass(20 * time.Second)
 	c.wantElsewhere("steady", 30, 1, 0)
-	if got := c.all[0].pools[0].Live.Elsewhere.Load(); got < 30_500 || got > 31_500 {
+	if got := c.all[0].pools[0].Live.PeerInFlight.Load(); got < 30_500 || got > 31_500 {
 		t.Errorf("the pool has %d thousandths of a request from others", got)
 	}
 }
@@ -148,7 +148,7 @@ func TestIdleClusterSendsNothingAndAllocatesNothing(t *testing.T) {
 		t.Errorf("%d reports", len(c.packets))
 	}
 	for _, b := range c.all {
-		if p := b.pools[0]; p.Live.Elsewhere.Load() != 0 || p.Nodes[0].Live.Elsewhere.Load() != 0 || p.Nodes[0].Live.Overloaded.Load() {
+		if p := b.pools[0]; p.Live.PeerInFlight.Load() != 0 || p.Nodes[0].Live.PeerInFlight.Load() != 0 || p.Nodes[0].Live.Overloaded.Load() {
 			t.Error("a load remains")
 		}
 	}
@@ -224,7 +224,7 @@ func TestSwitchingSpreadOffClearsTheLoads(t *testing.T) {
 	c.all[0].change(func(p *core.PoolView) { p.Settings.NoSpread = true })
 	c.pass(2 * time.Second)
 	c.wantElsewhere("spread is off", 0, 0)
-	if live.Elsewhere.Load() != 0 || c.all[0].pools[0].Nodes[0].Live.Overloaded.Load() || keyload.Get(live, 1) != (keyload.Load{InFlight: 2}) {
+	if live.PeerInFlight.Load() != 0 || c.all[0].pools[0].Nodes[0].Live.Overloaded.Load() || keyload.Get(live, 1) != (keyload.Load{InFlight: 2}) {
 		t.Error("a load remains")
 	}
 }

@@ -177,12 +177,12 @@ func (p *pool) publish() keyload.Pool {
 		}
 		overloaded := n.recent+n.elsewhere > overload*(own+others)*float64(v.Weight)/weight
 		// Requests read this cache line, so write it only on a change.
-		if v.Live.Elsewhere.Load() != elsewhere || v.Live.Overloaded.Load() != overloaded {
-			v.Live.Elsewhere.Store(elsewhere)
+		if v.Live.PeerInFlight.Load() != elsewhere || v.Live.Overloaded.Load() != overloaded {
+			v.Live.PeerInFlight.Store(elsewhere)
 			v.Live.Overloaded.Store(overloaded)
 		}
 	}
-	p.view.Live.Elsewhere.Store(sum)
+	p.view.Live.PeerInFlight.Store(sum)
 	return keyload.Pool{Own: own * core.WeightOne / weight, All: (own + others) * core.WeightOne / weight, Balancers: 1 + len(p.peers)}
 }
 

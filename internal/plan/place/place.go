@@ -191,7 +191,7 @@ func buildRoster(prev *core.Table, nodes []core.Node) (roster []core.RosterNode,
 			}
 			roster = append(roster, core.RosterNode{})
 		}
-		closed := core.DutyOf(n.Holds) >= core.DutyDraining
+		closed := core.AdminStateOf(n.Holds) >= core.AdminDraining
 		roster[ref] = core.RosterNode{ID: n.ID, Share: n.Weight, Closed: closed, Zone: n.Zone}
 	}
 	for ref := range roster {

@@ -198,7 +198,7 @@ func (d *decoder) exceptions(nodes int) (out []core.Exception) {
 	last := make([]int, nodes) // by NodeRef: 1-based index of the last exception that named the node
 	for i := range d.count("exceptions") {
 		ex := core.Exception{Key: d.key()}
-		ex.Cause = core.Cause(d.upTo("cause", uint64(core.Quarantined)))
+		ex.Cause = core.Cause(d.upTo("cause", uint64(core.MaxCause)))
 		ex.Name = d.text()
 		for range d.count("homes") {
 			ref := core.NodeRef(d.upTo("home", core.MaxNodes))

@@ -196,7 +196,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	if p.Table.Policy.Owner != core.Shared {
 		return p.Table.Owner(p.Liveness, k)
 	}
-	if p.Takers == 0 {
+	if p.ActiveNodes == 0 {
 		return core.NoNode
 	}
 	w := p.Table.Walk(k)
@@ -212,7 +212,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 func unhealthy(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
 	relayed := n.Via != nil && (n.Weight > 0 || p.Table.Policy.Owner != core.Shared)
-	return p.Liveness.IsDead(ref) || n.Verdict == core.Dead && !relayed
+	return p.Liveness.IsDead(ref) || n.Health == core.Unhealthy && !relayed
 }
 
 // drainsInSteps reports whether the change drains a node that stays open in the table for its
@@ -225,17 +225,17 @@ func (c *comparison) drainsInSteps() bool {
 // startsRebalance reports whether a node joins, returns or changes its weight in a pool that has
 // groups.
 func (c *comparison) startsRebalance() bool {
-	if c.node == core.NoNode || c.After.Nodes[c.node].Duty != core.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() || c.After.Settings.Moves.WhenIdle {
+	if c.node == core.NoNode || c.After.Nodes[c.node].AdminState != core.AdminUp || c.After.Liveness.IsDead(c.node) || !c.hasGroups() || c.After.Settings.Moves.WhenIdle {
 		return false
 	}
-	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty != core.Up ||
+	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].AdminState != core.AdminUp ||
 		c.Before.Table.Roster[c.node].Share != c.After.Table.Roster[c.node].Share
 }
 
 // returning returns the number of groups that return to a node that the change puts back into
 // service.
 func (c *comparison) returning() int {
-	if !c.startsRebalance() || int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty == core.Up {
+	if !c.startsRebalance() || int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].AdminState == core.AdminUp {
 		return 0
 	}
 	return c.Awaited[c.name(c.node)]

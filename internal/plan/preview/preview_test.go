@@ -21,7 +21,7 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 		n, v := core.Node{ID: core.NodeID(rune('a' + i)), Weight: core.WeightOne}, core.NodeView{}
 		switch kind {
 		case 'u':
-			v.Verdict = core.Dead
+			v.Health = core.Unhealthy
 		case 'd':
 			n.Holds = []core.Hold{{Kind: core.Draining}}
 		case 'W':
@@ -29,9 +29,9 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 			fallthrough
 		default:
 			v.Weight = n.Weight
-			p.Takers++
+			p.ActiveNodes++
 		}
-		v.Duty = core.DutyOf(n.Holds)
+		v.AdminState = core.AdminStateOf(n.Holds)
 		in.Nodes, p.Nodes = append(in.Nodes, n), append(p.Nodes, v)
 	}
 	var err error

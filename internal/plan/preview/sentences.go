@@ -150,7 +150,7 @@ func (c *comparison) describeUnhealthy() string {
 		return ""
 	}
 	if _, hold := c.Change.(core.SetHold); !hold && c.After.Table.Roster[ref].Closed {
-		return fmt.Sprintf("%s is %s, and takes no keys for now.", c.name(ref), c.After.Nodes[ref].Duty)
+		return fmt.Sprintf("%s is %s, and takes no keys for now.", c.name(ref), c.After.Nodes[ref].AdminState)
 	}
 	if unhealthy(&c.After, ref) {
 		return fmt.Sprintf("%s is unhealthy, and serves no keys for now.", c.name(ref))

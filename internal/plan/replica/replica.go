@@ -36,7 +36,7 @@ const (
 	// time. NTP keeps clocks within a second.
 	MaxAhead = 5 * time.Minute
 
-	// day is the granularity of Edits.Met, the time of the last merge, so that it is written only
+	// day is the granularity of Edits.LastMerge, the time of the last merge, so that it is written only
 	// once a day.
 	day = 24 * time.Hour
 )
@@ -54,14 +54,14 @@ func Mark(prev, next *core.Edits, now int64, self core.MemberID) (*core.Edits, e
 	}
 	s := nextStamp(prev, now, self)
 	marked := *next
-	marked.Met = prev.Met
-	marked.Marks = make(map[core.EditKey]core.Stamp, len(prev.Marks)+1)
-	maps.Copy(marked.Marks, prev.Marks)
+	marked.LastMerge = prev.LastMerge
+	marked.Stamps = make(map[core.EditKey]core.Stamp, len(prev.Stamps)+1)
+	maps.Copy(marked.Stamps, prev.Stamps)
 	for _, k := range d.Gone {
-		marked.Marks[core.EditKey(k)] = s
+		marked.Stamps[core.EditKey(k)] = s
 	}
 	for _, r := range d.New {
-		marked.Marks[core.EditKey(r.Key)] = s
+		marked.Stamps[core.EditKey(r.Key)] = s
 	}
 	return &marked, nil
 }
@@ -70,7 +70,7 @@ func Mark(prev, next *core.Edits, now int64, self core.MemberID) (*core.Edits, e
 // al., 2014).
 func nextStamp(e *core.Edits, now int64, self core.MemberID) core.Stamp {
 	s := core.Stamp{Wall: uint64(max(now, 0)), By: self}
-	for _, seen := range e.Marks {
+	for _, seen := range e.Stamps {
 		if seen.Wall > s.Wall || seen.Wall == s.Wall && seen.Count >= s.Count {
 			s.Wall, s.Count = seen.Wall, seen.Count+1
 		}
@@ -83,17 +83,17 @@ func nextStamp(e *core.Edits, now int64, self core.MemberID) core.Stamp {
 // runs on a machine whose clock is behind, the affected changes would lose conflicts.
 func Mend(e *core.Edits, now int64, self core.MemberID) *core.Edits {
 	right := *e
-	right.Marks = maps.Clone(e.Marks)
-	maps.DeleteFunc(right.Marks, func(_ core.EditKey, s core.Stamp) bool { return tooFarAhead(s.Wall, now) })
-	if len(right.Marks) == len(e.Marks) && !tooFarAhead(e.Met, now) {
+	right.Stamps = maps.Clone(e.Stamps)
+	maps.DeleteFunc(right.Stamps, func(_ core.EditKey, s core.Stamp) bool { return tooFarAhead(s.Wall, now) })
+	if len(right.Stamps) == len(e.Stamps) && !tooFarAhead(e.LastMerge, now) {
 		return e
 	}
 	right.Rev++
-	right.Met = min(e.Met, startOfDay(now))
+	right.LastMerge = min(e.LastMerge, startOfDay(now))
 	s := nextStamp(&right, now, self)
-	for k := range e.Marks {
-		if _, ok := right.Marks[k]; !ok {
-			right.Marks[k] = s
+	for k := range e.Stamps {
+		if _, ok := right.Stamps[k]; !ok {
+			right.Stamps[k] = s
 		}
 	}
 	return &right
@@ -122,8 +122,8 @@ func byKey(e *core.Edits) (map[core.EditKey]stampedEdit, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := make(map[core.EditKey]stampedEdit, max(len(records), len(e.Marks)))
-	for k, s := range e.Marks {
+	all := make(map[core.EditKey]stampedEdit, max(len(records), len(e.Stamps)))
+	for k, s := range e.Stamps {
 		if s != (core.Stamp{}) {
 			all[k] = stampedEdit{stamp: s}
 		}
@@ -137,7 +137,7 @@ func byKey(e *core.Edits) (map[core.EditKey]stampedEdit, error) {
 
 // Merge merges the edits of two balancers at now (Unix nanoseconds). Both sides compute the same
 // result, including the revision. It returns mine itself if theirs adds nothing, except on the
-// first merge of a day, when Met advances. If anything changed, the result has a higher revision
+// first merge of a day, when LastMerge advances. If anything changed, the result has a higher revision
 // than mine. theirs is rejected as a whole if any mark is too far ahead.
 func Merge(mine, theirs *core.Edits, now int64) (*core.Edits, error) {
 	if err := checkClock(theirs, now); err != nil {
@@ -152,16 +152,16 @@ func Merge(mine, theirs *core.Edits, now int64) (*core.Edits, error) {
 		return nil, fmt.Errorf("merge edits of another balancer: %w", err)
 	}
 	merged := map[core.EditKey]stampedEdit{}
-	for _, side := range []map[core.EditKey]stampedEdit{dropStale(a, mine.Met, theirs.Met), dropStale(b, theirs.Met, mine.Met)} {
+	for _, side := range []map[core.EditKey]stampedEdit{dropStale(a, mine.LastMerge, theirs.LastMerge), dropStale(b, theirs.LastMerge, mine.LastMerge)} {
 		for k, e := range side {
 			if was, ok := merged[k]; !ok || compare(e, was) > 0 {
 				merged[k] = e
 			}
 		}
 	}
-	met := max(mine.Met, theirs.Met, startOfDay(now))
+	met := max(mine.LastMerge, theirs.LastMerge, startOfDay(now))
 	dropTombstones(merged, met)
-	asMine, asTheirs := met == mine.Met && maps.Equal(merged, a), met == theirs.Met && maps.Equal(merged, b)
+	asMine, asTheirs := met == mine.LastMerge && maps.Equal(merged, a), met == theirs.LastMerge && maps.Equal(merged, b)
 	rev := revision(mine.Rev, theirs.Rev, asMine, asTheirs)
 	if asMine && rev == mine.Rev {
 		return mine, nil
@@ -234,7 +234,7 @@ func toEdits(edits map[core.EditKey]stampedEdit, rev, met uint64) (*core.Edits, 
 	if err != nil {
 		return nil, err
 	}
-	e.Marks, e.Met = marks, met
+	e.Stamps, e.LastMerge = marks, met
 	return e, nil
 }
 
@@ -242,8 +242,8 @@ func toEdits(edits map[core.EditKey]stampedEdit, rev, met uint64) (*core.Edits, 
 // member that made the change.
 
 func checkClock(e *core.Edits, now int64) error {
-	last := core.Stamp{Wall: e.Met}
-	for _, s := range e.Marks {
+	last := core.Stamp{Wall: e.LastMerge}
+	for _, s := range e.Stamps {
 		if s.Compare(last) > 0 {
 			last = s
 		}

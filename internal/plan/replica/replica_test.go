@@ -210,7 +210,7 @@ func TestLongAbsentBalancerDoesNotResurrectEdits(t *testing.T) {
 
 		now := noon + int64(away)
 		lb1 = merge(t, lb1, lb2, now)
-		if _, remembered := lb1.Marks[core.EditKey{Kind: "weight", Pool: "fn", Name: "old"}]; remembered != (away <= TombstoneTTL) {
+		if _, remembered := lb1.Stamps[core.EditKey{Kind: "weight", Pool: "fn", Name: "old"}]; remembered != (away <= TombstoneTTL) {
 			t.Errorf("after %v: remembered %v", away, remembered)
 		}
 		want := map[core.NodeID]uint32{"own": 7}
@@ -264,14 +264,14 @@ func TestEditsFromBeforeClusteringReachPeers(t *testing.T) {
 }
 
 func TestExcessTombstonesAreDroppedOldestFirst(t *testing.T) {
-	e := &core.Edits{Marks: map[core.EditKey]core.Stamp{}, Met: startOfDay(noon)}
+	e := &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: startOfDay(noon)}
 	key := func(i int) core.EditKey { return core.EditKey{Kind: "weight", Pool: "p", Name: fmt.Sprint(i)} }
 	for i := range MaxTombstones + 2 {
-		e.Marks[key(i)] = core.Stamp{Wall: uint64(noon) + uint64(i)}
+		e.Stamps[key(i)] = core.Stamp{Wall: uint64(noon) + uint64(i)}
 	}
 	got := merge(t, &core.Edits{}, e, noon)
-	if _, ok := got.Marks[key(1)]; ok || len(got.Marks) != MaxTombstones {
-		t.Errorf("%d are remembered, the second: %v", len(got.Marks), ok)
+	if _, ok := got.Stamps[key(1)]; ok || len(got.Stamps) != MaxTombstones {
+		t.Errorf("%d are remembered, the second: %v", len(got.Stamps), ok)
 	}
 }
 
@@ -285,7 +285,7 @@ func TestAClockThatIsAheadIsNotFollowed(t *testing.T) {
 	if _, err := Merge(mine, far, noon); err == nil || !strings.Contains(err.Error(), `"lb2", which is more than 5m0s ahead`) {
 		t.Errorf("%v", err)
 	}
-	if _, err := Merge(mine, &core.Edits{Met: uint64(noon) + uint64(day)}, noon); err == nil {
+	if _, err := Merge(mine, &core.Edits{LastMerge: uint64(noon) + uint64(day)}, noon); err == nil {
 		t.Error("who says that it met others tomorrow is believed")
 	}
 	// Its clock is set right: its changes go on to be the latest, and reach others when it is asked to mend them.
@@ -358,7 +358,7 @@ func TestInvalidEditsAreRejectedAsAWhole(t *testing.T) {
 		{fine + text("mark_weight", "p", "a", `{"wall":1,"by":"`+strings.Repeat("b", 90)+`"}`), ""},
 	} {
 		e, err := decodePlain([]byte(c.plain))
-		if c.want == "" && err == nil && len(e.Marks) == 1 {
+		if c.want == "" && err == nil && len(e.Stamps) == 1 {
 			continue
 		}
 		if err == nil || c.want == "" || !strings.Contains(err.Error(), c.want) {

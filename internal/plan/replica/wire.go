@@ -119,7 +119,7 @@ func decodePlain(b []byte) (*core.Edits, error) {
 	if err != nil {
 		return nil, err
 	}
-	for k, s := range e.Marks {
+	for k, s := range e.Stamps {
 		if s.Count > maxCount || len(s.By) > store.MaxName {
 			return nil, fmt.Errorf("invalid timestamp for %s", store.Key(k))
 		}

@@ -34,7 +34,7 @@ func TestMessageRoundTrip(t *testing.T) {
 
 func TestAnswerRoundTrip(t *testing.T) {
 	a := Answer{Manifest: &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3, Leader: core.Incarnation{4}}, Voters: []core.MemberID{"a", "b"},
-		Silent: []core.MemberID{"b"}, Tables: map[core.PoolID]core.Digest{"fn": {1}, "ws": {2}}},
+		Unreachable: []core.MemberID{"b"}, Tables: map[core.PoolID]core.Digest{"fn": {1}, "ws": {2}}},
 		Tables: []EncodedTable{{false, []byte("whole")}, {true, []byte("delta")}, {true, []byte{}}}}
 	b, err := a.Encode()
 	if err != nil {

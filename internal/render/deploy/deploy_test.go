@@ -199,7 +199,7 @@ func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 	f.config.Routes, f.setting.Listeners = []*core.Route{{PoolID: "fn"}}, []string{"web"}
 	f.config.Listeners = []core.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
-	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: core.Dead.String()}}
+	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: core.Unhealthy.Verdict()}}
 	f.rerender()
 	if text := string(f.wanted.Text); !strings.Contains(text, "127.0.0.1:1") || strings.Contains(text, "127.0.0.1:2") {
 		t.Errorf("the file is:\n%s", text)

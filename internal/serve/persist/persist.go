@@ -206,7 +206,7 @@ func (w *writer) published(unreadable func(core.PoolID, error) error) (m *core.M
 	}
 	stored := map[core.Digest]bool{}
 	if m != nil {
-		readable := &core.Manifest{Epoch: m.Epoch, Voters: m.Voters, Silent: m.Silent, Tables: map[core.PoolID]core.Digest{}}
+		readable := &core.Manifest{Epoch: m.Epoch, Voters: m.Voters, Unreachable: m.Unreachable, Tables: map[core.PoolID]core.Digest{}}
 		for _, r := range w.readAll(m, encoded) {
 			if r.err != nil {
 				if err := unreadable(r.pool, r.err); err != nil {

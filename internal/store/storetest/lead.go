@@ -37,7 +37,7 @@ func tablesOf(encoded ...[]byte) map[core.Digest][]byte {
 
 // manifest returns a manifest with one pool per table.
 func manifest(epoch core.Epoch, encoded ...[]byte) *core.Manifest {
-	m := &core.Manifest{Epoch: epoch, Voters: []core.MemberID{"lb1", "lb2"}, Silent: []core.MemberID{"lb2"}, Tables: map[core.PoolID]core.Digest{}}
+	m := &core.Manifest{Epoch: epoch, Voters: []core.MemberID{"lb1", "lb2"}, Unreachable: []core.MemberID{"lb2"}, Tables: map[core.PoolID]core.Digest{}}
 	for i, t := range encoded {
 		m.Tables[core.PoolID(fmt.Sprint("pool ", i))] = digest(t)
 	}

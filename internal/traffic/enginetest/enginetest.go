@@ -41,7 +41,7 @@ type Options struct {
 	Snapshot *atomic.Pointer[core.Snapshot]
 	Record   func(*core.Record)
 	Log      *slog.Logger
-	Relay    func(context.Context, *core.Way) (net.Conn, error)
+	Relay    func(context.Context, *core.RelayPath) (net.Conn, error)
 }
 
 // Open creates an engine.

@@ -52,7 +52,7 @@ type Setup struct {
 	Listener core.ListenerSettings
 	Pool     core.PoolSettings
 	TLS      *tls.Config
-	Relay    func(context.Context, *core.Way) (net.Conn, error) // connects through another balancer
+	Relay    func(context.Context, *core.RelayPath) (net.Conn, error) // connects through another balancer
 	Wrap     func(net.Listener) net.Listener
 	Edit     func(*core.Snapshot)
 
@@ -80,11 +80,11 @@ func Snapshot(set *Setup, nodes ...string) *core.Snapshot {
 		table.Pages = append(table.Pages, page)
 	}
 	pool := core.PoolView{ID: "pool", Table: table, Live: &core.PoolLive{}, Settings: set.Pool, Pace: set.Pace,
-		Weight: uint64(len(nodes)) * core.WeightOne, Takers: len(nodes)}
+		Weight: uint64(len(nodes)) * core.WeightOne, ActiveNodes: len(nodes)}
 	for i, addr := range nodes {
 		id := core.NodeID(fmt.Sprintf("n%d", i+1))
 		table.Roster = append(table.Roster, core.RosterNode{ID: id, Share: core.WeightOne})
-		pool.Nodes = append(pool.Nodes, core.NodeView{ID: id, Addr: addr, Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}})
+		pool.Nodes = append(pool.Nodes, core.NodeView{ID: id, Addr: addr, Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}})
 	}
 	for i, ports := range set.Ports {
 		pool.Nodes[i].Ports = ports
@@ -98,12 +98,12 @@ func (set *Setup) listenerView() core.ListenerView {
 		view.Routes = []*core.Route{{Name: "all", PoolID: "pool", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}, Text: "path"}}}}
 	}
 	for _, rt := range set.Routes {
-		bound, want, err := route.Bind(rt, view.Want)
+		bound, want, err := route.Bind(rt, view.FieldNames)
 		if err != nil {
 			panic(err)
 		}
 		bound.PoolID = "pool"
-		view.Routes, view.Want, view.Hello = append(view.Routes, bound), want, view.Hello || route.NeedsHello(rt)
+		view.Routes, view.FieldNames, view.NeedsSNI = append(view.Routes, bound), want, view.NeedsSNI || route.NeedsHello(rt)
 	}
 	return view
 }

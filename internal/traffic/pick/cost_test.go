@@ -26,7 +26,7 @@ func BenchmarkRequestOnAllCores(b *testing.B) {
 			b.ReportAllocs()
 			b.ResetTimer()
 			b.RunParallel(func(pb *testing.PB) {
-				ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
+				ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
 				open, k := make([]core.Attempt, c.inFlight), new(core.Key)
 				for i := 0; pb.Next(); i = (i + 1) % len(open) {
 					var tried core.Tried

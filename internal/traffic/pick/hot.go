@@ -50,7 +50,7 @@ func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load) int {
 		byShare := uint64(key.InFlight) * keyload.HomesPerNode * p.Weight / (uint64(max(total.own, 1)) * core.WeightOne)
 		homes = max(homes, 1+min(key.InFlight/floor, int(byShare)))
 	}
-	return min(homes, p.Takers)
+	return min(homes, p.ActiveNodes)
 }
 
 // chooseHot draws one of a hot key's homes from each quarter of the list, and returns the least
@@ -141,21 +141,21 @@ func (o *order) at(i int) core.NodeRef {
 // requests. Beyond the row the result is an estimate, because an exact count would take time
 // proportional to the number of homes.
 func (o *order) span(p *core.PoolView, homes int) int {
-	if p.Takers == len(p.Nodes) {
+	if p.ActiveNodes == len(p.Nodes) {
 		return homes
 	}
-	takers := p.Takers
+	active := p.ActiveNodes
 	for i, ref := range o.row {
 		if homes == 0 || ref == core.NoNode {
 			return i
 		}
 		if takesRequests(p, ref) {
 			homes--
-			takers--
+			active--
 		}
 	}
-	rest, takers := len(p.Nodes)-core.RowLen, max(takers, 1)
-	return core.RowLen + min(rest, (homes*rest+takers-1)/takers)
+	rest, active := len(p.Nodes)-core.RowLen, max(active, 1)
+	return core.RowLen + min(rest, (homes*rest+active-1)/active)
 }
 
 func takesRequests(p *core.PoolView, ref core.NodeRef) bool {

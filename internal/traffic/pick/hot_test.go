@@ -87,7 +87,7 @@ func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
 				kill(p, core.NodeRef(ref))
 			}
 			var before []core.NodeRef
-			for range 4 * p.Takers {
+			for range 4 * p.ActiveNodes {
 				if a := open(t, p, k, 1)[0]; a.Why == core.WhyHot && !slices.Contains(before, a.Node) {
 					t.Fatalf("%d nodes, %d dead: node %d is not among the homes %v", nodes, dead, a.Node, before)
 				}
@@ -98,7 +98,7 @@ func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
 				}
 				before = homes
 			}
-			if p.Takers > 1 && len(before) != p.Takers {
+			if p.ActiveNodes > 1 && len(before) != p.ActiveNodes {
 				t.Errorf("%d nodes, %d dead: %d homes in the end", nodes, dead, len(before))
 			}
 		}
@@ -181,7 +181,7 @@ func TestConcurrentKeyLeavesAnOverloadedNode(t *testing.T) {
 }
 
 func setElsewhere(p *core.PoolView, ref core.NodeRef, requests int64) {
-	p.Live.Elsewhere.Add(1000*requests - p.Nodes[ref].Live.Elsewhere.Swap(1000*requests))
+	p.Live.PeerInFlight.Add(1000*requests - p.Nodes[ref].Live.PeerInFlight.Swap(1000*requests))
 }
 
 func TestRequestsOfOtherBalancersCountTowardsTheLimit(t *testing.T) {

@@ -42,7 +42,7 @@ type poolLoad struct {
 
 // nextLoad returns the pool's load as the next request will see it.
 func nextLoad(p *core.PoolView) poolLoad {
-	return poolLoad{p.Live.InFlight.Load() + 1, p.Live.Elsewhere.Load()}
+	return poolLoad{p.Live.InFlight.Load() + 1, p.Live.PeerInFlight.Load()}
 }
 
 // limits holds the unrounded limits for a node with weight 1 and no pressure.
@@ -73,7 +73,7 @@ func (l limits) of(n *core.NodeView, concurrent bool, now int64) int64 {
 // limits, which is cheap and usually sufficient.
 func (s *search) belowLimit(ref core.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
-	in := n.Live.InFlight.Load()*1000 + n.Live.Elsewhere.Load()
+	in := n.Live.InFlight.Load()*1000 + n.Live.PeerInFlight.Load()
 	if n.Live.Pressure(s.now) == 0 && in < int64(s.pool.Table.Policy.WalkFloor)*int64(n.Weight) {
 		return true
 	}
@@ -124,7 +124,7 @@ func claim(p *core.PoolView, ref core.NodeRef) bool {
 // is avoided even in an idle pool. Requests from other balancers are multiplied by others.
 func load(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64 {
 	n := &p.Nodes[ref]
-	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.Elsewhere.Load())
+	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.PeerInFlight.Load())
 	share, pressure := p.Table.Roster[ref].Share, n.Live.Pressure(now)
 	if n.Weight == share && pressure == 0 {
 		return in / float64(share) // the usual case, with one division

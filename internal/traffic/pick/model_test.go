@@ -61,7 +61,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		held := n.Via == nil && n.Live.HoldUntil.Load() > now
 		switch {
 		case (again || held) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
-			return core.NoNode, 0, core.RefusedForNow
+			return core.NoNode, 0, core.RefusedOwnerInDoubt
 		case again:
 			return core.NoNode, 0, core.RefusedOwner
 		case hard(owners[0], p.Table.Roster[owners[0]].Share):
@@ -188,7 +188,7 @@ func TestBeginAgreesWithModel(t *testing.T) {
 			load(p, ref, int64(rnd.IntN(busy)))
 			n := &p.Nodes[i]
 			if ways.IntN(4) == 0 {
-				n.Via = &core.Way{Member: "lb2"}
+				n.Via = &core.RelayPath{Member: "lb2"}
 			}
 			if rnd.IntN(4) == 0 {
 				n.Live.Report(core.Load{Has: true, Pressure: uint16(rnd.Uint32())}, now-rnd.Int64N(30e9))

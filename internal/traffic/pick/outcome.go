@@ -50,7 +50,7 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 	// node reports that it did not process the request.
 	safe := replay.Replayable && (!o.Sent || replay.Idempotent)
 	switch {
-	case unacknowledged(o.Fault) && o.Stage == core.StageHead && !o.Answered && safe && !replay.EarlyData && most > 1:
+	case unacknowledged(o.Fault) && o.Stage == core.StageHead && !o.ResponseStarted && safe && !replay.EarlyData && most > 1:
 		// HasAlternative has found another node or path. This retry does not use a try, because a
 		// second has already passed. Nor does it spend the budget, because it adds no load to the
 		// unreachable host.
@@ -58,10 +58,10 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 			t.N = uint8(copy(t.Refs[:], t.Refs[1:t.N])) // drop the oldest entry
 		}
 		return core.StepRetry
-	case o.Fault == core.NoFault && o.Busy && !o.Answered:
+	case o.Fault == core.NoFault && o.Busy && !o.ResponseStarted:
 		// Retry on another node if possible. Otherwise forward the node's response, which best
 		// tells the client when to retry.
-		elsewhere := p.Takers > int(t.N) && p.Table.Policy.Owner == core.Shared
+		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared
 		may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
 		if mayTry && elsewhere && may && replay.Replayable && p.Live.Budget.Spend() {
 			return core.StepRetry
@@ -69,20 +69,20 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 		return core.StepDone
 	case o.Fault == core.NoFault:
 		return core.StepDone
-	case !mayTry || o.Answered || o.Stage > core.StageHead || !isNodeFault(o.Fault) && o.Fault != core.FaultRelay:
+	case !mayTry || o.ResponseStarted || o.Stage > core.StageHead || !isNodeFault(o.Fault) && o.Fault != core.FaultRelay:
 		return core.StepFail
 	case o.Stage == core.StageConnect:
 		return core.StepRetry
 	}
 	if safe && closedWhileIdle(o) && !t.Has(core.NoNode) {
-		t.Forgive() // not the node's fault, so the key stays on its home
+		t.AllowRepeat() // not the node's fault, so the key stays on its home
 		return core.StepRetry
 	}
 	// A node that timed out is still working on the request. A node that broke the connection may
 	// have been restarted. But if the next node breaks it too, the request is the likely cause and
 	// must not be sent to every node in turn.
-	ended := o.Fault == core.FaultReset && !t.Fell || o.Fault == core.FaultTimeout && p.Settings.RetryOnTimeout
-	t.Fell = t.Fell || o.Fault == core.FaultReset && o.Sent
+	ended := o.Fault == core.FaultReset && !t.WasReset || o.Fault == core.FaultTimeout && p.Settings.RetryOnTimeout
+	t.WasReset = t.WasReset || o.Fault == core.FaultReset && o.Sent
 	if safe && (ended || !o.Sent) && p.Live.Budget.Spend() {
 		return core.StepRetry
 	}
@@ -100,11 +100,11 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 	// After a fault, only the engine has the time of the last byte. A raw TCP connection proves
 	// nothing yet, because the kernel accepts connections even for a hung program.
 	if o.Fault == core.NoFault && o.Status != 0 {
-		l.Hear(now)
+		l.NoteData(now)
 	}
 	// An attempt that began before the node last recovered went to the failed process. Its timeout
 	// must not eject the recovered node again.
-	late := now-o.Nanos < l.Back.Load()
+	late := now-o.Nanos < l.RecoveredAt.Load()
 	switch {
 	// A raw TCP connection was established.
 	case o.Status == 0 && o.Fault == core.NoFault && o.Stage == core.StageDone:
@@ -164,7 +164,7 @@ func hold(p *core.PoolView, l *core.Live, now int64) {
 func CountUnacked(p *core.PoolView, a *core.Attempt, began, now int64) {
 	// For an attempt that began before the node recovered, the kernel may not have retransmitted
 	// since then.
-	if a.Via == nil && began >= a.Live.Back.Load() {
+	if a.Via == nil && began >= a.Live.RecoveredAt.Load() {
 		a.Live.ConnectFail.Add(1)
 		hold(p, a.Live, now)
 	}

@@ -35,8 +35,8 @@ func TestNextStepForEachOutcome(t *testing.T) {
 		want    core.Step
 		charged bool
 	}{
-		{"answered", get, core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true}, done, false},
-		{"answered with 500", get, core.Outcome{Stage: core.StageDone, Status: 500, Sent: true, Answered: true}, done, false},
+		{"answered", get, core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true}, done, false},
+		{"answered with 500", get, core.Outcome{Stage: core.StageDone, Status: 500, Sent: true, ResponseStarted: true}, done, false},
 
 		{"refused", post, core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, again, false},
 		{"unreachable", upload, core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, again, false},
@@ -66,8 +66,8 @@ func TestNextStepForEachOutcome(t *testing.T) {
 		{"head too large", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultTooLarge, Sent: true}, fail, false},
 		{"nonsense before anything was sent", post, core.Outcome{Stage: core.StageSend, Fault: core.FaultProtocol}, again, true},
 
-		{"broken off in the body", get, core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultReset, Sent: true, Answered: true}, fail, false},
-		{"broken off after a 1xx", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true, Answered: true}, fail, false},
+		{"broken off in the body", get, core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultReset, Sent: true, ResponseStarted: true}, fail, false},
+		{"broken off after a 1xx", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true, ResponseStarted: true}, fail, false},
 		{"client gone", get, core.Outcome{Stage: core.StageHead, Fault: core.FaultClientGone, Sent: true}, fail, false},
 		{"client slow", get, core.Outcome{Stage: core.StageSend, Fault: core.FaultClientSlow, Sent: true}, fail, false},
 		{"client's framing", get, core.Outcome{Stage: core.StageSend, Fault: core.FaultClientFrames, Sent: true}, fail, false},
@@ -299,7 +299,7 @@ func TestOutcomesUpdateNodeCounters(t *testing.T) {
 }
 
 func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
-	way := &core.Way{Member: "lb2"}
+	way := &core.RelayPath{Member: "lb2"}
 	unheard := core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}
 	type change = func(p *core.PoolView, at, other core.NodeRef)
 	for _, c := range []struct {
@@ -351,7 +351,7 @@ func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	out(p, o[0], o[1])
-	p.Nodes[o[1]].Via = &core.Way{Member: "lb2"}
+	p.Nodes[o[1]].Via = &core.RelayPath{Member: "lb2"}
 	var tried core.Tried
 	a := begin(t, p, k, &tried, o[2], core.WhyNextHome)
 	slow := core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}
@@ -388,17 +388,17 @@ func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		back int64
-		via  *core.Way
+		via  *core.RelayPath
 		want uint64
 	}{
 		"as a connection that failed": {0, nil, 1},
 		"not of one that is back":     {now + 1, nil, 0},
-		"not behind another balancer": {0, &core.Way{Member: "lb2"}, 0},
+		"not behind another balancer": {0, &core.RelayPath{Member: "lb2"}, 0},
 	} {
 		p := pool(t, shared, 1)
 		p.Nodes[0].Via = c.via
 		a, _ := pick.Begin(p, nil, &core.Tried{}, 1, now)
-		a.Live.Back.Store(c.back)
+		a.Live.RecoveredAt.Store(c.back)
 		pick.CountUnacked(p, &a, now, now+2)
 		if got := a.Live.ConnectFail.Load(); got != c.want || (a.Live.HoldUntil.Load() > now+2) != (got > 0) || a.Live.InFlight.Load() != 1 {
 			t.Errorf("%s: %d failures, held until %d, %d in flight", name, got, a.Live.HoldUntil.Load(), a.Live.InFlight.Load())
@@ -415,15 +415,15 @@ func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 		"an answer":               {core.Outcome{Stage: core.StageDone, Status: 200}, true},
 		"a connection":            {core.Outcome{Stage: core.StageDone}, false}, // the kernel accepts it for a hung program
 		"busy":                    {core.Outcome{Stage: core.StageHead, Status: 503, Busy: true}, true},
-		"the client left":         {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultClientGone, Answered: true}, false},
-		"nothing came any more":   {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultTimeout, Answered: true}, false},
+		"the client left":         {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultClientGone, ResponseStarted: true}, false},
+		"nothing came any more":   {core.Outcome{Stage: core.StageBody, Status: 200, Fault: core.FaultTimeout, ResponseStarted: true}, false},
 		"nothing came at all":     {core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout}, false},
 		"there was no connection": {core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, false},
 	} {
 		p, tried := pool(t, shared, 1), core.Tried{}
 		a, _ := pick.Begin(p, nil, &tried, 1, now)
 		pick.Finish(p, &a, &c.o, replays[get], &tried, now)
-		if heard := a.Live.Heard.Load() != 0; heard != c.heard {
+		if heard := a.Live.LastData.Load() != 0; heard != c.heard {
 			t.Errorf("%s: heard %v", name, heard)
 		}
 	}
@@ -459,7 +459,7 @@ func bench(t testing.TB, nodes int) *core.PoolView {
 
 // requests are the whole of what pick does for one request, of each kind.
 func requests(p *core.PoolView, k *core.Key) map[string]func() {
-	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
+	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
 	one := func(k *core.Key) {
 		var tried core.Tried
 		a, refusal := pick.Begin(p, k, &tried, 0x9e3779b97f4a7c15, now)
@@ -497,7 +497,7 @@ func BenchmarkRequest(b *testing.B) {
 // Many keys, so that rows and counters come from beyond the first caches.
 func BenchmarkRequestOfManyKeys(b *testing.B) {
 	p := bench(b, 1000)
-	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Answered: true, Nanos: 1000}
+	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
 	bytes := []byte("/r/shop/checkout/confirm/order")
 	b.ReportAllocs()
 	i := 0
@@ -520,7 +520,7 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 		for began, counts := range map[int64]bool{now - 2: false, now: true} {
 			p := pool(t, shared, 1)
 			a, _ := pick.Begin(p, nil, &core.Tried{}, 1, began)
-			a.Live.Back.Store(now - 1)
+			a.Live.RecoveredAt.Store(now - 1)
 			o.Nanos = now + 5 - began
 			pick.Finish(p, &a, &o, replays[post], &core.Tried{}, now+5)
 			if got := a.Live.ConnectFail.Load() + a.Live.Broken.Load() + a.Live.Errors.Load(); (got == 1) != counts {

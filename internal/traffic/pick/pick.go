@@ -30,7 +30,7 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 	}
 	// All cores contend for the pool's cache line, so access it only once: increment up front, and
 	// undo that on a refusal.
-	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.Elsewhere.Load()}
+	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.PeerInFlight.Load()}
 	if s.bySlot && p.Spreads() { // pins and owners take precedence
 		a.KeyCounter, s.key = keyload.Add(p.Live, a.Key)
 	}
@@ -53,7 +53,7 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 // that stalls the CPU.
 func (s *search) startAttempt(a *core.Attempt, c choice) {
 	p, n := s.pool, &s.pool.Nodes[c.node]
-	fresh := s.tried.Forgave()
+	fresh := s.tried.RepeatAllowed()
 	switch {
 	case c.why == core.WhyPanic:
 		p.Live.Panics.Add(1)

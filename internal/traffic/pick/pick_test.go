@@ -31,7 +31,7 @@ func pool(t testing.TB, policy core.Policy, weights ...int) *core.PoolView {
 	for _, n := range table.Roster {
 		p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: n.Share, Live: &core.Live{}})
 		p.Weight += uint64(n.Share)
-		p.Takers++
+		p.ActiveNodes++
 	}
 	return p
 }
@@ -44,7 +44,7 @@ var shared = core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}
 func out(p *core.PoolView, refs ...core.NodeRef) {
 	for _, ref := range refs {
 		p.Weight -= uint64(p.Nodes[ref].Weight)
-		p.Takers--
+		p.ActiveNodes--
 		p.Nodes[ref].Weight = 0
 	}
 }
@@ -586,7 +586,7 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 		{Stage: core.StageDone, Status: 500},
 		{Stage: core.StageConnect, Fault: core.FaultRefused},
 		{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true},
-		{Stage: core.StageBody, Fault: core.FaultClientGone, Status: 200, Answered: true},
+		{Stage: core.StageBody, Fault: core.FaultClientGone, Status: 200, ResponseStarted: true},
 	}
 	var wg sync.WaitGroup
 	for w := range workers {

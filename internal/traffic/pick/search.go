@@ -201,15 +201,15 @@ func (s *search) chooseOwner(k core.KeyHash) choice {
 			last = ref
 		}
 	}
-	if last == core.NoNode || lastWhy == core.WhyPanic && p.Settings.NoTry {
+	if last == core.NoNode || lastWhy == core.WhyPanic && p.Settings.RefuseUnhealthy {
 		return choice{refusal: core.RefusedEmpty}
 	}
 	n := &p.Nodes[last]
 	tried := s.tried.Has(last) && s.tried.Via == n.Via
-	tried = tried || n.Barred // its keys wait for the next table
+	tried = tried || n.Unannounced // its keys wait for the next table
 	switch {
 	case lastWhy != core.WhyPanic && p.Table.Policy.HoldFor > 0 && (tried || n.Via == nil && n.Live.HoldUntil.Load() > s.now):
-		return choice{refusal: core.RefusedForNow}
+		return choice{refusal: core.RefusedOwnerInDoubt}
 	case tried:
 		return choice{refusal: core.RefusedOwner}
 	case s.full(n, p.Table.Roster[last].Share):
@@ -228,7 +228,7 @@ func (s *search) firstRelayed(k core.KeyHash) core.NodeRef {
 			return ref
 		}
 		n, r := &p.Nodes[ref], &p.Table.Roster[ref]
-		if n.Via != nil && n.Weight == 0 && !n.Barred && r.Share > 0 && !r.Closed && !p.Liveness.IsDead(ref) && !s.wasTried(ref) && !s.full(n, r.Share) {
+		if n.Via != nil && n.Weight == 0 && !n.Unannounced && r.Share > 0 && !r.Closed && !p.Liveness.IsDead(ref) && !s.wasTried(ref) && !s.full(n, r.Share) {
 			return ref
 		}
 	}
@@ -252,7 +252,7 @@ func (s *search) lastResort(k core.KeyHash) choice {
 		return choice{refusal: core.RefusedFull}
 	case s.sawAvailable:
 		return choice{refusal: core.RefusedTried}
-	case s.pool.Settings.NoTry:
+	case s.pool.Settings.RefuseUnhealthy:
 		return choice{refusal: core.RefusedEmpty}
 	}
 	p, end := s.pool, choice{refusal: core.RefusedEmpty}
@@ -264,7 +264,7 @@ func (s *search) lastResort(k core.KeyHash) choice {
 		}
 		n := &p.Table.Roster[ref]
 		switch {
-		case n.Share == 0 || n.Closed || p.Nodes[ref].Barred:
+		case n.Share == 0 || n.Closed || p.Nodes[ref].Unannounced:
 		case s.tried.Has(ref):
 			if end.refusal == core.RefusedEmpty {
 				end.refusal = core.RefusedTried

@@ -47,9 +47,9 @@ func StrayWithoutKey(p *core.PoolView, at core.NodeRef) Urgency {
 // by a binary upgrade receives no admin states.
 func draining(p *core.PoolView, ref core.NodeRef) bool {
 	listed := &p.Table.Roster[ref]
-	return p.Nodes[ref].Duty == core.DutyDraining || listed.Closed && listed.Share > 0
+	return p.Nodes[ref].AdminState == core.AdminDraining || listed.Closed && listed.Share > 0
 }
 
 func reachable(n *core.NodeView) bool {
-	return n.Addr != "" && !n.Barred && (n.Verdict != core.Dead || n.Via != nil)
+	return n.Addr != "" && !n.Unannounced && (n.Health != core.Unhealthy || n.Via != nil)
 }

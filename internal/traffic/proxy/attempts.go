@@ -255,7 +255,7 @@ func refusalReply(r core.Refusal) LocalReply {
 	switch r {
 	case core.RefusedFull:
 		return LocalReply{503, "pool_full", "every node is at its limit of requests"}
-	case core.RefusedOwner, core.RefusedForNow:
+	case core.RefusedOwner, core.RefusedOwnerInDoubt:
 		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is unreachable"}
 	}
 	return LocalReply{503, "pool_empty", "no node can take this request"}

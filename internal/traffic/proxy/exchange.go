@@ -250,7 +250,7 @@ func (x *Exchange) proto() string {
 // scanFields extracts Early-Data, Max-Forwards and the fields that routes use. limited reports
 // whether Max-Forwards applies (RFC 9110, 7.6.2).
 func (x *Exchange) scanFields() (hops int64, limited bool) {
-	h, t, want := x.head, x.text, x.listener.Want
+	h, t, want := x.head, x.text, x.listener.FieldNames
 	if len(want) == 0 && h.Seen&(1<<h1.MaxForwards|1<<h1.EarlyData) == 0 {
 		return 0, false
 	}
@@ -268,9 +268,9 @@ func (x *Exchange) scanFields() (hops int64, limited bool) {
 		}
 		name := f.Name.In(t)
 		for slot, w := range want {
-			if len(w) == len(name) && x.Request.Has&(1<<slot) == 0 && equalFold(name, w) {
-				x.Request.Want[slot] = f.Value.In(t)
-				x.Request.Has |= 1 << slot
+			if len(w) == len(name) && x.Request.Present&(1<<slot) == 0 && equalFold(name, w) {
+				x.Request.Fields[slot] = f.Value.In(t)
+				x.Request.Present |= 1 << slot
 			}
 		}
 	}

@@ -126,7 +126,7 @@ func TestRouteRepliesAreFramed(t *testing.T) {
 
 func TestCookieIsMadeOnceAndMakesTheResponsePrivate(t *testing.T) {
 	w := newWorld(t)
-	w.peer.TLS, w.snap.Listeners[0].Want = true, []string{"cookie"}
+	w.peer.TLS, w.snap.Listeners[0].FieldNames = true, []string{"cookie"}
 	w.route().Keys, w.route().OnMissing = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "lb"}}}}, core.MissingSetCookie
 	w.route().Headers.Response = w.rules("+Cache-Control", "public, s-maxage=9")
 	w.request(lines("GET / HTTP/1.1", "Host: h"))

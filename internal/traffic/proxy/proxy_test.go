@@ -34,12 +34,12 @@ func newWorld(t testing.TB) *world {
 	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
-	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{}, Weight: core.WeightOne, Takers: 1,
+	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{}, Weight: core.WeightOne, ActiveNodes: 1,
 		Settings: core.PoolSettings{MaxTries: 3, ReplayBody: 1 << 16},
-		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}}}
+		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}}
 	rt := &core.Route{Name: "r", PoolID: "p", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}}}}
 	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &core.Snapshot{
-		Listeners: []core.ListenerView{{Name: "main", Routes: []*core.Route{rt}, Want: []string{"x-tenant"},
+		Listeners: []core.ListenerView{{Name: "main", Routes: []*core.Route{rt}, FieldNames: []string{"x-tenant"},
 			Settings: core.ListenerSettings{Via: "roost", Upgrades: []string{"websocket"}}}},
 		Pools: []core.PoolView{pool}}}
 }
@@ -157,11 +157,11 @@ func TestFieldsUsedByRoutesAreExtracted(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET /a/b?q HTTP/1.1", "Host: h", "X-TENANT: one", "x-tenant: two"))
 	r := &w.x.Request
-	if r.Want[0] != "one" || r.Has != 1 || r.Path != "/a/b" || r.Query != "q" || string(w.x.Key.Bytes) != "/a/b" || r.Scheme != "http" {
+	if r.Fields[0] != "one" || r.Present != 1 || r.Path != "/a/b" || r.Query != "q" || string(w.x.Key.Bytes) != "/a/b" || r.Scheme != "http" {
 		t.Errorf("%+v", r)
 	}
 	w.request(lines("GET /a/b?q HTTP/1.1", "Host: h"))
-	if r.Want[0] != "" || r.Has != 0 {
+	if r.Fields[0] != "" || r.Present != 0 {
 		t.Error("a field of an earlier request is still there")
 	}
 }

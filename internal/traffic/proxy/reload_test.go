@@ -25,8 +25,8 @@ func (w *world) next() *core.Snapshot {
 		table.Pages = append(table.Pages, page)
 	}
 	pool := *old
-	pool.Table, pool.Takers, pool.Weight = &table, 2, 2*core.WeightOne
-	pool.Nodes = append([]core.NodeView{{ID: "new", Addr: "10.0.0.9:80", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}}, old.Nodes...)
+	pool.Table, pool.ActiveNodes, pool.Weight = &table, 2, 2*core.WeightOne
+	pool.Nodes = append([]core.NodeView{{ID: "new", Addr: "10.0.0.9:80", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}, old.Nodes...)
 	return &core.Snapshot{Listeners: w.snap.Listeners, Pools: []core.PoolView{{ID: "other"}, pool}}
 }
 
@@ -65,13 +65,13 @@ func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 	for range 2 { // and in the one after that
 		next := w.next()
 		p := &next.Pools[1]
-		p.Nodes[1] = core.NodeView{ID: "n2", Addr: "10.0.0.2:80", Weight: core.WeightOne, Verdict: core.Well, Live: &core.Live{}}
+		p.Nodes[1] = core.NodeView{ID: "n2", Addr: "10.0.0.2:80", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
 		w.x.Refresh(next)
 	}
 	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n2" {
 		t.Errorf("%v, %+v", r, w.x.Attempt)
 	}
-	if w.x.tried.Forgave() {
+	if w.x.tried.RepeatAllowed() {
 		t.Error("counts as forgiven")
 	}
 }

@@ -269,7 +269,7 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 		until = now
 	}
 	o := core.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
-		Answered: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load}
+		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load}
 	if o.Status == 0 && x.ResetStatus != 0 {
 		o.Status = x.ResetStatus
 		if x.ResetStatus < 500 {
@@ -301,7 +301,7 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault 
 	if x.HTTP2() && x.head.Method != h1.GET && x.head.Method != h1.HEAD {
 		replay.Idempotent = false // cannot be withdrawn from a shared connection
 	}
-	if x.Sent && x.Attempt.Via == nil && x.began < x.Attempt.Live.Back.Load() {
+	if x.Sent && x.Attempt.Via == nil && x.began < x.Attempt.Live.RecoveredAt.Load() {
 		// The node has recovered since the attempt began, so only this connection is dead. A
 		// firewall may have dropped its state.
 		x.Reused = true

@@ -34,7 +34,7 @@ func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool,
 	x.reset(s, p, start)
 	r := &x.Request
 	r.First, r.Client = first, p.Addr
-	if x.listener.Hello && !p.TLS {
+	if x.listener.NeedsSNI && !p.TLS {
 		var h sniff.Hello
 		v := sniff.ClientHello(first, &h)
 		switch {

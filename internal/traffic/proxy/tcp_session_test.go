@@ -29,7 +29,7 @@ func (w *world) raw(host string, keys ...string) *world {
 		rt.Keys = append(rt.Keys, k)
 	}
 	l := &w.snap.Listeners[0]
-	l.Settings.Protocol, l.Routes, l.Hello = core.ServesTCP, []*core.Route{rt}, route.NeedsHello(rt)
+	l.Settings.Protocol, l.Routes, l.NeedsSNI = core.ServesTCP, []*core.Route{rt}, route.NeedsHello(rt)
 	return w
 }
 

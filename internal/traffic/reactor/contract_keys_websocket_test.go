@@ -104,7 +104,7 @@ func (engine subject) TestKeysInWebSocketsUnderTLSWithALookupAndARelay(t *testin
 	p := engine.startForAcme(t, "json:id", func(s *Setup) {
 		d.use(s)
 		s.TLS, s.Pool.TLS = &tls.Config{Certificates: []tls.Certificate{Cert(t)}}, trust(ca, 1)
-		s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
+		s.Relay = func(ctx context.Context, _ *core.RelayPath) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 		}
 	}, refusing(t))

@@ -19,7 +19,7 @@ import (
 func (p *proxy) Lose(ref int, since time.Time) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
-	nodes[ref].Verdict, nodes[ref].Weight = core.Dead, 0
+	nodes[ref].Health, nodes[ref].Weight = core.Unhealthy, 0
 	nodes[ref].Live.Lost.Store(since.UnixNano())
 	next.Pools[0].Nodes = nodes
 	p.Snap.Store(next)
@@ -131,7 +131,7 @@ func (engine subject) TestAllStreamsToALostNodeEnd(t *testing.T) {
 		ReadUntil(t, br, "hello")
 		streams = append(streams, br)
 	}
-	p.First.Pools[0].Nodes[0].Live.Heard.Store(time.Now().Add(-time.Minute).UnixNano())
+	p.First.Pools[0].Nodes[0].Live.LastData.Store(time.Now().Add(-time.Minute).UnixNano())
 	p.Lose(0, time.Now())
 	for i, br := range streams {
 		if _, err := io.ReadAll(br); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -162,7 +162,7 @@ func (engine subject) TestSplicedResponseCountsAsNodeActivity(t *testing.T) {
 		if _, err := io.CopyN(io.Discard, res.Body, 500_000); err != nil {
 			t.Fatal(err)
 		}
-		if live.Heard.Swap(0) == 0 {
+		if live.LastData.Swap(0) == 0 {
 			t.Error("it was not heard")
 		}
 		more <- true
@@ -190,7 +190,7 @@ func (engine subject) TestSplicedResponseFromLostNodeIsAborted(t *testing.T) {
 	if _, err := io.CopyN(io.Discard, res.Body, size); err != nil {
 		t.Fatal(err)
 	}
-	p.First.Pools[0].Nodes[0].Live.Heard.Store(time.Now().Add(-time.Minute).UnixNano())
+	p.First.Pools[0].Nodes[0].Live.LastData.Store(time.Now().Add(-time.Minute).UnixNano())
 	p.Lose(0, time.Now())
 	if _, err := io.ReadAll(res.Body); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the answer ended with %v", err)
@@ -218,7 +218,7 @@ func (engine subject) TestSlowClientStillGetsResponseOfUnhealthyNode(t *testing.
 	br.ReadByte()
 	<-stalled
 	live := p.First.Pools[0].Nodes[0].Live
-	live.Heard.Store(time.Now().Add(-time.Minute).UnixNano())
+	live.LastData.Store(time.Now().Add(-time.Minute).UnixNano())
 	p.Lose(0, time.Now())
 	for range 3 {
 		p.Engine.Housekeeping(time.Now())

@@ -55,7 +55,7 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 	for _, kind := range []string{"raw", "raw TLS relayed", "WebSocket TLS", "WebSocket relayed"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[core.Way]string{}
+			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[core.RelayPath]string{}
 			p := engine.start(t, func(s *Setup) {
 				useOwners(s, 500)
 				s.Routes = []*core.Route{RouteBy(t, "path")}
@@ -74,13 +74,13 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 				if change != nil {
 					change(s)
 				}
-				s.Relay = func(ctx context.Context, way *core.Way) (net.Conn, error) {
+				s.Relay = func(ctx context.Context, way *core.RelayPath) (net.Conn, error) {
 					return (&net.Dialer{}).DialContext(ctx, "tcp", addrs[*way])
 				}
 				s.Edit = func(s *core.Snapshot) {
 					for i := 0; i < len(s.Pools[0].Nodes) && strings.Contains(kind, "relayed"); i++ {
 						n := &s.Pools[0].Nodes[i]
-						addrs[core.Way{Member: "lb2", Pool: "pool", Node: n.ID, Port: "devices"}] = n.AddrOf("devices")
+						addrs[core.RelayPath{Member: "lb2", Pool: "pool", Node: n.ID, Port: "devices"}] = n.AddrOf("devices")
 						n.Via, n.Ports.Addrs["devices"] = through("lb2", n.ID), nowhere
 					}
 				}

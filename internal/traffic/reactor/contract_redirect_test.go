@@ -131,7 +131,7 @@ func (engine subject) TestRedirectOverTLSAndRelay(t *testing.T) {
 	for _, atStart := range []bool{false, true} {
 		p := engine.startTelling(t, "sni", &core.Redirect{Text: "{key} {node.host} {balancer}\n", Balancer: "lb:1", AtStart: atStart}, func(s *Setup) {
 			s.Listener.Protocol, s.TLS, s.Pool.TLS = core.ServesTCP, conf, trust(ca, 1)
-			s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, _ *core.RelayPath) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, node)
@@ -167,7 +167,7 @@ func (engine subject) TestRedirectOfWebSockets(t *testing.T) {
 		"text":            {&core.Redirect{Text: `{"to":"{node.name}"}`}, true, "query:org", "hi", `{"to":"n2"}`, ""},
 		"MQTT 5":          {auto, true, "mqtt:client_id", acmeSession5, useAnotherServer(false, servers), ""},
 		"auto at start":   {start, false, "query:org", "", "", servers},
-		"ask at start":    {&core.Redirect{Ask: ask, Timeout: time.Minute, AtStart: true}, false, "query:org", "", "go", ""},
+		"ask at start":    {&core.Redirect{CallbackURL: ask, Timeout: time.Minute, AtStart: true}, false, "query:org", "", "go", ""},
 		"MQTT 5 at start": {start, false, "mqtt:client_id", acmeConnect5, useAnotherServer(true, servers), ""},
 		"MQTT 3 at start": {start, true, "mqtt:client_id", acmeConnect3, "", ""},
 	} {
@@ -258,7 +258,7 @@ func (engine subject) TestRedirectByCallback(t *testing.T) {
 					io.WriteString(w, c.body)
 					close(asked)
 				})
-				how := &core.Redirect{Ask: "http://" + callback + "/?secret", Timeout: time.Minute, AtStart: when == "start"}
+				how := &core.Redirect{CallbackURL: "http://" + callback + "/?secret", Timeout: time.Minute, AtStart: when == "start"}
 				if c.status == 0 {
 					how.Timeout = 20 * time.Millisecond
 				}

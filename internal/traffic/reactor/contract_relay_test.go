@@ -33,8 +33,8 @@ func (p *proxy) turn(change func(*core.PoolView)) {
 	p.Snap.Store(&s)
 }
 
-func through(member core.MemberID, node core.NodeID) *core.Way {
-	return &core.Way{Member: member, Pool: "pool", Node: node}
+func through(member core.MemberID, node core.NodeID) *core.RelayPath {
+	return &core.RelayPath{Member: member, Pool: "pool", Node: node}
 }
 
 func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
@@ -54,7 +54,7 @@ func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
 		var dials atomic.Int32
 		p := engine.start(t, func(s *Setup) {
 			c.pool(&s.Pool)
-			s.Relay = func(ctx context.Context, way *core.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, way *core.RelayPath) (net.Conn, error) {
 				dials.Add(1)
 				if *way != *through("lb2", "n1") {
 					t.Errorf("%s: asked for %+v", c.name, way)
@@ -92,7 +92,9 @@ func (engine subject) TestRelayFailureIsNotANodeFault(t *testing.T) {
 	second := Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "second") })
 	for _, owned := range []bool{false, true} {
 		p := engine.start(t, func(s *Setup) {
-			s.Relay = func(context.Context, *core.Way) (net.Conn, error) { return nil, errors.New("it has no such node") }
+			s.Relay = func(context.Context, *core.RelayPath) (net.Conn, error) {
+				return nil, errors.New("it has no such node")
+			}
 		}, refusing(t), second)
 		p.turn(func(v *core.PoolView) {
 			v.Nodes[0].Via = through("lb2", "n1")
@@ -141,7 +143,7 @@ func (engine subject) TestManyRequestsShareFewRelayedConnections(t *testing.T) {
 		var open, refused atomic.Int32
 		p := engine.start(t, func(s *Setup) {
 			c.pool(&s.Pool)
-			s.Relay = func(ctx context.Context, way *core.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, way *core.RelayPath) (net.Conn, error) {
 				if open.Add(1) > most || refused.CompareAndSwap(0, 1) {
 					open.Add(-1)
 					return nil, fmt.Errorf("no room now: %w", syscall.EAGAIN)
@@ -191,7 +193,7 @@ func (engine subject) TestBodyIsResentThroughRelay(t *testing.T) {
 			p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 		})
 		p = engine.start(t, func(s *Setup) {
-			s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, _ *core.RelayPath) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, breaks)
@@ -217,7 +219,7 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 		"nothing":     nil,
 	} {
 		p := engine.start(t, func(s *Setup) {
-			s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
+			s.Relay = func(ctx context.Context, _ *core.RelayPath) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, refusing(t), node)
@@ -246,7 +248,7 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 func (engine subject) TestRawConnectionIsRelayed(t *testing.T) {
 	node := echo(t)
 	p := engine.startRaw(t, "bytes[0:2]", "", func(s *Setup) {
-		s.Relay = func(ctx context.Context, _ *core.Way) (net.Conn, error) {
+		s.Relay = func(ctx context.Context, _ *core.RelayPath) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 		}
 	}, refusing(t))
@@ -268,7 +270,7 @@ func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 		node.SetDeadline(time.Now().Add(20 * time.Second))
 		closed := make(chan struct{})
 		p := engine.startRaw(t, "client_ip", "", func(s *Setup) {
-			s.Relay = func(context.Context, *core.Way) (net.Conn, error) {
+			s.Relay = func(context.Context, *core.RelayPath) (net.Conn, error) {
 				return &narrow{Conn: near, free: func() { close(closed) }}, nil
 			}
 		}, refusing(t))
@@ -297,7 +299,7 @@ func (engine subject) TestRelayedConnectionOpenedAfterClientLeftIsClosed(t *test
 	node.SetDeadline(time.Now().Add(20 * time.Second))
 	step := make(chan bool)
 	p := engine.start(t, func(s *Setup) {
-		s.Relay = func(context.Context, *core.Way) (net.Conn, error) { step <- true; <-step; return near, nil }
+		s.Relay = func(context.Context, *core.RelayPath) (net.Conn, error) { step <- true; <-step; return near, nil }
 	}, refusing(t))
 	p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
 	c, _ := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))

@@ -57,7 +57,7 @@ func (engine subject) TestEventStreamsFollowTheirOwner(t *testing.T) {
 			second := watch()
 			f.turn(func(v *core.PoolView) { v.Nodes[1].Cut = true })
 			endsWith(second, "B")
-			if r := f.Wait(1); r.MovedTo != "n2" || r.ClientPort == 0 || f.First.Pools[0].Nodes[0].Live.Heard.Load() == 0 {
+			if r := f.Wait(1); r.MovedTo != "n2" || r.ClientPort == 0 || f.First.Pools[0].Nodes[0].Live.LastData.Load() == 0 {
 				t.Errorf("%+v", r)
 			}
 		}

@@ -34,7 +34,7 @@ func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setu
 		}
 		s.Edit = func(s *core.Snapshot) {
 			rt := &core.Route{Name: "raw", PoolID: "pool", Keys: []core.KeyProgram{k}, Match: core.Match{Host: host}, OnMissing: core.MissingReject}
-			s.Listeners[0].Routes, s.Listeners[0].Hello = []*core.Route{rt}, route.NeedsHello(rt)
+			s.Listeners[0].Routes, s.Listeners[0].NeedsSNI = []*core.Route{rt}, route.NeedsHello(rt)
 		}
 	}, nodes...)
 	return p

@@ -206,7 +206,7 @@ func TestRequestsShareADial(t *testing.T) {
 		"that takes too long": {func(s *testLoop, _ *fakeFD) { s.run(5*time.Second, nil) }, 2, 20},
 		"whose client leaves": {func(_ *testLoop, first *fakeFD) { first.receiveReset() }, 2, 19},
 		"to a node that is found dead": {func(s *testLoop, _ *fakeFD) {
-			s.changePool(func(p *core.PoolView) { p.Nodes[0].Verdict = core.Dead })
+			s.changePool(func(p *core.PoolView) { p.Nodes[0].Health = core.Unhealthy })
 		}, 2, 20},
 	} {
 		s := newTestLoop(t, dialHTTP2, oneNode, otherNode)
@@ -274,10 +274,10 @@ func TestASilentNodeIsSentNoPings(t *testing.T) {
 // Without pings, TCP must find a machine that is gone, whether or not something is on its way there.
 func TestNodeSessionsEndWhenHostIsUnreachable(t *testing.T) {
 	addr := enginetest.Node(t, func(http.ResponseWriter, *http.Request) {})
-	for _, via := range []*core.Way{nil, {Member: "lb2"}} {
+	for _, via := range []*core.RelayPath{nil, {Member: "lb2"}} {
 		p := enginetest.Start(t, open, func(s *enginetest.Setup) {
 			s.Pool.Protocol = core.ProtocolH2C
-			s.Relay = func(context.Context, *core.Way) (net.Conn, error) { return net.Dial("tcp", addr) }
+			s.Relay = func(context.Context, *core.RelayPath) (net.Conn, error) { return net.Dial("tcp", addr) }
 			s.Edit = func(s *core.Snapshot) { s.Pools[0].Nodes[0].Via = via }
 		}, addr)
 		enginetest.Get(t, enginetest.Client(t), "http://"+p.Addr)

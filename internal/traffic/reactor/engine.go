@@ -41,7 +41,7 @@ type Options struct {
 	Permits chan struct{}
 	// Relay, if not nil, connects to a node through a peer balancer. An error that wraps
 	// syscall.EAGAIN means that the peer is currently at capacity.
-	Relay func(context.Context, *core.Way) (net.Conn, error)
+	Relay func(context.Context, *core.RelayPath) (net.Conn, error)
 	// DrainTime is the full value of --drain, used for advice in log messages. Part of it may
 	// already have elapsed when Drain is called.
 	DrainTime time.Duration
@@ -303,8 +303,8 @@ func (e *Engine) Loops() []core.LoopStats {
 	for i, l := range e.loops {
 		s := &l.stats
 		all[i] = core.LoopStats{Turns: s.turns.Load(), LongestTurn: time.Duration(s.longest.Swap(0)), Connections: l.clientCount.Load(),
-			Accepted: s.accepted.Load(), Given: s.handedOff.Load(), Resting: s.idleNodeConns.Load(),
-			Shaken: s.handshakesDone.Load(), Unshaken: s.handshakesFailed.Load(), Shaking: s.handshakesPending.Load()}
+			Accepted: s.accepted.Load(), HandedOff: s.handedOff.Load(), IdleNodeConns: s.idleNodeConns.Load(),
+			Handshakes: s.handshakesDone.Load(), FailedHandshakes: s.handshakesFailed.Load(), PendingHandshakes: s.handshakesPending.Load()}
 	}
 	return all
 }

@@ -174,7 +174,7 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	}
 	l.saveInput(ex.client, input)
 	switch {
-	case refusal == core.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
+	case refusal == core.RefusedOwnerInDoubt && l.park(ex.ownDial(), ex.Pool):
 		// The key's owner is unreachable. runWaiter will retry.
 	case refusal == core.RefusedFull && ex.Record.Tries == 0 && l.enqueue(ex):
 		// All nodes are full. admitNext continues when one has capacity.

@@ -84,7 +84,7 @@ func (l *loop) admitNext(pool *core.PoolLive) {
 func (l *loop) admitted(ex *exchange, refusal core.Refusal) {
 	defer l.recoverPanic(ex.client)
 	switch {
-	case refusal == core.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
+	case refusal == core.RefusedOwnerInDoubt && l.park(ex.ownDial(), ex.Pool):
 	case refusal != core.NotRefused:
 		l.sendLocalReply(ex, ex.Refused(refusal))
 	default:

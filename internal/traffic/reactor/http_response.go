@@ -207,7 +207,7 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 // forwarded. more is the node's timeout for sending further data.
 func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
 	ex.lastProgress = l.mono
-	ex.Attempt.Live.Hear(l.now)
+	ex.Attempt.Live.NoteData(l.now)
 	if ex.client.writeBlocked() {
 		ex.downloadPace.Wait(l.mono)
 		l.arm(ex.node, 0) // the client is slow, not the node

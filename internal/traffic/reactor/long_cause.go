@@ -28,13 +28,13 @@ func moveCause(pool *core.PoolView, live *core.Live, key string, rekeyed bool) c
 	switch {
 	case node.Cut:
 		return core.MovedByDown
-	case node.Duty == core.DutyDown || listed.Share == 0:
+	case node.AdminState == core.AdminDown || listed.Share == 0:
 		return core.MovedByRemoval
 	case pool.Liveness.IsDead(at):
 		return core.MovedByFailure
 	case rekeyed:
 		return core.MovedByKeyChange
-	case node.Duty == core.DutyDraining || listed.Closed:
+	case node.AdminState == core.AdminDraining || listed.Closed:
 		return core.MovedByDrain
 	}
 	if e := pool.Table.Exception(pool.Table.Hash.Sum([]byte(key))); e != nil && e.Cause == core.Pin {

@@ -91,12 +91,12 @@ func TestRecordHasTheCauseOfAMove(t *testing.T) {
 		"rebalance": giveAway("/k", core.MovedGroup),
 		"pin":       giveAway("/k", core.Pin),
 		"failure":   func(v *core.PoolView) { v.Liveness = &core.Liveness{Dead: []uint64{1}} },
-		"removed":   func(v *core.PoolView) { v.Nodes[0].Duty, v.Table.Roster[0].Share = core.DutyDown, 0 },
+		"removed":   func(v *core.PoolView) { v.Nodes[0].AdminState, v.Table.Roster[0].Share = core.AdminDown, 0 },
 		"down": func(v *core.PoolView) {
-			v.Nodes[0].Duty, v.Nodes[0].Cut, v.Table.Roster[0].Closed, v.Pace.Paused = core.DutyDown, true, true, true
+			v.Nodes[0].AdminState, v.Nodes[0].Cut, v.Table.Roster[0].Closed, v.Pace.Paused = core.AdminDown, true, true, true
 		},
 		"drain": func(v *core.PoolView) {
-			v.Nodes[0].Duty = core.DutyDraining
+			v.Nodes[0].AdminState = core.AdminDraining
 			giveAway("/k", core.MovedGroup)(v)
 		},
 		"shutdown": nil,
@@ -188,7 +188,7 @@ func (s ownerLoop) drainKeyless(n int, open func() (c, n *fakeFD)) {
 		open()
 	}
 	s.change(func(v *core.PoolView) {
-		v.Nodes[0].Duty, v.Nodes[0].Weight, v.Nodes[1].Weight = core.DutyDraining, 0, core.WeightOne
+		v.Nodes[0].AdminState, v.Nodes[0].Weight, v.Nodes[1].Weight = core.AdminDraining, 0, core.WeightOne
 	})
 }
 
@@ -210,7 +210,7 @@ func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
 	for name, change := range map[string]func(*core.PoolView){
 		"when idle":     func(v *core.PoolView) { v.Settings.Moves.WhenIdle = true },
 		"paused":        func(v *core.PoolView) { v.Pace.Paused = true },
-		"no other node": func(v *core.PoolView) { v.Nodes[1].Verdict = core.Dead },
+		"no other node": func(v *core.PoolView) { v.Nodes[1].Health = core.Unhealthy },
 	} {
 		t.Run(name, func(t *testing.T) {
 			forLongConns(t, withoutKey, func(t *testing.T, s ownerLoop, open func() (c, n *fakeFD)) {
@@ -220,7 +220,7 @@ func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
 				if len(s.records) > 0 || s.census().Nodes["n1"] != 1 {
 					t.Fatalf("nodes %v, records %+v", s.census().Nodes, s.records)
 				}
-				s.change(func(v *core.PoolView) { v.Nodes[0].Duty, v.Nodes[0].Cut = core.DutyDown, true })
+				s.change(func(v *core.PoolView) { v.Nodes[0].AdminState, v.Nodes[0].Cut = core.AdminDown, true })
 				s.run(time.Second, nil)
 				if r := s.last(); r.ClosedBy != core.ClosedByRoost {
 					t.Errorf("%+v", r)

@@ -92,7 +92,7 @@ func TestOrdinaryResponsesAreNeverCut(t *testing.T) {
 			s := newOwnerLoop(t, func(set *setup) { set.pool.Moves.Rate = c.rate })
 			client, _ := s.open(c.request, c.response)
 			s.change(func(v *core.PoolView) {
-				v.Nodes[0].Duty, v.Nodes[0].Cut, v.Table.Roster[0].Closed = core.DutyDown, true, true
+				v.Nodes[0].AdminState, v.Nodes[0].Cut, v.Table.Roster[0].Closed = core.AdminDown, true, true
 			})
 			s.run(10*time.Second, func() { client.receive([]byte(c.upload)) })
 			if len(s.records) > 0 || len(s.loop.longConns) > 0 {

@@ -241,16 +241,16 @@ func (w *world) reload(s *core.Snapshot) {
 			n.Addr = fmt.Sprintf("192.0.2.%d:80", 20+w.rnd.IntN(3))
 		}
 		if w.rnd.IntN(4) == 0 {
-			n.Verdict = core.Dead // by what others met
+			n.Health = core.Unhealthy // by what others met
 		}
 		n.Live.Lost.Store(0)
-		if n.Verdict == core.Dead && w.mayCut && !w.noFaults && w.rnd.IntN(2) == 0 {
+		if n.Health == core.Unhealthy && w.mayCut && !w.noFaults && w.rnd.IntN(2) == 0 {
 			n.Live.Lost.Store(w.kernel.now.UnixNano() + 1)
 			w.logf("%s is lost", n.ID)
 			w.wasCut = true
 		}
 		if w.mayCut && w.rnd.IntN(8) == 0 {
-			n.Cut, n.Weight, n.Duty = true, 0, core.DutyDown
+			n.Cut, n.Weight, n.AdminState = true, 0, core.AdminDown
 			w.logf("%s is cut", n.ID)
 			w.wasCut = true
 		}

@@ -92,7 +92,7 @@ func (r *redirector) stopCollectingFirstBytes(t *tunnel, first []byte) {
 	if limit := packetLimit(t.protocol, first); limit > 0 && limit < redirect.MaxReference {
 		r.limits[t] = limit
 	}
-	if t.Route().Redirect.Ask == "" {
+	if t.Route().Redirect.CallbackURL == "" {
 		delete(r.first, t)
 	}
 }

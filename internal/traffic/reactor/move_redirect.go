@@ -120,7 +120,7 @@ func (r *redirector) moveTunnel(t *tunnel, pool *core.PoolView, to core.NodeRef)
 	how := t.Redirect(r.snapshot.Load())
 	switch notice := r.noticeFor(t.client, how, t.Key(), pool, to, t.Route().Port); {
 	case notice == nil || !t.is(followed):
-	case how.Ask == "":
+	case how.CallbackURL == "":
 		m.notice, m.text = notice, how.Text
 	default:
 		m.phase = awaitingCallback
@@ -160,7 +160,7 @@ func (r *redirector) noticeFor(c *conn, how *core.Redirect, key string, pool *co
 		return nil
 	}
 	// The client uses TLS, but the node's port is cleartext.
-	if c.tls != nil && pool.Settings.TLS == nil && how.Text == "" && how.Ask == "" {
+	if c.tls != nil && pool.Settings.TLS == nil && how.Text == "" && how.CallbackURL == "" {
 		return nil
 	}
 	to, ok := redirect.TargetOf(&pool.Nodes[node], port)

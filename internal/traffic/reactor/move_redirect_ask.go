@@ -80,7 +80,7 @@ func (e *Engine) newCallbackClient() *http.Client {
 func (a *callbackCaller) call(ctx context.Context, how *core.Redirect, question []byte) (redirect.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(how.Timeout, callbackTimeout))
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, how.Ask, bytes.NewReader(question))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, how.CallbackURL, bytes.NewReader(question))
 	if err != nil {
 		return redirect.Answer{}, err
 	}

@@ -89,7 +89,7 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	}
 	notice := l.redirects.startNotice(ex.client, &ex.Record, ex.Pool, ex.Attempt.Node)
 	// Browsers do not follow a 307 in a WebSocket handshake.
-	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.Ask != "" || ex.HasOrigin())
+	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.CallbackURL != "" || ex.HasOrigin())
 	if notice == nil || !inFrames && !ex.MayRedirect() {
 		return false
 	}
@@ -135,7 +135,7 @@ func (r *redirector) buildRedirect(d *dialing, record *core.Record, notice *redi
 	switch p = framingAfter(p, first).Protocol; {
 	case notice == nil:
 		done(nil, false)
-	case how.Ask == "":
+	case how.CallbackURL == "":
 		notice.MaxPacket = packetLimit(p, first)
 		done(notice.Words(p, how.Text))
 	default:

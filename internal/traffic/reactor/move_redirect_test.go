@@ -168,7 +168,7 @@ func TestMoveUsesReloadedRedirectAndLimitsCallbacks(t *testing.T) {
 	m := newMover(t, "a\n", "")
 	routes := m.snap.Load().Listeners[0].Routes
 	next := *routes[0]
-	next.Redirect, routes[0] = &core.Redirect{Ask: "never called"}, &next
+	next.Redirect, routes[0] = &core.Redirect{CallbackURL: "never called"}, &next
 	m.loop.redirects.callbackCaller.calls = maxCallbacks
 	m.move()
 	m.endsAs(false, "redirect callback failed: "+errTooManyCallbacks.Error())
@@ -294,7 +294,7 @@ func newKeyedLoop(t *testing.T) stormLoop {
 func TestCutNodeWaitsOneEvictionRoundForCallback(t *testing.T) {
 	for _, want := range []string{"go\n", ""} {
 		s := newKeyedLoop(t)
-		s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{Ask: s.silentService(), Timeout: time.Hour}
+		s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{CallbackURL: s.silentService(), Timeout: time.Hour}
 		c := s.client(100, "a\n")
 		s.changePool(func(p *core.PoolView) { p.Table.Roster[0].Closed, p.Nodes[0].Cut = true, true })
 		if s.loop.evict(s.snap.Load()); want != "" {

@@ -163,7 +163,7 @@ func (s *straySearch) beginPool(view *core.PoolView) {
 		if len(list.keys) == 0 || list.hash != view.Table.Hash {
 			list.keys, list.hash = make([]core.KeyHash, len(list.conns)), view.Table.Hash
 		}
-		failed := ref != core.NoNode && view.Nodes[ref].Verdict == core.Dead
+		failed := ref != core.NoNode && view.Nodes[ref].Health == core.Unhealthy
 		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns), pick.StrayWithoutKey(view, ref), failed})
 		s.conns += len(list.conns)
 	}

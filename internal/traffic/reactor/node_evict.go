@@ -34,7 +34,7 @@ func (l *loop) evict(snapshot *core.Snapshot) {
 	for i := range snapshot.Pools {
 		for j := range snapshot.Pools[i].Nodes {
 			node := &snapshot.Pools[i].Nodes[j]
-			lost := node.Verdict == core.Dead && node.Live.IsLost()
+			lost := node.Health == core.Unhealthy && node.Live.IsLost()
 			if anyLost = anyLost || lost; !lost && !node.Cut {
 				continue
 			}

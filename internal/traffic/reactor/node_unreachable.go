@@ -148,7 +148,7 @@ func (l *loop) retryOne(ex *exchange) {
 	}
 }
 
-func unreachable(n *core.NodeView) bool { return n.Verdict == core.Dead || n.Via != nil }
+func unreachable(n *core.NodeView) bool { return n.Health == core.Unhealthy || n.Via != nil }
 
 // newlyUnreachable reports whether any node is unreachable in after that was not in before. New
 // pools are skipped, because they have no waiting requests.

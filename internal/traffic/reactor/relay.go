@@ -93,7 +93,7 @@ func (l *loop) startRelayDial(p *relayPeer, pending pendingDial) {
 	})
 }
 
-func (e *Engine) connectRelay(way *core.Way, limit time.Duration) (*bridge, error) {
+func (e *Engine) connectRelay(way *core.RelayPath, limit time.Duration) (*bridge, error) {
 	if e.opts.Relay == nil {
 		return nil, errNoPeer
 	}

@@ -44,7 +44,7 @@ func newRelaySite(t *testing.T, room int, takes time.Duration) *relaySite {
 	snap.Pools, view.Routes = nil, nil
 	for i := range 10 { // a pool for each node, chosen by the host
 		one := snapshot(view.Settings, settings, []string{oneNode})
-		one.Pools[0].Nodes[0].Via = &core.Way{Member: "lb2"}
+		one.Pools[0].Nodes[0].Via = &core.RelayPath{Member: "lb2"}
 		route := one.Listeners[0].Routes[0]
 		route.Pool, route.Match.Host = core.PoolRef(i), fmt.Sprint("n", i)
 		snap.Pools, view.Routes = append(snap.Pools, one.Pools[0]), append(view.Routes, route)

@@ -58,7 +58,7 @@ func startProxy(t testing.TB, change func(*setup), nodes ...string) *testProxy {
 		change(set)
 	}
 	first := snapshot(set.listener, set.pool, nodes)
-	first.Listeners[0].Hello = set.hello
+	first.Listeners[0].NeedsSNI = set.hello
 	first.Listeners[0].Routes[0].Keys[0].Ops[0] = set.key
 	r.snap.Store(first)
 	e, err := New(Options{Snapshot: &r.snap, Record: r.record, Loops: 2, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})

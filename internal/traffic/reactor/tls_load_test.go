@@ -128,7 +128,7 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 		t.Fatalf("%v: %s", err, out)
 	}
 	for i, s := range d.e.Loops() {
-		handshakes += s.Shaken
+		handshakes += s.Handshakes
 		ks[i].mu.Lock()
 		late := slices.Sorted(slices.Values(ks[i].late))
 		ks[i].mu.Unlock()

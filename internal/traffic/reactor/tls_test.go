@@ -302,8 +302,8 @@ func TestHTTP2StreamsInheritTLSState(t *testing.T) {
 			t.Errorf("%s %q", res.Proto, body)
 		}
 	}
-	if s := d.e.Loops()[0]; s.Shaken != 1 {
-		t.Errorf("shaken %d", s.Shaken)
+	if s := d.e.Loops()[0]; s.Handshakes != 1 {
+		t.Errorf("shaken %d", s.Handshakes)
 	}
 }
 
@@ -402,8 +402,8 @@ func TestInvalidClientHelloIsRefused(t *testing.T) {
 			t.Errorf("%s: answered %x, %v; want %x", x.name, got, err, want)
 		}
 	}
-	if s := d.e.Loops()[0]; s.Unshaken != 4 || s.Shaken != 0 {
-		t.Errorf("%d failed, %d done", s.Unshaken, s.Shaken)
+	if s := d.e.Loops()[0]; s.FailedHandshakes != 4 || s.Handshakes != 0 {
+		t.Errorf("%d failed, %d done", s.FailedHandshakes, s.Handshakes)
 	}
 }
 
@@ -455,7 +455,7 @@ func TestHandshakesOverLimitAreQueued(t *testing.T) {
 	}
 	send(t, c, get)
 	answer(t, bufio.NewReader(c))
-	if n := d.e.Loops()[0].Shaking; n != 0 {
+	if n := d.e.Loops()[0].PendingHandshakes; n != 0 {
 		t.Errorf("%d are left", n)
 	}
 }

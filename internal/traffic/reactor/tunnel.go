@@ -165,7 +165,7 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 		if c.toNode {
 			t.bytesOut += int64(n)
 			if n > 0 {
-				t.Live.Hear(l.now)
+				t.Live.NoteData(l.now)
 			}
 		} else {
 			t.bytesIn += int64(n)

@@ -15,7 +15,7 @@ func Bind(rt *core.Route, want []string) (*core.Route, []string, error) {
 	bound := *rt
 	bound.Match.Fields = slices.Clone(rt.Match.Fields)
 	for i := range bound.Match.Fields {
-		bound.Match.Fields[i].Want = b.slot(bound.Match.Fields[i].Name)
+		bound.Match.Fields[i].Slot = b.slot(bound.Match.Fields[i].Name)
 	}
 	bound.Keys = slices.Clone(rt.Keys)
 	for i := range bound.Keys {
@@ -41,8 +41,8 @@ func (b *binder) slot(name string) int {
 	if i := slices.Index(b.want, name); i >= 0 {
 		return i
 	}
-	if len(b.want) == core.MaxWant {
-		b.err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, core.MaxWant)
+	if len(b.want) == core.MaxRouteFields {
+		b.err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, core.MaxRouteFields)
 		return 0
 	}
 	b.want = append(b.want, name)

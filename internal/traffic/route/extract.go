@@ -235,10 +235,10 @@ func first(names []string) string {
 }
 
 func field(r *core.Request, slot int) string {
-	if r.Has&(1<<slot) == 0 {
+	if r.Present&(1<<slot) == 0 {
 		return ""
 	}
-	return r.Want[slot]
+	return r.Fields[slot]
 }
 
 // query returns the raw value of the first parameter with the given name in a form-encoded query

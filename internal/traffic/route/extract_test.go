@@ -280,14 +280,14 @@ func TestRoutesOfOneListenerShareFieldSlots(t *testing.T) {
 	if got := strings.Join(want, " "); err != nil || got != "authorization x-b x-a cookie" {
 		t.Errorf("slots: %s, %v", got, err)
 	}
-	if b.Match.Fields[0].Want != 2 || b.Keys[0].Ops[0].Index != 1 || b.Keys[0].Ops[1].Index != 3 || b.Keys[1].Ops[0].Index != 0 {
+	if b.Match.Fields[0].Slot != 2 || b.Keys[0].Ops[0].Index != 1 || b.Keys[0].Ops[1].Index != 3 || b.Keys[1].Ops[0].Index != 0 {
 		t.Errorf("bound: %+v", b)
 	}
-	if a.Match.Fields[0].Want != 0 || a.Keys[0].Ops[0].Index != 1 || a.Keys[1].Ops[0].Index != 3 {
+	if a.Match.Fields[0].Slot != 0 || a.Keys[0].Ops[0].Index != 1 || a.Keys[1].Ops[0].Index != 3 {
 		t.Errorf("binding again changed the first: %+v", a)
 	}
 	var full []string
-	for i := range core.MaxWant {
+	for i := range core.MaxRouteFields {
 		full = append(full, fmt.Sprintf("x-%d", i))
 	}
 	if _, _, err := Bind(a, full); err == nil || !strings.Contains(err.Error(), "cannot use field") {
@@ -314,7 +314,7 @@ func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
 		"{header:X-Org}-{query:room}-{cookie:c}-{jwt:org}-{client_ip}",
 	} {
 		rt, want := compile(t, core.Match{Text: "/r/{app}/{fn...}"}, "query:missing", text)
-		lv := &core.ListenerView{Routes: []*core.Route{rt}, Want: want}
+		lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 		r := request("GET", "EXAMPLE.com:80", "/r/app/f%2Fn?room=1&a%20b=x", want, "X-Org: acme", "Cookie: a=b; c=d",
 			"Authorization: Bearer "+jwtOf(`{"org":"acme","nested":{"room":17}}`))
 		r.SNI, r.Cert = "Example.com", &core.CertNames{CommonName: "device-7", DNS: []string{"seven.example.org"}}
@@ -341,7 +341,7 @@ func BenchmarkMatchAndExtract(b *testing.B) {
 	} {
 		b.Run(strings.Trim(c.pattern+" "+c.key, " "), func(b *testing.B) {
 			rt, want := compile(b, core.Match{Text: c.pattern}, c.key)
-			lv := &core.ListenerView{Routes: []*core.Route{rt}, Want: want}
+			lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 			r := request("GET", "example.com", c.target, want, "Authorization: Bearer "+
 				jwtOf(`{"iss":"https://idp.example.com/","sub":"user-17","aud":["a","b"],"exp":1900000000,"org_id":"acme","scope":"read write"}`))
 			scratch := make([]byte, 0, core.MaxKey)

@@ -76,7 +76,7 @@ func FuzzKey(f *testing.F) {
 			t.Fatalf("%q: %+v", text, p)
 		}
 		rt, want, err := Bind(&core.Route{Keys: []core.KeyProgram{p}}, nil)
-		if err != nil && len(want) < core.MaxWant {
+		if err != nil && len(want) < core.MaxRouteFields {
 			t.Fatal(err)
 		}
 		Extract(rt, &core.Request{Method: "GET", Path: "/a/b"}, nil, 0)
@@ -110,12 +110,12 @@ func FuzzExtract(f *testing.F) {
 		lv := &core.ListenerView{Routes: []*core.Route{one, &rest}}
 		run := func(r *core.Request, scratch []byte) (string, bool) {
 			r.Method, r.Target, r.Host, r.SNI = "GET", target, host, host
-			r.Has = 0
+			r.Present = 0
 			for i, w := range want {
-				r.Has |= 1 << i
-				r.Want[i] = field
+				r.Present |= 1 << i
+				r.Fields[i] = field
 				if w == "cookie" {
-					r.Want[i] = cookies
+					r.Fields[i] = cookies
 				}
 			}
 			key, ok := Extract(Match(lv, r), r, scratch, 0)

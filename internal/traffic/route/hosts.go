@@ -31,12 +31,12 @@ func IndexHosts(routes []*core.Route) *core.HostIndex {
 }
 
 func indexHosts(routes []*core.Route, hosts int) *core.HostIndex {
-	x := &core.HostIndex{Names: make(map[string]core.RouteSpan, hosts), Places: make([]uint32, len(routes))}
+	x := &core.HostIndex{Names: make(map[string]core.RouteSpan, hosts), Indexes: make([]uint32, len(routes))}
 	several := map[string][]uint32{}    // route indexes for hosts named by more than one route
 	others := make([]bool, len(routes)) // by route index: belongs in x.Others
 	for i, rt := range routes {
 		place := uint32(i)
-		x.Places[i] = place // serves as the span of hosts that only this route names
+		x.Indexes[i] = place // serves as the span of hosts that only this route names
 		others[i] = rt.Match.Host == ""
 		for j := range rt.Match.HostCount() {
 			host := rt.Match.HostAt(j)
@@ -56,9 +56,9 @@ func indexHosts(routes []*core.Route, hosts int) *core.HostIndex {
 		}
 	}
 	add := func(places []uint32) core.RouteSpan {
-		from := uint32(len(x.Places))
-		x.Places = append(x.Places, places...)
-		return core.RouteSpan{From: from, To: uint32(len(x.Places))}
+		from := uint32(len(x.Indexes))
+		x.Indexes = append(x.Indexes, places...)
+		return core.RouteSpan{From: from, To: uint32(len(x.Indexes))}
 	}
 	for host, places := range several {
 		x.Names[host] = add(places)
@@ -80,12 +80,12 @@ func indexable(host string) bool {
 	return host != "" && len(host) <= maxIndexed && (host[0] != '*' || strings.HasPrefix(host, "*.")) && strings.ToLower(host) == host
 }
 
-// takeStars records the lengths of wildcard names in x.Stars. Wildcards that are nested too deeply
+// takeStars records the lengths of wildcard names in x.WildcardLengths. Wildcards that are nested too deeply
 // are removed from the index, and their routes are marked in others.
 func takeStars(x *core.HostIndex, others []bool) {
 	for host := range x.Names {
 		if after := len(host) - 1; host[0] == '*' {
-			x.Stars[after/64] |= 1 << (after % 64)
+			x.WildcardLengths[after/64] |= 1 << (after % 64)
 		}
 	}
 	for host, span := range x.Names {
@@ -96,7 +96,7 @@ func takeStars(x *core.HostIndex, others []bool) {
 		if c.find(x, host) && c.n <= maxNested+1 {
 			continue
 		}
-		for _, place := range x.Places[span.From:span.To] {
+		for _, place := range x.Indexes[span.From:span.To] {
 			others[place] = true
 		}
 		delete(x.Names, host)
@@ -113,7 +113,7 @@ type candidates struct {
 // find looks up a host. It returns false if more names match than c can hold, which never happens
 // with a finished index.
 func (c *candidates) find(x *core.HostIndex, host string) (fits bool) {
-	c.places = x.Places
+	c.places = x.Indexes
 	c.add(x.Others)
 	var buf [maxIndexed + 1]byte
 	name := buf[:copy(buf[:], host[max(len(host)-len(buf), 0):])] // a longer host can match only wildcards, by its suffix
@@ -125,11 +125,11 @@ func (c *candidates) find(x *core.HostIndex, host string) (fits bool) {
 			c.add(span)
 		}
 	}
-	if x.Stars == [4]uint64{} {
+	if x.WildcardLengths == [4]uint64{} {
 		return true
 	}
 	for i := 1; i < len(name); i++ {
-		if after := len(name) - i; name[i] != '.' || x.Stars[after/64]&(1<<(after%64)) == 0 {
+		if after := len(name) - i; name[i] != '.' || x.WildcardLengths[after/64]&(1<<(after%64)) == 0 {
 			continue
 		}
 		name[i-1] = '*' // the overwritten byte is not needed again

@@ -47,7 +47,7 @@ func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 			r.Host = rapid.OneOf(host, host, rapid.Map(host, strings.ToUpper), odd).Draw(t, "host") + rapid.SampledFrom([]string{"", "", ".", ":80"}).Draw(t, "end")
 			r.Target = rapid.SampledFrom([]string{"/", "/a", "/a/b", "/b/c/d", "/a/../b", "*"}).Draw(t, "target")
 			if rapid.Bool().Draw(t, "field") {
-				r.Has, r.Want[0] = 1, rapid.SampledFrom([]string{"", "1"}).Draw(t, "value")
+				r.Present, r.Fields[0] = 1, rapid.SampledFrom([]string{"", "1"}).Draw(t, "value")
 			}
 			r.Captures[5] = "left over"
 			same := r

@@ -168,7 +168,7 @@ func matchesMethod(methods []string, method string) bool {
 func matchesFields(fields []core.FieldMatch, r *core.Request) bool {
 	for i := range fields {
 		f := &fields[i]
-		if has := r.Has&(1<<f.Want) != 0; has == f.Absent || f.Exact != "" && r.Want[f.Want] != f.Exact {
+		if has := r.Present&(1<<f.Slot) != 0; has == f.Absent || f.Exact != "" && r.Fields[f.Slot] != f.Exact {
 			return false
 		}
 	}

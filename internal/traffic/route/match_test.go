@@ -44,8 +44,8 @@ func request(method, host, target string, want []string, fields ...string) *core
 	for _, f := range fields {
 		name, value, _ := strings.Cut(f, ": ")
 		for i, w := range want {
-			if strings.EqualFold(w, name) && r.Has&(1<<i) == 0 {
-				r.Want[i], r.Has = value, r.Has|1<<i
+			if strings.EqualFold(w, name) && r.Present&(1<<i) == 0 {
+				r.Fields[i], r.Present = value, r.Present|1<<i
 			}
 		}
 	}
@@ -195,7 +195,7 @@ func TestEveryPartOfAMatchMustHold(t *testing.T) {
 	}
 	rt, want := compile(t, core.Match{Host: host, Text: "/x", Methods: []string{"GET", "POST"},
 		Fields: []core.FieldMatch{{Name: "x-a"}, {Name: "x-b", Exact: "1"}}})
-	lv := &core.ListenerView{Routes: []*core.Route{rt}, Want: want}
+	lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 	for _, c := range []struct {
 		method, host, target, fields string
 		want                         bool
@@ -395,7 +395,7 @@ func TestShadowedRouteIsNeverReached(t *testing.T) {
 			Target: "/" + strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "z", ""}), 0, 4).Draw(t, "target"), "/"),
 		}
 		if rapid.Bool().Draw(t, "field") {
-			r.Has, r.Want[0] = 1, rapid.SampledFrom([]string{"", "1"}).Draw(t, "value")
+			r.Present, r.Fields[0] = 1, rapid.SampledFrom([]string{"", "1"}).Draw(t, "value")
 		}
 		if Match(&core.ListenerView{Routes: []*core.Route{a, b}}, r) == b {
 			t.Fatalf("%+v covers %+v, yet %q reached it", a.Match, b.Match, r.Target)

@@ -146,7 +146,7 @@ func (p *pool) unavailableCause(ref core.NodeRef, since int64) Cause {
 	switch {
 	case listed.Share == 0:
 		return Removed
-	case listed.Closed || n.Duty >= core.DutyDraining:
+	case listed.Closed || n.AdminState >= core.AdminDraining:
 		return Drained
 	case n.Weight == 0 || p.view.Liveness.IsDead(ref) || n.Via == nil && n.Live.HoldUntil.Load() > since:
 		return Failed

@@ -106,7 +106,7 @@ func (t *Tracker) Report(view *core.PoolView, now int64) Report {
 	}
 	s, at := p.sample.Load(), secondOf(now)
 	unhealthy := func(ref core.NodeRef) bool {
-		return view.Nodes[ref].Verdict == core.Dead || view.Liveness.IsDead(ref)
+		return view.Nodes[ref].Health == core.Unhealthy || view.Liveness.IsDead(ref)
 	}
 	for key, h := range p.keys {
 		weight, home, moved := s.keysRepresented(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)

@@ -65,7 +65,7 @@ func (w *world) build() {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		p.Table, p.Nodes, p.Weight, p.Takers = table, nil, 0, len(table.Roster)
+		p.Table, p.Nodes, p.Weight, p.ActiveNodes = table, nil, 0, len(table.Roster)
 		for _, n := range table.Roster {
 			if n.Closed {
 				n.Share = 0
@@ -77,7 +77,7 @@ func (w *world) build() {
 }
 
 func (w *world) kill(node int) {
-	w.change(func(p *core.PoolView) { p.Nodes[node].Weight, p.Nodes[node].Verdict = 0, core.Dead })
+	w.change(func(p *core.PoolView) { p.Nodes[node].Weight, p.Nodes[node].Health = 0, core.Unhealthy })
 }
 
 func (w *world) addPools(n int) {
