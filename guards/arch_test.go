@@ -36,7 +36,7 @@ cli
 
 // Pure packages decide. They take time and random numbers as arguments, start no goroutine, and import only other pure packages.
 var (
-	pure = strings.Fields(`core core/choices core/keyload core/sourcekind compat/frozen
+	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/sourcekind compat/frozen
 		format/dburl format/human format/pki format/proxyproto format/textfile
 		traffic/census traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/redirect traffic/route
 		traffic/sniff traffic/warm

@@ -60,7 +60,7 @@ func (sim *simulation) checkIdle() {
 		}
 		for _, p := range b.snap.Pools {
 			counted := p.Live.InFlight.Load() != 0 || p.Live.PeerInFlight.Load() != 0 ||
-				keyload.Get(p.Live, p.Table.Hash.Sum([]byte(hotKey))).InFlight != 0
+				p.Live.Keys.Get(keyload.Tag(p.Table.Hash.Sum([]byte(hotKey)))).InFlight != 0
 			for _, n := range p.Nodes {
 				counted = counted || n.Live.InFlight.Load() != 0 || n.Live.PeerInFlight.Load() != 0 || n.Live.Overloaded.Load()
 			}

@@ -174,7 +174,7 @@ func (c *roostCluster) check() error {
 			}
 		}
 		for key, hash := range c.hashes {
-			if load := keyload.Get(m.pool.Live, hash); load.InFlight != 0 {
+			if load := m.pool.Live.Keys.Get(keyload.Tag(hash)); load.InFlight != 0 {
 				return fmt.Errorf("balancer %d counts %d requests of key %d at the end", i, load.InFlight, key)
 			}
 		}

@@ -1,6 +1,6 @@
 package core
 
-import "sync/atomic"
+import "roost/internal/core/keyload"
 
 // Why is the reason why a node was chosen for an attempt. Logs, metrics and roost explain use the
 // same names.
@@ -46,7 +46,7 @@ type Attempt struct {
 	Epoch  Epoch
 	Port   string // name of the port in Addr; "" for the node's main address
 
-	KeyCounter *atomic.Uint64 // counter in Pool that includes this attempt for Key, or nil
+	KeyCounter *keyload.Counter // counter in Pool that includes this attempt for Key, or nil
 }
 
 // Tried records the nodes that an exchange has already tried. The zero value is empty.

@@ -5,6 +5,9 @@ import (
 	"math/bits"
 	"sync/atomic"
 	"time"
+
+	"roost/internal/core/choicetable"
+	"roost/internal/core/keyload"
 )
 
 // Snapshot holds everything that a request needs, behind one atomic pointer. It is immutable except
@@ -229,12 +232,8 @@ type PoolLive struct {
 
 	PeerInFlight atomic.Int64 // sum of Live.PeerInFlight over the nodes that take requests
 
-	// Keys counts requests in flight by key, in the cache line that each request writes anyway.
-	// Package control adds MoreKeys while several keys are active. The bit layout of a counter is
-	// internal and may change between releases.
-	Keys     [4]atomic.Uint64
-	MoreKeys atomic.Pointer[[]atomic.Uint64]
-	_        [128 - 64]byte
+	Keys keyload.Counters // requests in flight by key
+	_    [128 - 64]byte
 
 	Panics    atomic.Uint64 // attempts made although every node was unhealthy or on hold
 	Spills    atomic.Uint64 // attempts that went past their homes because of load
@@ -246,9 +245,8 @@ type PoolLive struct {
 	// MoveSettings.WhenIdle, those of requests. Package control empties it. It is nil in a pool
 	// without moves.
 	Used atomic.Pointer[KeyRangeSet]
-	// Choices holds the node of each key, with PoolSettings.Remember. Its layout is internal and may
-	// change between releases.
-	Choices atomic.Pointer[[]atomic.Uint64]
+	// Choices holds the node of each key. It is nil without PoolSettings.Remember.
+	Choices atomic.Pointer[choicetable.Table]
 	_       [128 - 72]byte
 }
 

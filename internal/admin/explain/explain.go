@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"sync/atomic"
 	"time"
 
 	"roost/internal/admin/api"
@@ -126,12 +125,7 @@ func copyPool(p *core.PoolView) *core.PoolView {
 	s.Live, s.Nodes = &core.PoolLive{}, make([]core.NodeView, len(p.Nodes))
 	s.Live.InFlight.Store(p.Live.InFlight.Load())
 	s.Live.PeerInFlight.Store(p.Live.PeerInFlight.Load())
-	copyCounters(s.Live.Keys[:], p.Live.Keys[:])
-	if more := p.Live.MoreKeys.Load(); more != nil {
-		counters := make([]atomic.Uint64, len(*more))
-		copyCounters(counters, *more)
-		s.Live.MoreKeys.Store(&counters)
-	}
+	s.Live.Keys.CopyFrom(&p.Live.Keys)
 	live := make([]core.Live, len(p.Nodes))
 	for i := range p.Nodes {
 		s.Nodes[i] = p.Nodes[i]
@@ -144,12 +138,6 @@ func copyPool(p *core.PoolView) *core.PoolView {
 		live[i].Overloaded.Store(p.Nodes[i].Live.Overloaded.Load())
 	}
 	return &s
-}
-
-func copyCounters(to, from []atomic.Uint64) {
-	for i := range from {
-		to[i].Store(from[i].Load())
-	}
 }
 
 // choose lists the candidates and calls pick to select one.

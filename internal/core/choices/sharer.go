@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/choicetable"
 )
 
 // Balancers send their new choices to each other in numbered updates, which may be lost. Each also
@@ -75,7 +75,7 @@ type peer struct {
 
 // link is the state of receiving one pool's choices from one peer.
 type link struct {
-	memory *atomic.Uint64 // identifies the memory that has received the choices
+	table *choicetable.Table // the table that has received the choices
 
 	fetched        bool   // a Request has succeeded
 	have           uint64 // all updates up to this one are merged
@@ -100,7 +100,7 @@ func (s *Sharer) Follow(views []core.PoolView) {
 	for _, p := range s.peers {
 		maps.DeleteFunc(p.links, func(id core.PoolID, l *link) bool {
 			m, ok := s.memory(id)
-			return !ok || &m.words[0] != l.memory
+			return !ok || m.table != l.table
 		})
 	}
 }
@@ -135,7 +135,7 @@ func (s *Sharer) memory(id core.PoolID) (Memory, bool) {
 func (p *peer) link(m Memory) *link {
 	l := p.links[m.pool.ID]
 	if l == nil {
-		l = &link{memory: &m.words[0], newest: p.announced[m.pool.ID]}
+		l = &link{table: m.table, newest: p.announced[m.pool.ID]}
 		p.links[m.pool.ID] = l
 	}
 	return l
@@ -177,7 +177,7 @@ func (s *Sharer) appendUpdates(updates []Batch, m Memory, now int64) []Batch {
 	if s.seqs == nil {
 		s.seqs = map[core.PoolID]uint64{}
 	}
-	for entries := range slices.Chunk(m.takeUnsent(now), perUpdate*entrySize) {
+	for entries := range slices.Chunk(m.table.TakeUnsent(now), perUpdate*choicetable.EntrySize) {
 		s.seqs[m.pool.ID]++
 		updates = append(updates, Batch{Pool: m.pool.ID, Seq: s.seqs[m.pool.ID], entries: entries})
 	}

@@ -1,6 +1,6 @@
-// Package keyload measures the load of each key of a pool, using the counters in [core.PoolLive].
-// The data path counts requests in flight. The control loop samples the counts with a [Meter], and
-// writes back how many homes each key needs for its recent load.
+// Package keyload measures the load of each key of a pool. The data path counts requests in flight
+// in [Counters]. The control loop samples the counts with a [Meter], and writes back how many homes
+// each key needs for its recent load.
 //
 // The counters form a four-way set-associative cache. A key takes one of the four counters that its
 // hash selects and marks it with a tag, so that keys are not counted together. If all four are
@@ -14,12 +14,27 @@ package keyload
 import (
 	"math"
 	"sync/atomic"
-
-	"roost/internal/core"
 )
 
 // ways is the number of counters available to a key in each array.
 const ways = 4
+
+// Counters holds the loads of one pool's keys. The zero value is ready to use. The fixed counters
+// are small enough to share the cache line that each request writes anyway, and a [Meter] adds more
+// while several keys are active.
+type Counters struct {
+	fixed [ways]Counter
+	more  atomic.Pointer[[]Counter]
+}
+
+// Counter holds the load of one key.
+type Counter struct{ bits atomic.Uint64 }
+
+func (c *Counter) load() word { return word(c.bits.Load()) }
+
+func (c *Counter) replace(old, next word) bool {
+	return c.bits.CompareAndSwap(uint64(old), uint64(next))
+}
 
 // Load is the load of one key at this balancer.
 type Load struct {
@@ -65,30 +80,46 @@ func (w word) load(tag Tag) Load {
 }
 
 // Get returns the load of a key.
-func Get(p *core.PoolLive, k core.KeyHash) Load {
-	_, w := find(p, Tag(k))
-	return w.load(Tag(k))
+func (c *Counters) Get(tag Tag) Load {
+	_, w := c.find(tag)
+	return w.load(tag)
 }
 
-// Add counts a request for a key. It returns the counter to pass to [Remove], and the key's load
-// before this request.
-func Add(p *core.PoolLive, k core.KeyHash) (*atomic.Uint64, Load) {
+// Add counts a request for a key. It returns the counter on which to call [Counter.Remove], or nil,
+// and the key's load before this request.
+func (c *Counters) Add(tag Tag) (*Counter, Load) {
 	for {
-		counter, w := find(p, Tag(k))
-		load := w.load(Tag(k))
+		counter, w := c.find(tag)
+		load := w.load(tag)
 		if load.InFlight == maxInFlight {
 			return nil, load
 		}
-		if counter.CompareAndSwap(uint64(w), uint64(newWord(Tag(k), load)+1)) {
+		if counter.replace(w, newWord(tag, load)+1) {
 			return counter, load
 		}
 	}
 }
 
+// CopyFrom gives c the current loads of from.
+func (c *Counters) CopyFrom(from *Counters) {
+	copyCounters(c.fixed[:], from.fixed[:])
+	if more := from.more.Load(); more != nil {
+		counters := make([]Counter, len(*more))
+		copyCounters(counters, *more)
+		c.more.Store(&counters)
+	}
+}
+
+func copyCounters(to, from []Counter) {
+	for i := range from {
+		to[i].bits.Store(from[i].bits.Load())
+	}
+}
+
 // find returns the key's counter, or else the counter that it should take over.
-func find(p *core.PoolLive, tag Tag) (*atomic.Uint64, word) {
-	counter, w := search(p.Keys[:], tag)
-	if more := p.MoreKeys.Load(); more != nil && (w.tag() != tag || w.free()) {
+func (c *Counters) find(tag Tag) (*Counter, word) {
+	counter, w := search(c.fixed[:], tag)
+	if more := c.more.Load(); more != nil && (w.tag() != tag || w.free()) {
 		if other, v := search(*more, tag); v.tag() == tag && !v.free() || v.size() < w.size() {
 			return other, v
 		}
@@ -100,14 +131,14 @@ func find(p *core.PoolLive, tag Tag) (*atomic.Uint64, word) {
 func setOf(tag Tag, counters int) int { return int(tag) * ways & (counters - 1) }
 
 // search returns the counter that has the tag, or else the one with the least load.
-func search(counters []atomic.Uint64, tag Tag) (*atomic.Uint64, word) {
-	set := (*[ways]atomic.Uint64)(counters[setOf(tag, len(counters)):])
+func search(counters []Counter, tag Tag) (*Counter, word) {
+	set := (*[ways]Counter)(counters[setOf(tag, len(counters)):])
 	// least packs size and index into one number, because a branch on the size would often be
 	// mispredicted.
 	least := math.MaxInt
 	var words [ways]word
 	for i := range set {
-		w := word(set[i].Load())
+		w := set[i].load()
 		if w.tag() == tag {
 			return &set[i], w
 		}
@@ -116,11 +147,11 @@ func search(counters []atomic.Uint64, tag Tag) (*atomic.Uint64, word) {
 	return &set[least&(ways-1)], words[least&(ways-1)]
 }
 
-// Remove undoes an [Add] when the request ends, unless the key has been evicted since.
-func Remove(counter *atomic.Uint64, k core.KeyHash) {
+// Remove undoes a [Counters.Add] when the request ends, unless the key has been evicted since.
+func (c *Counter) Remove(tag Tag) {
 	for {
-		old := word(counter.Load())
-		if old.tag() != Tag(k) || old.inFlight() == 0 || counter.CompareAndSwap(uint64(old), uint64(old-1)) {
+		old := c.load()
+		if old.tag() != tag || old.inFlight() == 0 || c.replace(old, old-1) {
 			return
 		}
 	}

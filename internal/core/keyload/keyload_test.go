@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,14 +23,14 @@ func newPool(nodes int) *pool {
 
 // start begins n requests of a key.
 func (p *pool) start(k core.KeyHash, n int) (end func()) {
-	counters := make([]*atomic.Uint64, n)
+	counters := make([]*keyload.Counter, n)
 	for i := range counters {
-		counters[i], _ = keyload.Add(p.Live, k)
+		counters[i], _ = p.Live.Keys.Add(keyload.Tag(k))
 	}
 	p.Live.InFlight.Add(int64(n))
 	return func() {
 		for _, c := range counters {
-			keyload.Remove(c, k)
+			c.Remove(keyload.Tag(k))
 		}
 		p.Live.InFlight.Add(-int64(n))
 	}
@@ -40,18 +39,11 @@ func (p *pool) start(k core.KeyHash, n int) (end func()) {
 // pass lets time pass while a mean node has so many requests in flight.
 func (p *pool) pass(d time.Duration, nodeLoad float64) {
 	for range d / keyload.SampleEvery {
-		p.meter.Sample(&p.PoolView, keyload.Pool{Own: nodeLoad, All: nodeLoad, Balancers: 1})
+		p.meter.Sample(&p.Live.Keys, keyload.Pool{Nodes: p.ActiveNodes, Busy: p.Live.InFlight.Load() > 0, Own: nodeLoad, All: nodeLoad, Balancers: 1})
 	}
 }
 
-func (p *pool) homes(k core.KeyHash) int { return keyload.Get(p.Live, k).Homes }
-
-func (p *pool) moreKeys() int {
-	if more := p.Live.MoreKeys.Load(); more != nil {
-		return len(*more)
-	}
-	return 0
-}
+func (p *pool) homes(k core.KeyHash) int { return p.Live.Keys.Get(keyload.Tag(k)).Homes }
 
 func TestCountsAreNeverTooHigh(t *testing.T) {
 	for seed := range uint64(20) {
@@ -69,7 +61,7 @@ func TestCountsAreNeverTooHigh(t *testing.T) {
 			} else {
 				open[k] = append(open[k], p.start(k, 1))
 			}
-			if got := keyload.Get(p.Live, k).InFlight; got > len(open[k]) {
+			if got := p.Live.Keys.Get(keyload.Tag(k)).InFlight; got > len(open[k]) {
 				t.Fatalf("seed %d: %d requests are counted as %d", seed, len(open[k]), got)
 			}
 			if step%100 == 0 {
@@ -80,7 +72,7 @@ func TestCountsAreNeverTooHigh(t *testing.T) {
 			for _, end := range ends {
 				end()
 			}
-			if got := keyload.Get(p.Live, k).InFlight; got != 0 {
+			if got := p.Live.Keys.Get(keyload.Tag(k)).InFlight; got != 0 {
 				t.Fatalf("seed %d: %d in flight at the end", seed, got)
 			}
 		}
@@ -96,7 +88,7 @@ func TestSequentialKeysAreNotConcurrentBesideHotOnes(t *testing.T) {
 	for range 300 {
 		k := core.KeyHash(rnd.Uint64())
 		for range 3 {
-			if load := keyload.Get(p.Live, k); load.Concurrent() {
+			if load := p.Live.Keys.Get(keyload.Tag(k)); load.Concurrent() {
 				t.Fatalf("key %x has the load %+v", k, load)
 			}
 			end := p.start(k, 1)
@@ -118,7 +110,7 @@ func TestHotKeyGetsACounterAmongLongRequests(t *testing.T) {
 	fill()
 	p.start(7, 50)
 	fill()
-	if got := keyload.Get(p.Live, 7).InFlight; got != 50 {
+	if got := p.Live.Keys.Get(7).InFlight; got != 50 {
 		t.Errorf("%d of 50 requests are counted", got)
 	}
 }
@@ -140,7 +132,7 @@ func TestCountersReturnToZeroUnderContention(t *testing.T) {
 	}
 	wg.Wait()
 	for k := range core.KeyHash(12) {
-		if got := keyload.Get(p.Live, k*64).InFlight; got != 0 {
+		if got := p.Live.Keys.Get(keyload.Tag(k * 64)).InFlight; got != 0 {
 			t.Errorf("key %d has %d in flight", k, got)
 		}
 	}
@@ -187,8 +179,8 @@ func TestKeyThatWasHotReturnsToOneHomeWithinFiveMinutes(t *testing.T) {
 		end()
 		end = p.start(1, 1) // it stays busy, with one request after the other
 		p.pass(5*time.Minute, 1.0/16)
-		if end(); keyload.Get(p.Live, 1).Concurrent() {
-			t.Errorf("%d requests: the load is still %+v", inFlight, keyload.Get(p.Live, 1))
+		if end(); p.Live.Keys.Get(1).Concurrent() {
+			t.Errorf("%d requests: the load is still %+v", inFlight, p.Live.Keys.Get(1))
 		}
 	}
 }
@@ -220,7 +212,7 @@ func TestOverlapAtAnotherBalancerMakesAKeyConcurrent(t *testing.T) {
 			t.Fatalf("overlaps %v", tags)
 		}
 		for _, tag := range tags {
-			here.meter.AddOverlap(here.Live, tag)
+			here.meter.AddOverlap(&here.Live.Keys, tag)
 		}
 		here.pass(time.Second, 1)
 		there.pass(time.Second, 1)
@@ -243,20 +235,20 @@ func TestOnlyPoolsWithSeveralActiveKeysHaveMoreCounters(t *testing.T) {
 	for nodes, want := range map[int]int{2: 256, 5: 1024, 1000: 4096} {
 		p := newPool(nodes)
 		first := p.start(1, 100)
-		if p.pass(time.Minute, 1); p.moreKeys() != 0 {
-			t.Errorf("%d nodes and one key: %d more counters", nodes, p.moreKeys())
+		if p.pass(time.Minute, 1); p.Live.Keys.Extra() != 0 {
+			t.Errorf("%d nodes and one key: %d more counters", nodes, p.Live.Keys.Extra())
 		}
 		second := p.start(2, 1)
-		if p.pass(keyload.SampleEvery, 1); p.moreKeys() != want {
-			t.Errorf("%d nodes: %d more counters, want %d", nodes, p.moreKeys(), want)
+		if p.pass(keyload.SampleEvery, 1); p.Live.Keys.Extra() != want {
+			t.Errorf("%d nodes: %d more counters, want %d", nodes, p.Live.Keys.Extra(), want)
 		}
-		if got := keyload.Get(p.Live, 1).InFlight; got != 100 {
+		if got := p.Live.Keys.Get(1).InFlight; got != 100 {
 			t.Errorf("%d nodes: %d of 100 requests are still counted", nodes, got)
 		}
 		first()
 		second()
-		if p.pass(15*time.Minute, 0); p.moreKeys() != 0 {
-			t.Errorf("%d nodes, idle: %d more counters", nodes, p.moreKeys())
+		if p.pass(15*time.Minute, 0); p.Live.Keys.Extra() != 0 {
+			t.Errorf("%d nodes, idle: %d more counters", nodes, p.Live.Keys.Extra())
 		}
 	}
 }

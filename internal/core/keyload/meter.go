@@ -4,10 +4,7 @@ import (
 	"math"
 	"math/bits"
 	"slices"
-	"sync/atomic"
 	"time"
-
-	"roost/internal/core"
 )
 
 // SampleEvery is how often [Meter.Sample] must be called.
@@ -52,15 +49,18 @@ const (
 // Meter tracks the recent load of one pool's keys. It is not safe for concurrent use. The zero
 // value is ready to use.
 type Meter struct {
-	histories, moreHistories []history // parallel to Keys and MoreKeys
+	histories, moreHistories []history // parallel to the two arrays of Counters
 	used                     int       // counters in use at the last sample
 	unusedFor                int       // samples since a counter was last in use
 	overlaps                 []Tag     // keys that overlapped since TakeOverlaps
 	nodeMean                 float64   // mean of Pool.All over meanTime
 }
 
-// Pool is the recent load of a pool, in requests in flight per node of weight one.
+// Pool describes the pool at a sample. Its loads are recent requests in flight per node of weight
+// one.
 type Pool struct {
+	Nodes     int     // nodes that take new requests
+	Busy      bool    // this balancer has a request in flight
 	Own, All  float64 // load from this balancer, and from all balancers
 	Balancers int     // balancers with requests for the pool, including this one
 }
@@ -73,23 +73,22 @@ type history struct {
 }
 
 // Sample updates the recent load and the number of homes of each key.
-func (m *Meter) Sample(p *core.PoolView, load Pool) {
-	live := p.Live
+func (m *Meter) Sample(c *Counters, load Pool) {
 	m.nodeMean += (load.All - m.nodeMean) / float64(meanTime)
-	if m.used > 0 || live.InFlight.Load() > 0 {
-		m.start(live)
-		m.used = m.sample(live.Keys[:], m.histories, load)
+	if m.used > 0 || load.Busy {
+		m.start()
+		m.used = m.sample(c.fixed[:], m.histories, load)
 		if m.used > 1 {
-			m.grow(p)
+			m.grow(c, load.Nodes)
 		}
-		if more := live.MoreKeys.Load(); more != nil {
+		if more := c.more.Load(); more != nil {
 			m.used += m.sample(*more, m.moreHistories, load)
 		}
 	}
 	if m.used > 0 {
 		m.unusedFor = 0
 	} else if m.unusedFor++; m.unusedFor >= keepMore {
-		m.Reset(live)
+		m.Reset(c)
 	}
 }
 
@@ -97,34 +96,34 @@ func (m *Meter) Sample(p *core.PoolView, load Pool) {
 func (m *Meter) Empty() bool { return m.used == 0 }
 
 // Skip accounts for samples that were left out because the pool had no load.
-func (m *Meter) Skip(p *core.PoolLive, samples int) {
+func (m *Meter) Skip(c *Counters, samples int) {
 	if m.nodeMean > 0 {
 		m.nodeMean *= math.Exp(-float64(samples) / float64(meanTime))
 	}
 	if m.unusedFor += samples; m.unusedFor >= keepMore && m.Empty() {
-		m.Reset(p)
+		m.Reset(c)
 	}
 }
 
-func (m *Meter) start(p *core.PoolLive) {
+func (m *Meter) start() {
 	if m.histories == nil {
-		m.histories = make([]history, len(p.Keys))
+		m.histories = make([]history, ways)
 	}
 }
 
-// grow allocates MoreKeys, or replaces it if the pool has outgrown it.
-func (m *Meter) grow(p *core.PoolView) {
-	if want := min(countersPerNode<<bits.Len(uint(max(p.ActiveNodes, 1)-1)), maxCounters); want > len(m.moreHistories) {
-		counters := make([]atomic.Uint64, want)
+// grow allocates the extra counters, or replaces them if the pool has outgrown them.
+func (m *Meter) grow(c *Counters, nodes int) {
+	if want := min(countersPerNode<<bits.Len(uint(max(nodes, 1)-1)), maxCounters); want > len(m.moreHistories) {
+		counters := make([]Counter, want)
 		m.moreHistories = make([]history, want)
-		p.Live.MoreKeys.Store(&counters)
+		c.more.Store(&counters)
 	}
 }
 
 // sample updates one array, and returns how many of its counters are in use.
-func (m *Meter) sample(counters []atomic.Uint64, histories []history, load Pool) (used int) {
+func (m *Meter) sample(counters []Counter, histories []history, load Pool) (used int) {
 	for i := range counters {
-		w := word(counters[i].Load())
+		w := counters[i].load()
 		if w.free() {
 			continue
 		}
@@ -173,11 +172,11 @@ func (h *history) homes(load Pool) int {
 func (h *history) extend(samples int) { h.hold = int32(min(int(h.hold)+samples*holdFactor, maxHold)) }
 
 // setHomes stores the number of homes of a key, unless the key has been evicted.
-func setHomes(counter *atomic.Uint64, tag Tag, homes int) {
+func setHomes(counter *Counter, tag Tag, homes int) {
 	for {
-		old := word(counter.Load())
+		old := counter.load()
 		next := newWord(tag, Load{old.inFlight(), homes})
-		if old.tag() != tag || old == next || counter.CompareAndSwap(uint64(old), uint64(next)) {
+		if old.tag() != tag || old == next || counter.replace(old, next) {
 			return
 		}
 	}
@@ -199,14 +198,14 @@ func (m *Meter) TakeOverlaps() []Tag {
 
 // AddOverlap records that a key's requests overlapped at another balancer. With many balancers,
 // each one sees only a few of a key's overlaps itself.
-func (m *Meter) AddOverlap(p *core.PoolLive, tag Tag) {
-	m.start(p)
-	counter, load := Add(p, core.KeyHash(tag)) // claims a counter for the key
+func (m *Meter) AddOverlap(c *Counters, tag Tag) {
+	m.start()
+	counter, load := c.Add(tag) // claims a counter for the key
 	if counter == nil {
 		return
 	}
-	defer Remove(counter, core.KeyHash(tag))
-	h := m.historyOf(p, counter, tag)
+	defer counter.Remove(tag)
+	h := m.historyOf(c, counter, tag)
 	if load.Homes == 0 {
 		*h = history{}
 		setHomes(counter, tag, 1)
@@ -215,13 +214,13 @@ func (m *Meter) AddOverlap(p *core.PoolLive, tag Tag) {
 	m.used++
 }
 
-func (m *Meter) historyOf(p *core.PoolLive, counter *atomic.Uint64, tag Tag) *history {
+func (m *Meter) historyOf(c *Counters, counter *Counter, tag Tag) *history {
 	for way := range ways {
-		if i := setOf(tag, len(p.Keys)) + way; counter == &p.Keys[i] {
+		if i := setOf(tag, len(c.fixed)) + way; counter == &c.fixed[i] {
 			return &m.histories[i]
 		}
 	}
-	more := *p.MoreKeys.Load()
+	more := *c.more.Load()
 	i := setOf(tag, len(more))
 	for counter != &more[i] {
 		i++
@@ -230,10 +229,10 @@ func (m *Meter) historyOf(p *core.PoolLive, counter *atomic.Uint64, tag Tag) *hi
 }
 
 // Reset discards all recent loads and frees their memory.
-func (m *Meter) Reset(p *core.PoolLive) {
+func (m *Meter) Reset(c *Counters) {
 	*m = Meter{}
-	p.MoreKeys.Store(nil)
-	for i := range p.Keys {
-		setHomes(&p.Keys[i], word(p.Keys[i].Load()).tag(), 0)
+	c.more.Store(nil)
+	for i := range c.fixed {
+		setHomes(&c.fixed[i], c.fixed[i].load().tag(), 0)
 	}
 }

@@ -214,17 +214,17 @@ func TestSwitchingSpreadOffClearsTheLoads(t *testing.T) {
 	c := newCluster(t, 2, 1, 2)
 	live := c.all[0].pools[0].Live
 	c.all[0].set(2)
-	keyload.Add(live, 1)
-	keyload.Add(live, 1)
+	live.Keys.Add(1)
+	live.Keys.Add(1)
 	c.all[1].set(10, 1)
 	c.pass(20 * time.Second)
-	if keyload.Get(live, 1).Homes < 2 || keyload.Get(c.all[1].pools[0].Live, 1).Homes != 1 {
+	if live.Keys.Get(1).Homes < 2 || c.all[1].pools[0].Live.Keys.Get(1).Homes != 1 {
 		t.Fatal("the key is not hot here, or not known as concurrent at the other balancer")
 	}
 	c.all[0].change(func(p *core.PoolView) { p.Settings.NoSpread = true })
 	c.pass(2 * time.Second)
 	c.wantElsewhere("spread is off", 0, 0)
-	if live.PeerInFlight.Load() != 0 || c.all[0].pools[0].Nodes[0].Live.Overloaded.Load() || keyload.Get(live, 1) != (keyload.Load{InFlight: 2}) {
+	if live.PeerInFlight.Load() != 0 || c.all[0].pools[0].Nodes[0].Live.Overloaded.Load() || live.Keys.Get(1) != (keyload.Load{InFlight: 2}) {
 		t.Error("a load remains")
 	}
 }

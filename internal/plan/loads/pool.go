@@ -98,7 +98,7 @@ func reordered[T any](values []T, places map[core.NodeID]int, nodes []core.NodeV
 // sample advances the smoothed loads by one tick.
 func (p *pool) sample(now int64) {
 	if skipped := int((now-p.sampledAt)/int64(TickEvery)) - 1; p.rests && skipped > 0 {
-		p.keys.Skip(p.live, skipped)
+		p.keys.Skip(&p.live.Keys, skipped)
 	}
 	if p.live.InFlight.Load() > 0 {
 		p.activeTicks = idleTicks
@@ -118,7 +118,10 @@ func (p *pool) sample(now int64) {
 		}
 	}
 	p.sumPeers(now)
-	p.keys.Sample(p.view, p.publish())
+	load := p.publish()
+	load.Nodes = p.view.ActiveNodes
+	load.Busy = p.live.InFlight.Load() > 0
+	p.keys.Sample(&p.view.Live.Keys, load)
 	p.rests, p.changed, p.sampledAt = !p.published && p.keys.Empty(), false, now
 }
 
@@ -191,5 +194,5 @@ func (p *pool) reset() {
 	clear(p.nodes)
 	p.activeTicks, p.peers = 0, nil
 	p.publish()
-	p.keys.Reset(p.view.Live)
+	p.keys.Reset(&p.view.Live.Keys)
 }

@@ -96,7 +96,7 @@ func (p *pool) receive(from core.Incarnation, part Part, staleAt int64) {
 	peer := &p.peers[at]
 	peer.staleAt = staleAt
 	for _, tag := range part.Overlaps {
-		p.keys.AddOverlap(p.view.Live, tag)
+		p.keys.AddOverlap(&p.view.Live.Keys, tag)
 	}
 	for i, load := range part.Loads {
 		peer.nodes[int(part.First)+i] = peerReport{float64(load), staleAt}

@@ -32,7 +32,7 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 	// undo that on a refusal.
 	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.PeerInFlight.Load()}
 	if s.bySlot && p.Spreads() { // pins and owners take precedence
-		a.KeyCounter, s.key = keyload.Add(p.Live, a.Key)
+		a.KeyCounter, s.key = p.Live.Keys.Add(keyload.Tag(a.Key))
 	}
 	c := s.choose(k, rnd)
 	for c.refusal == core.NotRefused && !claim(p, c.node) {
@@ -94,6 +94,6 @@ func Release(a *core.Attempt) (wake bool) {
 func decrementInFlight(p *core.PoolLive, a *core.Attempt) {
 	p.InFlight.Add(-1)
 	if a.KeyCounter != nil {
-		keyload.Remove(a.KeyCounter, a.Key)
+		a.KeyCounter.Remove(keyload.Tag(a.Key))
 	}
 }
