@@ -150,6 +150,8 @@ func forbidden(name, used string) string {
 	switch {
 	case group(used) != group(name) && rank[group(used)] >= rank[group(name)]:
 		return "its folder is not earlier in the order"
+	case strings.HasSuffix(name, "test") && strings.HasSuffix(used, "test"):
+		return ""
 	case group(name) == "traffic" && !slices.Contains([]string{"traffic", "core", "format"}, group(used)):
 		return "the data path imports only core and format"
 	case used == "compat/frozen":
@@ -161,8 +163,6 @@ func forbidden(name, used string) string {
 	case slices.Contains(pure, name) && !isPure:
 		return "a pure package imports only pure packages"
 	case isPure, used == path.Dir(name), slices.Contains(shared, used), slices.Contains(joining, name):
-		return ""
-	case strings.HasSuffix(name, "test") && strings.HasSuffix(used, "test"):
 		return ""
 	}
 	return "only joining packages import other packages that do I/O"
