@@ -231,7 +231,7 @@ func describe(p *core.PoolView) string {
 	fmt.Fprintf(&b, "%s %d.%d.%d:", p.ID, p.Table.Epoch.Era, p.Table.Epoch.Term, p.Table.Epoch.Seq)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.Weight, n.Health)
+		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.Weight, n.Health.Verdict())
 		if n.AdminState != core.AdminUp {
 			fmt.Fprintf(&b, "/%v", n.AdminState)
 		}
