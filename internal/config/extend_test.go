@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/config/changes"
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/plan/apps"
 )
 
@@ -243,6 +244,9 @@ func TestAtALimitTheYoungestServiceIsLeftOut(t *testing.T) {
 }
 
 func TestASignatureIsNotCheckedAgainForEachDomain(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	base := baseOf(t, strings.Replace(announcingConfig, "domains: pay.example.com", `domains: "*.pay.org"`, 1))
 	work := func(n int) float64 {
 		var domains []string

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 // rust13 are the 64 vectors of SipHash-1-3 in Rust's core library (library/coretests/tests/hash/sip.rs): key 00 to 0f,
@@ -144,6 +145,9 @@ func TestHashNeverShowsItsKey(t *testing.T) {
 }
 
 func TestHashAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	h := core.Hash{Algo: core.SipHash13}
 	key := counting(30)
 	var sum core.KeyHash

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/plan/place"
 )
 
@@ -219,6 +220,9 @@ func TestLivenessTracksOnlyDeadNodes(t *testing.T) {
 }
 
 func TestHomesAllocateNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	tb := table(t, rand.New(rand.NewPCG(1, 7)), 50, 100)
 	l, dst := dead(tb, 3), make([]core.NodeRef, 0, 16)
 	i := 0

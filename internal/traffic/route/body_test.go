@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 func bodyRoute(t testing.TB, keys ...string) *core.Route {
@@ -194,6 +195,9 @@ func findKeyIn(t testing.TB, body []byte, keys ...string) func() {
 }
 
 func TestBodyScanAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	if n := testing.AllocsPerRun(5, findKeyIn(t, agentBody(), "json:id", "{json:tools.70.name}{conversation}")); n > 0 {
 		t.Errorf("%v allocations", n)
 	}

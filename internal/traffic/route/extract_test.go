@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 func jwtOf(claims string) string {
@@ -309,6 +310,9 @@ func TestKeyProgramReportsUnverifiedToken(t *testing.T) {
 }
 
 func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	for _, text := range []string{
 		"{app}/{fn}", "path", "host", "path[-1]", "header:X-Org", "query:a b", "cookie:c", "client_ip", "sni", "jwt:nested.room", "cert:cn", "cert:dns",
 		"{header:X-Org}-{query:room}-{cookie:c}-{jwt:org}-{client_ip}",

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 // The index finds what a look at all routes finds, the captures included, whatever the routes are made of.
@@ -96,6 +97,9 @@ func applications(n int) []*core.Route {
 }
 
 func TestFindingAHostAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	routes := applications(300)
 	lv := &core.ListenerView{Routes: routes, ByHost: IndexHosts(routes)}
 	for _, host := range []string{"app299.example.com", "WWW.App1.Example.com:443", "other.example.com", "example.org", strings.Repeat("a.", 1000) + "example.com"} {

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 const connect5 = "\x10\x26\x00\x04MQTT\x05\x86\x00\x3c\x09\x26\x00\x03org\x00\x01o\x00\x02id\x00\x00\x01w\x00\x00\x00\x06Acme/7"
@@ -33,6 +34,9 @@ func keyOfEverySplit(t *testing.T, rt *core.Route, message string) string {
 }
 
 func TestKeysInMessages(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	for _, c := range [][3]string{
 		{"{mqtt:client_id} {MQTT:Username} {mqtt:will_topic} {mqtt:user_property:org}", connect5, "id Acme/7 w o"},
 		{"mqtt:user_property:other", connect5, ""},
@@ -74,6 +78,9 @@ func groupOfConnect(t testing.TB, groups map[string]string, want string) func() 
 }
 
 func TestGroupFromMQTTConnectAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	for want, groups := range map[string]map[string]string{"acme": {"Acme": "acme"}, "Acme": {"x": "y"}} {
 		if n := testing.AllocsPerRun(100, groupOfConnect(t, groups, want)); n > 0 {
 			t.Errorf("%v allocations", n)
