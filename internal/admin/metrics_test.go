@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -359,6 +360,9 @@ func TestEveryChoiceReasonHasACounter(t *testing.T) {
 }
 
 func TestCountingAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	m := counted()
 	r := core.Record{Route: functions, Why: core.WhyHome, Status: 502, BytesIn: 1, BytesOut: 1, Nanos: 2e6, NodeNanos: 1e6,
 		Reason: "node_unreachable"}

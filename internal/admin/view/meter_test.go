@@ -10,6 +10,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 func TestTheFirstViewHasTheLastTenSeconds(t *testing.T) {
@@ -93,6 +94,9 @@ func TestKeysAreACopy(t *testing.T) {
 }
 
 func TestMemory(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/machine/clocktest"
 )
 
@@ -207,6 +208,9 @@ func TestUnreadStatisticsExpireAndAreBounded(t *testing.T) {
 }
 
 func TestObserveAllocatesNothingAndAFullRingOnlyLosesCounts(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	lb := new(balancer).lb(t)
 	r := &core.Record{Pool: Pool, Node: "a:1", Target: "/" + strings.Repeat("x", 2*pathLen), Status: 200, Start: time.Now().UnixNano()}
 	if n := testing.AllocsPerRun(2*ringLen, func() { lb.Observe(r) }); n != 0 {

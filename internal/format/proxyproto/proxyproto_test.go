@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/budgettest"
 )
 
 func ap(s string) netip.AddrPort { return netip.MustParseAddrPort(s) }
@@ -197,6 +199,9 @@ func TestHeaderCarriesClientTLSDetails(t *testing.T) {
 }
 
 func TestHeadersAllocateNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	one, two := "PROXY TCP6 2001:db8::1 2001:db8::2 12345 443\r\n", summed(0x21, v6, tlv(2, "a.example"))
 	buf := make([]byte, 0, MaxHeader)
 	var h Header

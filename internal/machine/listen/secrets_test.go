@@ -20,6 +20,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/budgettest"
 )
 
 // house is the files of one listener's TLS.
@@ -404,6 +405,9 @@ func TestKeysOfEveryKindSignWithinPermits(t *testing.T) {
 }
 
 func TestWaitingForAPermitAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	p := limitedSigner{quick{}, make(chan struct{}, 1)}
 	if n := testing.AllocsPerRun(100, func() { p.Sign(nil, nil, nil) }); n != 0 {
 		t.Errorf("%v allocations", n)

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/plan/intent"
 )
 
@@ -473,6 +474,9 @@ func (l *history) settle(t *rapid.T) {
 }
 
 func TestIdleTickAndProbeDoNotAllocate(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := NewWorld(newOrigin(1))
 	now := int64(0)
 	w.Step(now, Configured{twoNodes(1)})

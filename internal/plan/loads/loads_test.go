@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/machine/budgettest"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/wire"
 )
@@ -138,6 +139,9 @@ func TestStaleReportsAreDropped(t *testing.T) {
 }
 
 func TestIdleClusterSendsNothingAndAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	c := newCluster(t, 2, 3, 10)
 	c.all[0].set(1000, 1)
 	c.pass(10 * time.Second)

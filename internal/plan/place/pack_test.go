@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 func TestTablesWithFewNodesAndNoExceptionsArePacked(t *testing.T) {
@@ -81,6 +82,9 @@ func TestReusedWorkspaceGivesSameResults(t *testing.T) {
 }
 
 func TestWorkspaceAllocatesLittleForSmallTables(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	const rounds, budget = 20, 64 << 10 // the rows alone would take as much, and a compressor 1 MB
 	var ws Workspace
 	var before, after runtime.MemStats

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/budgettest"
 	"roost/internal/machine/clocktest"
 )
 
@@ -418,6 +419,9 @@ func TestOpenErrorIncludesCause(t *testing.T) {
 }
 
 func TestWritingALineAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	l := openLog(t, os.DevNull, make(journal, 1000))
 	for i, r := range records() {
 		if n := testing.AllocsPerRun(100, func() { l.Write(r, "web", Mask{}) }); n != 0 {

@@ -6,10 +6,14 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/route"
 )
 
 func TestCredentialsAreHashed(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	hash := &core.Hash{Algo: core.SipHash13, Key: [16]byte{1}}
 	hidden := func(s string) string { return fmt.Sprintf("#%08x", uint64(hash.Sum([]byte(s)))>>32) } // as in roost top
 	token, _ := route.ParseToken("query:t")

@@ -3,6 +3,8 @@ package h1
 import (
 	"strings"
 	"testing"
+
+	"roost/internal/machine/budgettest"
 )
 
 // typical is a request of 214 bytes and eight fields, such as a client in a data center sends.
@@ -90,6 +92,9 @@ func consume(t testing.TB, body Body, in []byte) {
 }
 
 func TestNothingIsAllocated(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	var p Parser
 	h := Head{Fields: make([]Field, 0, 16)}
 	parse := func(k Kind, in []byte) func() {

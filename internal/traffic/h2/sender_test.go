@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"roost/internal/machine/budgettest"
+
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 )
@@ -124,6 +126,9 @@ func FuzzSender(f *testing.F) {
 }
 
 func TestTranslatingAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	var r Reader
 	var table Table
 	var o Output

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 type fixture struct {
@@ -40,6 +41,9 @@ func (f *fixture) resolve(value string) Answer {
 }
 
 func TestResultIsCachedRefreshedAndExpired(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	var says atomic.Value
 	f := start(t, func(w http.ResponseWriter, _ *http.Request) {
 		if status, ok := map[any]int{"fails": 500, "": 404}[says.Load()]; ok {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/pick"
 )
 
@@ -430,6 +431,9 @@ func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 }
 
 func TestSteadyPathAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	p := bench(t, 100)
 	k := &core.Key{Bytes: []byte("/r/shop/checkout/confirm/order")}
 	for name, request := range requests(p, k) {

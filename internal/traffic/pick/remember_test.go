@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/pick"
 )
 
@@ -93,6 +94,9 @@ func TestKeyPlacedByTheTableStaysWhenChoicesAreFreeAgain(t *testing.T) {
 }
 
 func TestRememberingAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	p, k, _ := remembering(t)
 	k.Size = 100 << 10
 	if n := testing.AllocsPerRun(1000, func() {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -177,6 +178,9 @@ func changingWorld(t testing.TB) *world {
 }
 
 func TestChangingARequestAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w, buf := changingWorld(t), make([]byte, 0, 8192)
 	w.set().Logged, w.set().Restricted = true, true
 	w.route().Keys, w.route().OnMissing = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "lb"}}}}, core.MissingSetCookie

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 )
 
@@ -52,6 +53,9 @@ func TestKeySearchCostIsBounded(t *testing.T) {
 }
 
 func TestKeyFromFirstMessageAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := newWorld(t)
 	w.snap.Listeners[0].Routes[0].Keys[0].Ops[0] = core.KeyOp{From: core.FromJSON, Name: "a"}
 	head := lines("GET / HTTP/1.1", "Host: h", "Connection: upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13",

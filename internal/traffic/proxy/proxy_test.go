@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 )
 
@@ -329,6 +330,9 @@ func message(fields ...float64) string {
 }
 
 func TestLoadReportsAreReadWithoutAllocating(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	text, json, bin := "TEXT cpu_utilization=0.9,mem_utilization=0.8", `JSON {"cpuUtilization":0.9,"namedMetrics":{"a":1}}`, message(1, 0.9)
 	var r report
 	if n := testing.AllocsPerRun(100, func() {
@@ -382,6 +386,9 @@ const (
 )
 
 func TestAKeepAliveExchangeAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := newWorld(t)
 	parse(t, h1.Request, aRequest, &w.req)
 	parse(t, h1.Response, anAnswer, &w.res)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/rate"
 )
@@ -141,6 +142,9 @@ func TestResponsesOverTheLimit(t *testing.T) {
 }
 
 func TestRateLimitsAllocateNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := newWorld(t)
 	w.limit(perMinute(1000, false), perMinute(50, true))
 	text, out := lines("GET /?org=acme HTTP/1.1", "Host: h"), make([]byte, 0, 1024)

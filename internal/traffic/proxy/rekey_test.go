@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
@@ -56,6 +57,9 @@ func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
 }
 
 func TestLookupInAFileAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := newWorld(t)
 	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &core.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
 	text := lines("GET /m1 HTTP/1.1", "Host: h")

@@ -10,6 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/route"
 )
 
@@ -179,6 +180,9 @@ func TestATunnelOfAnUpgradeHasTheRecordOfItsExchange(t *testing.T) {
 }
 
 func TestTCPSessionAllocatesOnlyRecordStrings(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := newWorld(t).raw("", "sni")
 	var x TCPSession
 	var relay Tunnel

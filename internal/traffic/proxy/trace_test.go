@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 )
 
@@ -78,6 +79,9 @@ func TestConfiguredShareOfRequestsIsSampled(t *testing.T) {
 }
 
 func TestASampledExchangeAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w, random := newWorld(t), rand.New(rand.NewPCG(1, 2))
 	w.set().Trace, w.set().TraceSample = true, 1
 	parse(t, h1.Request, aRequest, &w.req)
@@ -109,6 +113,9 @@ func FuzzTraceparent(f *testing.F) {
 }
 
 func TestGRPCStatusIsRecordedInTrace(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	const ok, chunked = "HTTP/1.1 200 OK", "Transfer-Encoding: chunked"
 	for _, c := range []struct {
 		head, body string

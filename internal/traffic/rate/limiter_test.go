@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 const (
@@ -170,6 +171,9 @@ func TestIDsOfOneSetSpreadUnderAnotherSecret(t *testing.T) {
 }
 
 func TestMillionClientsPassWithoutAllocating(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	var l *Limiter
 	rt, heavy := routeWith(perMinute(1)), clientAt("192.0.2.1")
 	// AllocsPerRun counts the whole process, and a single run does not average out the runtime's own rare
@@ -206,6 +210,9 @@ func TestMillionClientsPassWithoutAllocating(t *testing.T) {
 }
 
 func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	l, peer, rt := enabled(1), enabled(2), routeWith(perSecond(1))
 	l.SetPeers(1)
 	sender, receiver := NewSharer(l), NewSharer(peer)
@@ -241,6 +248,9 @@ func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
 }
 
 func TestRefusalsAndRefundsDoNotAllocate(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	l, rt, tenant := enabled(1), routeWith(perMinute(9), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true}), keyOf("acme")
 	l.SetPeers(2)
 	if n := testing.AllocsPerRun(100, func() {

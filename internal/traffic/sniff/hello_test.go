@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/budgettest"
 )
 
 // hello is what Go's own client sends.
@@ -156,6 +158,9 @@ func TestLargestHelloFitsInPeekBuffer(t *testing.T) {
 }
 
 func TestAHelloInOneRecordAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	b := hello(t, &tls.Config{ServerName: "a.example.com", NextProtos: []string{"mqtt"}})
 	var h Hello
 	if n := testing.AllocsPerRun(100, func() { ClientHello(b, &h); ClientHello(b[:100], &h) }); n != 0 {

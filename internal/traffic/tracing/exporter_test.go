@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/machine/clocktest"
 )
 
@@ -128,6 +129,9 @@ func TestQueuedSpansAreFlushedOnShutdown(t *testing.T) {
 }
 
 func TestAddAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	e := exporter(nil, io.Discard)
 	if n := testing.AllocsPerRun(2*queueSize, func() { add(e, 1) }); n != 0 {
 		t.Errorf("%v allocations", n)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
@@ -288,6 +289,9 @@ func TestObserveRunsConcurrentlyWithCollect(t *testing.T) {
 }
 
 func TestObserveNeitherAllocatesNorBlocks(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	w := newWorld(t, 3, 0)
 	w.round(10)
 	w.collect()
@@ -309,6 +313,9 @@ func TestObserveNeitherAllocatesNorBlocks(t *testing.T) {
 func TestTrackerMemoryIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
+	}
+	if budgettest.Delegate(t) {
+		return
 	}
 	heap := func() int64 {
 		var m runtime.MemStats
