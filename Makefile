@@ -67,11 +67,11 @@ lint: ## format, vet, staticcheck, and the build for macOS
 .PHONY: test
 test: ## unit and contract tests, and an end-to-end test of each feature; needs only Go
 	$(GO) run ./testrun $(ARGS) unit smoke
-	@echo "make test-all also runs the long tests, the race detector and the other end-to-end tests."
+	@echo "make test-all also runs the long tests, the race detector, the other end-to-end tests and the release qualification."
 
 .PHONY: test-all
 test-all: ## every test; lists those skipped for lack of a program or a privilege
-	$(GO) run ./testrun $(ARGS) unit smoke long race e2e
+	$(GO) run ./testrun $(ARGS) unit smoke long race e2e qualify
 
 .PHONY: long
 long: ## the unit tests that make test shortens or skips
@@ -84,6 +84,11 @@ race: ## unit tests under the race detector
 .PHONY: e2e
 e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' selects tests
 	$(GO) run ./testrun $(ARGS) e2e
+
+.PHONY: qualify
+qualify: ## trial releases for all platforms, the renamed module, and the releases that make e2e leaves out; not part of CI
+	.ci/compile platforms
+	$(GO) run ./testrun $(ARGS) qualify
 
 .PHONY: sim
 sim: ## 10,000 simulated histories of whole clusters, and as many with devices: about 8 minutes on two cores; SEEDS=n sets the number

@@ -15,10 +15,13 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-// forReleases runs a subtest with the binary of each release.
+// forReleases runs a subtest with the binary of each release that the -releases flag selects. testrun finds the tests for
+// make qualify by the name of this function.
 func forReleases(t *testing.T, commits []string, test func(t *testing.T, old string)) {
 	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) { test(t, releasedBinary(t, commit)) })
+		if testedReleases.Has(commit) {
+			t.Run(commit, func(t *testing.T) { test(t, releasedBinary(t, commit)) })
+		}
 	}
 }
 

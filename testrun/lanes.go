@@ -18,6 +18,9 @@ var (
 		"TestFunctionsStayTogetherBehindFnlb",                              // fnlb
 	}
 
+	// qualifyTests build releases and packages. Only make qualify runs them.
+	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed"}
+
 	// aloneTests need both cores. They run one at a time, after the others.
 	aloneTests = []string{
 		"TestAFifthNodeTakesAFifthOf6000Devices",

@@ -24,7 +24,8 @@ const suites = `
   smoke   one end-to-end test of each feature
   long    the tests that -short skips or shortens
   race    unit and contract tests under the race detector
-  e2e     the end-to-end tests that smoke leaves out
+  e2e     the other end-to-end tests, with the first and the latest release
+  qualify trial releases, the renamed module, and the releases that e2e leaves out
 `
 
 func main() {
@@ -55,7 +56,9 @@ func main() {
 func (r *runner) run(names []string) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	suite := map[string]func(context.Context) error{"unit": r.unit, "smoke": r.smoke, "long": r.long, "race": r.race, "e2e": r.endToEnd}
+	suite := map[string]func(context.Context) error{
+		"unit": r.unit, "smoke": r.smoke, "long": r.long, "race": r.race, "e2e": r.endToEnd, "qualify": r.qualify,
+	}
 	for _, name := range names {
 		if suite[name] == nil {
 			return fmt.Errorf("unknown suite %q; the suites are:%s", name, suites)

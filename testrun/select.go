@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"roost/e2e/releasetest"
 )
 
 // packages returns the folders of this module that have tests, except e2e. The slow ones come
@@ -29,9 +31,12 @@ func packages() (dirs []string, err error) {
 	return first(slowPackages, dirs), err
 }
 
-// longTests returns the tests in dir that -short may change: those that mention Short, directly or
-// through other declarations of the test files. It compares only names, so it may return too many.
-func longTests(dir string) (tests []string, err error) {
+// longTests returns the tests in dir that -short may change.
+func longTests(dir string) ([]string, error) { return testsUsing(dir, "Short") }
+
+// testsUsing returns the tests in dir that mention an identifier, directly or through other
+// declarations of the test files. It compares only names, so it may return too many.
+func testsUsing(dir, identifier string) (tests []string, err error) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	users := map[string][]string{} // by identifier, the declarations that mention it
 	var all []string
@@ -65,7 +70,7 @@ func longTests(dir string) (tests []string, err error) {
 			return true
 		})
 	}
-	reached := []string{"Short"}
+	reached := []string{identifier}
 	for i := 0; i < len(reached); i++ {
 		for _, user := range users[reached[i]] {
 			if !slices.Contains(reached, user) {
@@ -77,6 +82,27 @@ func longTests(dir string) (tests []string, err error) {
 		return all, nil
 	}
 	return within(all, reached), nil
+}
+
+// A lane is the part of the end-to-end tests that one suite runs.
+type lane struct {
+	choose   func(all []string) []string
+	releases releasetest.Set
+}
+
+func smokeLane() lane {
+	return lane{func(all []string) []string { return within(smokeTests, all) }, releasetest.Ends}
+}
+
+func endToEndLane() lane {
+	return lane{func(all []string) []string { return without(all, slices.Concat(smokeTests, qualifyTests)) }, releasetest.Ends}
+}
+
+// qualifyLane has qualifyTests, and repeats the tests that use earlier releases with the releases
+// that the other lanes leave out.
+func qualifyLane() (lane, error) {
+	released, err := testsUsing("e2e", "forReleases")
+	return lane{func(all []string) []string { return within(all, slices.Concat(qualifyTests, released)) }, releasetest.Between}, err
 }
 
 // first returns all, with the elements that are also in some moved to the front.

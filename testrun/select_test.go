@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"roost/e2e/releasetest"
 )
 
 // sources returns the text of all files that match a pattern below the top folder.
@@ -26,7 +28,7 @@ func sources(t *testing.T, pattern string) string {
 
 func TestListedNamesExist(t *testing.T) {
 	e2e := sources(t, "e2e/*_test.go")
-	for _, name := range slices.Concat(smokeTests, aloneTests, slowTests) {
+	for _, name := range slices.Concat(smokeTests, qualifyTests, aloneTests, slowTests) {
 		if !strings.Contains(e2e, "\nfunc "+name+"(") {
 			t.Errorf("e2e has no test %s", name)
 		}
@@ -38,6 +40,66 @@ func TestListedNamesExist(t *testing.T) {
 	}
 	if !slices.Contains(dirs, "./.") || slices.Contains(dirs, "./e2e") {
 		t.Errorf("want the root package and not e2e: %v", dirs)
+	}
+}
+
+func TestEachEndToEndTestRunsOnceWithEachRelease(t *testing.T) {
+	source := sources(t, "e2e/*_test.go")
+	var all []string
+	for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(\w+ \*testing\.T\)`).FindAllStringSubmatch(source, -1) {
+		all = append(all, m[1])
+	}
+	t.Chdir("..")
+	qualify, err := qualifyLane()
+	if err != nil {
+		t.Fatal(err)
+	}
+	// A test that built a release without forReleases would ignore the -releases flag.
+	released, err := testsUsing("e2e", "releasedBinary")
+	if err != nil || len(released) == 0 || len(released) == len(all) {
+		t.Fatalf("%d of %d tests use earlier releases: %v", len(released), len(all), err)
+	}
+	runs := map[[2]string]int{} // by test and release
+	for _, l := range []lane{smokeLane(), endToEndLane(), qualify} {
+		for _, test := range l.choose(all) {
+			for _, commit := range releasetest.All() {
+				if l.releases.Has(commit) || !slices.Contains(released, test) {
+					runs[[2]string{test, commit}]++
+				}
+			}
+		}
+	}
+	for _, test := range all {
+		for _, commit := range releasetest.All() {
+			if n := runs[[2]string{test, commit}]; n != 1 {
+				t.Errorf("%s with release %s is in %d suites, want 1", test, commit, n)
+			}
+		}
+	}
+}
+
+func TestCIAndQualifyTogetherRunEachSuiteOnce(t *testing.T) {
+	makefile := sources(t, "Makefile")
+	suitesOf := func(target string) []string {
+		m := regexp.MustCompile(`(?m)^` + target + `:.*\n(?:\t.*\n)*?\t.*\./testrun \$\(ARGS\) (.*)`).FindStringSubmatch(makefile)
+		if m == nil {
+			return nil
+		}
+		return strings.Fields(m[1])
+	}
+	var want []string
+	for line := range strings.Lines(strings.TrimSpace(suites)) {
+		want = append(want, strings.Fields(line)[0])
+	}
+	var got []string
+	for _, m := range regexp.MustCompile(`(?m)^phase .* make (\w+)$`).FindAllStringSubmatch(sources(t, ".ci/run"), -1) {
+		got = append(got, suitesOf(m[1])...)
+	}
+	if got = append(got, suitesOf("qualify")...); !slices.Equal(got, want) {
+		t.Errorf(".ci/run and make qualify run %v, want %v", got, want)
+	}
+	if got := suitesOf("test-all"); !slices.Equal(got, want) {
+		t.Errorf("make test-all runs %v, want %v", got, want)
 	}
 }
 

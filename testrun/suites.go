@@ -112,18 +112,22 @@ func (r *runner) long(ctx context.Context) error {
 	return r.report.follow(release)
 }
 
-func (r *runner) smoke(ctx context.Context) error {
-	return r.shards(ctx, func(all []string) []string { return within(smokeTests, all) })
+func (r *runner) smoke(ctx context.Context) error { return r.shards(ctx, smokeLane()) }
+
+func (r *runner) endToEnd(ctx context.Context) error { return r.shards(ctx, endToEndLane()) }
+
+func (r *runner) qualify(ctx context.Context) error {
+	l, err := qualifyLane()
+	if err != nil {
+		return err
+	}
+	return r.shards(ctx, l)
 }
 
-func (r *runner) endToEnd(ctx context.Context) error {
-	return r.shards(ctx, func(all []string) []string { return first(slowTests, without(all, smokeTests)) })
-}
-
-// shards runs the chosen end-to-end tests, each in its own process and network namespace. If
+// shards runs the end-to-end tests of a lane, each in its own process and network namespace. If
 // namespaces are not allowed, one process runs them all, and only tests that call t.Parallel
 // overlap.
-func (r *runner) shards(ctx context.Context, choose func(all []string) []string) error {
+func (r *runner) shards(ctx context.Context, l lane) error {
 	binary := filepath.Join(r.dir, "e2e.test")
 	if _, err := lines(command(ctx, "go", "test", "-c", "-vet=off", "-o", binary, "./e2e")); err != nil {
 		return err
@@ -132,7 +136,7 @@ func (r *runner) shards(ctx context.Context, choose func(all []string) []string)
 	if err != nil {
 		return err
 	}
-	tests = r.chosen(choose(tests))
+	tests = r.chosen(first(slowTests, l.choose(tests)))
 	if len(tests) == 0 {
 		return nil
 	}
@@ -144,7 +148,7 @@ func (r *runner) shards(ctx context.Context, choose func(all []string) []string)
 	}
 	shard := func(mode, label string, tests ...string) error {
 		cmd := command(ctx, test2json, "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
-			"-test.timeout", endToEndHangLimit, "-test.run", matching(tests), "-programs", r.dir)
+			"-test.timeout", endToEndHangLimit, "-test.run", matching(tests), "-programs", r.dir, "-releases", l.releases.String())
 		cmd.Dir = "e2e"
 		return r.report.follow(cmd)
 	}

@@ -3,8 +3,10 @@
 package releasetest
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -17,6 +19,32 @@ func All() []string { return []string{First, "ae14ebb", "7803a147"} }
 
 // Latest returns the commit of the latest release.
 func Latest() string { return All()[len(All())-1] }
+
+// A Set selects releases, so that CI and make qualify can divide the work between them.
+type Set string
+
+const (
+	Every   Set = "all"
+	Ends    Set = "ends"    // the first and the latest release
+	Between Set = "between" // all other releases
+)
+
+// Has reports whether the set contains a release.
+func (s Set) Has(commit string) bool {
+	isEnd := commit == First || commit == Latest()
+	return s == Every || s == Ends && isEnd || s == Between && !isEnd
+}
+
+func (s Set) String() string { return string(s) }
+
+// Set parses the name of a set, for [flag.Value].
+func (s *Set) Set(name string) error {
+	if !slices.Contains([]Set{Every, Ends, Between}, Set(name)) {
+		return fmt.Errorf("want %s, %s or %s", Every, Ends, Between)
+	}
+	*s = Set(name)
+	return nil
+}
 
 // Source extracts a release into a temporary directory. It skips the test if the history lacks the
 // commit.
