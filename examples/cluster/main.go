@@ -74,8 +74,7 @@ func run(ctx context.Context, out io.Writer, lasts time.Duration) (err error) {
 	defer os.RemoveAll(dir)
 	s := &show{dir: dir, out: out, client: &http.Client{Timeout: callTime, Transport: &http.Transport{DisableKeepAlives: true}}}
 	fmt.Fprintln(out, "building roost; the first time takes a while")
-	module, _, _ := strings.Cut(reflect.TypeFor[roost.Status]().PkgPath(), "/internal/")
-	if text, err := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, "roost"), module+"/cmd/roost").CombinedOutput(); err != nil {
+	if text, err := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(dir, "roost"), reflect.TypeFor[roost.Router]().PkgPath()+"/cmd/roost").CombinedOutput(); err != nil {
 		return fmt.Errorf("build roost: %w\n%s", err, text)
 	}
 	nodes, closeNodes, err := startNodes(4)
