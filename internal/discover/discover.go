@@ -11,11 +11,8 @@ package discover
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -59,6 +56,7 @@ type Sources struct {
 	o             Options
 	consul        *consul.Limits
 	healthChanged chan struct{}
+	cache         *atomicfile.State
 
 	saving    sync.Mutex  // serializes writes of the cache file
 	unsaved   atomic.Bool // something changed since the last write began
@@ -76,16 +74,10 @@ func New(o Options) *Sources {
 	if s.o.Open == nil {
 		s.o.Open = s.open
 	}
-	if o.State == "" {
-		return s
-	}
-	text, err := os.ReadFile(filepath.Join(o.State, answersName))
-	if err != nil {
-		return s // the file does not exist before the first response
-	}
-	if err := json.Unmarshal(text, &s.saved); err != nil {
-		o.Log.Warn("failed to read the cache of discovered nodes; querying the sources again", "error", err)
-	}
+	s.cache = &atomicfile.State{Dir: o.State, Name: answersName, Log: o.Log,
+		LoadFailed: "failed to read the cache of discovered nodes; querying the sources again",
+		SaveFailed: "failed to cache discovered nodes for the next start"}
+	s.saved, _ = atomicfile.LoadJSON[[]core.Listing](s.cache)
 	return s
 }
 
@@ -230,11 +222,5 @@ func (s *Sources) save() {
 			all = append(all, l)
 		}
 	}
-	text, err := json.Marshal(all)
-	if err != nil {
-		panic(err) // cannot happen: these types always marshal
-	}
-	if err := atomicfile.Replace(filepath.Join(s.o.State, answersName), text); err != nil {
-		s.o.Log.Warn("failed to cache discovered nodes for the next start", "error", err)
-	}
+	s.cache.SaveJSON(all)
 }

@@ -6,6 +6,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/control"
+	"roost/internal/plan/moves"
 	"roost/internal/plan/place"
 )
 
@@ -19,6 +20,14 @@ func (b *Balancer) Rebalance(ctx context.Context, pool core.PoolID, stop bool) e
 }
 
 func (b *Balancer) census() []core.Census { return b.older.AddCensus(b.engine.Census()) }
+
+// histories returns the history of each pool that has groups. It fails unless control is running.
+func (b *Balancer) histories(ctx context.Context) ([]moves.History, error) {
+	if b.snapshot.Load() == nil {
+		return nil, errNoTable
+	}
+	return b.control.Histories(ctx)
+}
 
 func tableCodec() upgrade.Tables {
 	return upgrade.Tables{Encode: place.Encode, Decode: place.Decode, Delta: place.Delta, Patch: place.Patch}

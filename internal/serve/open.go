@@ -29,6 +29,7 @@ import (
 	"roost/internal/plan/probe"
 	"roost/internal/plan/tablecache"
 	"roost/internal/render/deploy"
+	"roost/internal/serve/history"
 	"roost/internal/serve/persist"
 	"roost/internal/services"
 	"roost/internal/store"
@@ -142,8 +143,8 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	if err != nil {
 		return err
 	}
-	b.history.dir, b.history.log = cfg.State, b.log
-	origin := control.Origin{Self: self, Histories: b.history.read(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
+	b.history = history.New(history.Options{State: cfg.State, Log: b.log, Activity: b.activity, Replaced: b.replaced, Current: b.histories})
+	origin := control.Origin{Self: self, Histories: b.history.Load(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
 	origin.Manifest, origin.Tables, err = b.storage.Published()
 	if err != nil {
 		return err

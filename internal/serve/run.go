@@ -44,7 +44,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.support.start("peers", b.peers.SaveFiles)
 	}
 	b.support.start("view", b.view.Run)
-	b.support.start("history of groups", b.keepHistorySaved)
+	b.support.start("history of groups", b.history.Run)
 	b.support.start("memory", func(ctx context.Context) error { memory.Release(ctx, b.activity); return nil })
 	err := b.start()
 	if err == nil {
@@ -146,7 +146,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	} else {
 		b.log.Info("drained")
 	}
-	b.saveHistory(b.support.ctx)
+	b.history.Save(b.support.ctx)
 	b.saveChoices()
 	switch {
 	case b.stopped.Load():

@@ -38,6 +38,7 @@ import (
 	"roost/internal/plan/probe"
 	"roost/internal/plan/tablecache"
 	"roost/internal/render/deploy"
+	"roost/internal/serve/history"
 	"roost/internal/serve/persist"
 	"roost/internal/services"
 	"roost/internal/traffic/tracing"
@@ -153,7 +154,7 @@ type Balancer struct {
 
 	metrics *admin.Metrics
 	view    *view.Monitor
-	history historyFile
+	history *history.File
 	admin   *admin.Server
 	token   atomic.Pointer[admin.Token]
 

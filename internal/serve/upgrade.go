@@ -80,7 +80,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 		return nil, &core.ChangeError{Code: core.CodeStoreUnavailable, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.edits.stored.Rev)}
 	}
 	b.peers.Save(ctx)
-	b.saveHistory(ctx)
+	b.history.Save(ctx)
 	b.saveChoices()
 	b.storage.Settle(ctx) // the new process starts from our latest tables
 	b.storage.Pause()     // and is the only writer from now on

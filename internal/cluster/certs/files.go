@@ -55,51 +55,38 @@ func (m *Manager) load() {
 			m.served.Store(r.Name, &served{record: r})
 		}
 	}
-	m.readJSON(ordersFile, &m.orders)
+	m.orders, _ = atomicfile.LoadJSON[[]renewal.Order](m.file(ordersFile))
 }
 
 // readRecord returns nil if the file is missing or unusable.
 func (m *Manager) readRecord(file string) *renewal.Record {
-	path := filepath.Join(m.o.Dir, file)
-	text, err := os.ReadFile(path)
+	stored := atomicfile.State{Dir: m.o.Dir, Name: file, Log: m.o.Log, LoadFailed: "a stored certificate cannot be used"}
 	var r *renewal.Record
-	if err == nil {
+	ok := stored.Load(func(text []byte) (err error) {
 		r, err = renewal.Decode(text)
-	}
-	if err == nil && renewal.FileName(r.Name) != file {
-		r, err = nil, fmt.Errorf("it is for %s", r.Name)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.o.Log.Warn("a stored certificate cannot be used", "file", path, "error", err)
+		if err == nil && renewal.FileName(r.Name) != file {
+			return fmt.Errorf("it is for %s", r.Name)
+		}
+		return err
+	})
+	if !ok {
+		return nil
 	}
 	return r
 }
 
-func (m *Manager) readAccount(directory string) (a *renewal.Account) {
-	if !m.readJSON(accountFile(directory), &a) {
-		return nil
-	}
+func (m *Manager) readAccount(directory string) *renewal.Account {
+	a, _ := atomicfile.LoadJSON[*renewal.Account](m.file(accountFile(directory)))
 	return a
 }
 
-func (m *Manager) readJSON(file string, into any) (ok bool) {
-	path := filepath.Join(m.o.Dir, file)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, into)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.o.Log.Warn("a file of the automatic certificates cannot be used", "file", path, "error", err)
-	}
-	return err == nil
+func (m *Manager) file(name string) *atomicfile.State {
+	return &atomicfile.State{Dir: m.o.Dir, Name: name, MakeDir: true, Log: m.o.Log, LoadFailed: "a file of the automatic certificates cannot be used"}
 }
 
 // save writes a file with mode 0600. The caller holds saving, but not mu.
 func (m *Manager) save(file string, text []byte) error {
-	err := os.MkdirAll(m.o.Dir, 0o700)
-	if err == nil {
-		err = atomicfile.Replace(filepath.Join(m.o.Dir, file), text)
-	}
+	err := m.file(file).Write(text)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil && m.saveError == "" {

@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
-	"encoding/json"
-	"errors"
-	"os"
-	"path/filepath"
-	"slices"
+	"log/slog"
 	"strings"
+	"sync"
 	"time"
 
 	"roost/internal/core"
@@ -26,6 +23,22 @@ const (
 
 // saveEvery is the interval at which the files are written.
 const saveEvery = time.Minute
+
+// files holds the files that Save writes.
+type files struct {
+	saving    sync.Mutex // serializes writes
+	addresses atomicfile.State
+	listings  atomicfile.State
+}
+
+func newFiles(dir string, log *slog.Logger) *files {
+	return &files{
+		addresses: atomicfile.State{Dir: dir, Name: addressesName, Log: log, SaveFailed: "failed to save peers' addresses"},
+		listings: atomicfile.State{Dir: dir, Name: listingsName, Log: log,
+			LoadFailed: "failed to read peers' saved node lists; peers will send them again",
+			SaveFailed: "failed to save peers' node lists for the next start"},
+	}
+}
 
 // SaveFiles keeps the files up to date until ctx is done or another process replaces this one.
 func (p *Peers) SaveFiles(ctx context.Context) error {
@@ -52,60 +65,47 @@ func (p *Peers) Save(ctx context.Context) {
 	if p.Cluster() == nil || p.o.Config.State == "" {
 		return
 	}
-	p.saving.Lock()
-	defer p.saving.Unlock()
+	p.files.saving.Lock()
+	defer p.files.saving.Unlock()
 	all, err := p.control.SavedPeers(ctx)
 	if err != nil {
 		return // shutting down; the listings are already saved
 	}
-	text, err := json.Marshal(all)
-	if err != nil {
-		panic(err) // these types always marshal
-	}
-	if err := atomicfile.Replace(filepath.Join(p.o.Config.State, listingsName), text); err != nil {
-		p.o.Log.Warn("failed to save peers' node lists for the next start", "error", err)
-	}
+	p.files.listings.SaveJSON(all)
 }
 
 func (p *Peers) saveAddresses() {
-	cluster, dir := p.Cluster(), p.o.Config.State
-	if cluster == nil || dir == "" {
+	cluster := p.Cluster()
+	if cluster == nil {
 		return
 	}
-	p.saving.Lock()
-	defer p.saving.Unlock()
-	known := cluster.Known()
-	if len(known) == 0 || slices.Equal(known, p.savedAddresses()) {
-		return
-	}
-	if err := atomicfile.Replace(filepath.Join(dir, addressesName), []byte(strings.Join(known, "\n")+"\n")); err != nil {
-		p.o.Log.Warn("failed to save peers' addresses", "error", err)
+	p.files.saving.Lock()
+	defer p.files.saving.Unlock()
+	if known := cluster.Known(); len(known) > 0 {
+		p.files.addresses.Save(joinLines(known))
 	}
 }
 
-// read returns the contents of a file in the state directory, or nil if it does not exist, as at
-// the first start.
-func (p *Peers) read(name string) []byte {
-	if p.o.Config.State == "" {
-		return nil
-	}
-	text, _ := os.ReadFile(filepath.Join(p.o.Config.State, name))
-	return text
-}
-
-func (p *Peers) savedAddresses() []string { return strings.Fields(string(p.read(addressesName))) }
+func (p *Peers) savedAddresses() []string { return loadLines(&p.files.addresses) }
 
 // SavedPeers returns the peers' node listings as the previous process saved them.
-func (p *Peers) SavedPeers() (all []control.SavedPeer) {
-	text := p.read(listingsName)
-	if p.Alone() || text == nil {
+func (p *Peers) SavedPeers() []control.SavedPeer {
+	if p.Alone() {
 		return nil
 	}
-	if err := json.Unmarshal(text, &all); err != nil {
-		p.o.Log.Warn("failed to read peers' saved node lists; peers will send them again", "error", err)
-		return nil
-	}
+	all, _ := atomicfile.LoadJSON[[]control.SavedPeer](&p.files.listings)
 	return all
+}
+
+func joinLines(lines []string) []byte { return []byte(strings.Join(lines, "\n") + "\n") }
+
+// loadLines reads a file with one word per line.
+func loadLines(file *atomicfile.State) (lines []string) {
+	file.Load(func(text []byte) error {
+		lines = strings.Fields(string(text))
+		return nil
+	})
+	return lines
 }
 
 // keyFile stores the gossip keys after a rotation, so that a restarted member can still communicate
@@ -121,11 +121,7 @@ func keysID(keys [][]byte) string { return core.Secret(bytes.Join(keys, nil)).Fi
 // read returns the keys in the file, encryption key first. If the file is missing or unusable, it
 // returns configured.
 func (f keyFile) read(configured [][]byte) [][]byte {
-	if f.dir == "" {
-		return configured
-	}
-	text, _ := os.ReadFile(filepath.Join(f.dir, keysName)) // missing until the first rotation
-	lines := strings.Fields(string(text))
+	lines := loadLines(f.file()) // missing until the first rotation
 	if len(lines) < 2 || lines[0] != f.configured {
 		return configured
 	}
@@ -141,12 +137,11 @@ func (f keyFile) read(configured [][]byte) [][]byte {
 }
 
 func (f keyFile) write(keys [][]byte) error {
-	if f.dir == "" {
-		return errors.New("there is no state directory")
-	}
 	lines := []string{f.configured}
 	for _, k := range keys {
 		lines = append(lines, base64.StdEncoding.EncodeToString(k))
 	}
-	return atomicfile.Replace(filepath.Join(f.dir, keysName), []byte(strings.Join(lines, "\n")+"\n"))
+	return f.file().Write(joinLines(lines))
 }
+
+func (f keyFile) file() *atomicfile.State { return &atomicfile.State{Dir: f.dir, Name: keysName} }

@@ -82,7 +82,7 @@ type Peers struct {
 	changed chan struct{}      // signaled when a peer's edits differ from ours
 	rates   chan rateReport    // received reports, for shareRates
 	choices sharedChoices
-	saving  sync.Mutex // serializes writes to the files
+	files   *files
 
 	mu        sync.Mutex                      // guards the fields below
 	cluster   *gossip.Cluster                 // nil if gossip is disabled or the port is not bound yet
@@ -98,7 +98,7 @@ func New(o Options) *Peers {
 	if o.Snapshot == nil {
 		o.Snapshot = new(atomic.Pointer[core.Snapshot])
 	}
-	return &Peers{o: o, fetches: make(chan core.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
+	return &Peers{o: o, files: newFiles(o.Config.State, o.Log), fetches: make(chan core.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
 		choices: sharedChoices{changed: make(chan struct{}, 1)}, unsent: map[string][]byte{}, edits: map[core.MemberID]core.Digest{}}
 }
 

@@ -120,7 +120,7 @@ func (n *network) awaitMembers(p *Peers, count int) {
 
 func TestStartingBalancerRefusesEditRequests(t *testing.T) {
 	var inForce *core.Edits
-	p := New(Options{Edits: func() *core.Edits { return inForce }})
+	p := New(Options{Config: &core.Config{}, Edits: func() *core.Edits { return inForce }})
 	if body, err := p.answer(t.Context(), "b", wire.Question{Edits: true}.Encode()); err == nil {
 		t.Errorf("the answer: %q", body)
 	}
@@ -133,7 +133,7 @@ func TestStartingBalancerRefusesEditRequests(t *testing.T) {
 func TestReplacedProcessDoesNotOverwriteSuccessorsFiles(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		replaced := make(chan struct{})
-		p := New(Options{Replaced: replaced})
+		p := New(Options{Config: &core.Config{}, Replaced: replaced})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- p.SaveFiles(ctx) }()
@@ -165,7 +165,7 @@ func TestShutdownKeepsSavedPeerLists(t *testing.T) {
 func TestGossipStartFailureIsLoggedOnce(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		log := &lines{}
-		p := New(Options{Log: slog.New(slog.NewTextHandler(log, nil))}) // without a name
+		p := New(Options{Config: &core.Config{}, Log: slog.New(slog.NewTextHandler(log, nil))}) // without a name
 		ctx, cancel := context.WithTimeout(t.Context(), bindTimeout/2)
 		defer cancel()
 		if p.Run(ctx); log.String() != "" {

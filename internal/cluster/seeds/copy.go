@@ -3,10 +3,7 @@ package seeds
 import (
 	"bytes"
 	"crypto/rand"
-	"encoding/json"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 
@@ -23,14 +20,13 @@ const copyName = "bucket.copy"
 // localCopy is a member's copy of the bucket's object. It keeps the file on disk and the gossip
 // keys in sync with that copy.
 type localCopy struct {
-	file   string // empty if the copy is not saved
+	file   *atomicfile.State
 	log    *slog.Logger
 	member atomic.Pointer[gossip.Cluster] // nil until the member runs, or if its keys come from elsewhere
 
 	mu      sync.Mutex // guards the fields below
 	state   copyState
 	counted uint64 // number of the member's key changes already included in state
-	saved   []byte
 }
 
 type copyState struct {
@@ -45,12 +41,10 @@ type copyState struct {
 // object as empty. The check keeps one cluster's key out of another's bucket.
 func openCopy(dir string, empty copyState, hasKeys bool, log *slog.Logger) *localCopy {
 	l := &localCopy{log: log, state: empty}
-	if dir != "" {
-		l.file = filepath.Join(dir, copyName)
-		l.saved, _ = os.ReadFile(l.file) // missing at the first start
-	}
-	var s copyState
-	if json.Unmarshal(l.saved, &s) == nil && s.Cluster == empty.Cluster && s.Object == empty.Object && s.Endpoint == empty.Endpoint {
+	l.file = &atomicfile.State{Dir: dir, Name: copyName, Log: log,
+		MakeDir:    true, // on an agent the directory may not exist yet
+		SaveFailed: "failed to save a local copy of the bucket object; the next start will need the bucket"}
+	if s, ok := atomicfile.LoadJSON[copyState](l.file); ok && s.Cluster == empty.Cluster && s.Object == empty.Object && s.Endpoint == empty.Endpoint {
 		l.state = s
 	}
 	switch {
@@ -78,8 +72,8 @@ func (l *localCopy) update(found seedlist.Object, force bool) seedlist.Ring {
 	if member := l.member.Load(); member != nil {
 		l.updateKeys(member, found.Ring, force)
 	}
-	if err := l.save(); err != nil {
-		l.log.Warn("failed to save a local copy of the bucket object; the next start will need the bucket", "error", err)
+	if l.state.Ring.Agreed() || len(l.state.Addresses) > 0 {
+		l.file.SaveJSON(l.state)
 	}
 	return l.state.Ring
 }
@@ -98,22 +92,4 @@ func (l *localCopy) updateKeys(member *gossip.Cluster, found seedlist.Ring, forc
 	} else if changed {
 		l.log.Info("gossip uses the key in the bucket", "fingerprint", core.Secret(ring.Keys[0]).Fingerprint())
 	}
-}
-
-func (l *localCopy) save() error {
-	if l.file == "" || !l.state.Ring.Agreed() && len(l.state.Addresses) == 0 {
-		return nil
-	}
-	text, err := json.Marshal(l.state)
-	if err != nil || bytes.Equal(text, l.saved) {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(l.file), 0o700); err != nil { // on an agent it may not exist yet
-		return err
-	}
-	if err := atomicfile.Replace(l.file, text); err != nil {
-		return err
-	}
-	l.saved = text
-	return nil
 }

@@ -2,10 +2,7 @@ package mirror
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -38,27 +35,25 @@ func newCopy(s store.Store) storeCopy {
 
 // readCopy reads the copy in file. It returns nil if the file does not exist.
 func readCopy(file string) (*storeCopy, error) {
-	text, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
 	var c storeCopy
-	if err := json.Unmarshal(text, &c); err != nil {
+	ok, err := atomicfile.Read(file, func(text []byte) error { return c.decode(file, text) })
+	if !ok {
 		return nil, err
+	}
+	return &c, nil
+}
+
+func (c *storeCopy) decode(file string, text []byte) (err error) {
+	if err := json.Unmarshal(text, c); err != nil {
+		return err
 	}
 	if c.Version != version {
-		return nil, fmt.Errorf("format is version %d, but this binary supports %d", c.Version, version)
+		return fmt.Errorf("format is version %d, but this binary supports %d", c.Version, version)
 	}
 	if c.Encoded != nil {
 		c.Manifest, err = store.DecodeManifest(file, c.Encoded)
-		if err != nil {
-			return nil, err
-		}
 	}
-	return &c, nil
+	return err
 }
 
 // differs reports whether c and d have different contents.

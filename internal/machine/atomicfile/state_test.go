@@ -1,0 +1,97 @@
+package atomicfile
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func newState(dir string) (*State, *bytes.Buffer) {
+	log := new(bytes.Buffer)
+	return &State{Dir: dir, Name: "state", Log: slog.New(slog.NewTextHandler(log, nil)), LoadFailed: "load failed", SaveFailed: "save failed"}, log
+}
+
+func TestStateRoundTrip(t *testing.T) {
+	s, log := newState(t.TempDir())
+	if got, ok := LoadJSON[[]int](s); ok {
+		t.Errorf("a missing file loads as %v", got)
+	}
+	s.SaveJSON([]int{1, 2})
+	if got, ok := LoadJSON[[]int](s); !ok || !slices.Equal(got, []int{1, 2}) {
+		t.Errorf("loaded %v, %v", got, ok)
+	}
+	if log.Len() > 0 {
+		t.Errorf("unexpected log: %s", log)
+	}
+}
+
+func TestDamagedStateIsLoggedAndNotPartlyLoaded(t *testing.T) {
+	for _, text := range []string{"", "[1,", `[1,"two"]`} {
+		s, log := newState(t.TempDir())
+		file := filepath.Join(s.Dir, s.Name)
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, ok := LoadJSON[[]int](s); ok || got != nil {
+			t.Errorf("%q loads as %v, %v", text, got, ok)
+		}
+		if !strings.Contains(log.String(), "load failed") || !strings.Contains(log.String(), file) {
+			t.Errorf("%q: log = %q, want a warning that names the file", text, log)
+		}
+	}
+}
+
+func TestStateWithoutADirectoryTouchesNoFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("state", []byte("1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, log := newState("")
+	s.Save([]byte("2"))
+	s.SaveJSON(3)
+	if s.Write([]byte("4")) == nil {
+		t.Error("Write succeeded")
+	}
+	_, loaded := LoadJSON[int](s)
+	if text, _ := os.ReadFile("state"); loaded || string(text) != "1" || log.Len() > 0 {
+		t.Errorf("loaded: %v, file in the working directory: %q, log: %q", loaded, text, log)
+	}
+}
+
+func TestEmptyStateClearsAFileButCreatesNone(t *testing.T) {
+	s, _ := newState(t.TempDir())
+	file := filepath.Join(s.Dir, s.Name)
+	s.Save(nil)
+	if _, err := os.Stat(file); err == nil {
+		t.Error("an empty file was created")
+	}
+	s.Save([]byte("text"))
+	s.Save(nil)
+	if text, err := os.ReadFile(file); err != nil || len(text) > 0 {
+		t.Errorf("file = %q, %v, want it empty", text, err)
+	}
+}
+
+func TestConsecutiveSaveFailuresAreLoggedOnce(t *testing.T) {
+	s, log := newState(filepath.Join(t.TempDir(), "missing"))
+	for want := 1; want <= 2; want++ {
+		s.MakeDir = false
+		s.SaveJSON(1)
+		s.SaveJSON(2)
+		s.MakeDir = true
+		s.SaveJSON(3)
+		if got := strings.Count(log.String(), "save failed"); got != want {
+			t.Errorf("%d warnings after %d outages", got, want)
+		}
+		if info, err := os.Stat(s.Dir); err != nil || info.Mode().Perm() != 0o700 {
+			t.Fatalf("created directory: %v, %v", info, err)
+		}
+		if err := os.RemoveAll(s.Dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
