@@ -51,6 +51,7 @@ var (
 var (
 	shared  = strings.Fields(`machine/atomicfile machine/idle machine/watch discover/rest`)
 	joining = strings.Fields(`traffic/reactor plan/wire store/stores admin/view services services/supervisor cluster/peers cluster/seeds
+		cluster/peers/peerstest cluster/rates cluster/remember
 		discover discover/agent discover/announced serve serve/persist compat/fnlb compat/scrimplb cli cli/top`)
 )
 

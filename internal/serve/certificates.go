@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"roost/internal/cluster/certs"
+	"roost/internal/cluster/peers"
 	"roost/internal/core"
 	"roost/internal/machine/listen"
 )
@@ -18,13 +19,30 @@ func (b *Balancer) newCertificates(cfg *core.Config) *certs.Manager {
 		Leads:       b.leads,
 		Peers:       func() []core.MemberID { return b.peers.Balancers() },
 		Ask: func(ctx context.Context, to core.MemberID, sealed []byte) ([]byte, error) {
-			return b.peers.AskCertificates(ctx, to, sealed)
+			return b.certsTopic.Ask(ctx, to, sealed)
 		},
 		Changed: func() { b.rendered.CertificatesChanged() },
 		Prepare: func(ctx context.Context, thumbprint string) error {
 			return b.rendered.AwaitChallengeRule(ctx, thumbprint)
 		},
 		Signer: func(key crypto.Signer) crypto.Signer { return listen.LimitSigner(key, b.engine.permits) }})
+}
+
+// certificatesFeature registers the topic by which balancers share certificates. Its requests and
+// responses are sealed messages of package renewal.
+func (b *Balancer) certificatesFeature() feature {
+	b.certsTopic = b.peers.Register(peers.Topic{Name: "certificates", Answer: peers.Answerer(b.certs.Answer),
+		Members: func(_ []core.Member, changed bool) {
+			if changed {
+				b.certs.MembersChanged()
+			}
+		}})
+	return feature{
+		name:       "automatic certificates",
+		configured: func(cfg *core.Config) { b.certs.Configure(certs.SettingsOf(cfg)) },
+		run:        func(context.Context) error { return b.certs.Run(b.ending) }, // no orders during the drain
+		describe:   func(s *core.Status) { s.ACME = b.certificateStatus() },
+	}
 }
 
 // leads reports whether this process decides for the cluster.

@@ -17,7 +17,6 @@ import (
 	"slices"
 	"time"
 
-	"roost/internal/cluster/certs"
 	"roost/internal/core"
 	"roost/internal/discover/announced"
 	"roost/internal/plan/control"
@@ -30,8 +29,7 @@ const announcementInterval = 100 * time.Millisecond
 // configure replaces the configuration was with cfg. It starts the node sources of cfg, and
 // publishes cfg together with the nodes of those sources and of local services.
 func (b *Balancer) configure(was, cfg *core.Config) error {
-	b.startTracing(cfg) // before any snapshot samples requests
-	b.enableRates(cfg)
+	b.features.configure(cfg)
 	listed, settle := b.sources.Follow(b.support.ctx, cfg.Pools)
 	err := b.publishConfig(cfg, append(b.services.Nodes(was, cfg), listed...))
 	settle(err == nil)
@@ -83,7 +81,7 @@ func (b *Balancer) publish(ctx context.Context, update announced.Update, listed 
 		if err := b.control.Configure(ctx, cfg, slices.Concat(listed, update.Listings)...); err != nil {
 			return err
 		}
-		b.certs.Configure(certs.SettingsOf(update.Config))
+		b.features.configured(update.Config)
 	}
 	b.announced.Commit(update)
 	return nil

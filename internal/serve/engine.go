@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"runtime"
 
+	"roost/internal/cluster/rates"
 	"roost/internal/cluster/relay"
 	"roost/internal/core"
 	"roost/internal/machine/cgroup"
@@ -61,7 +62,7 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 		b.log.Info("engine: std has no effect; all traffic is handled by event loops")
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
-	b.engine.rates = newLimiter()
+	b.engine.rates = rates.NewLimiter()
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
 		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory(),
 		BodyMemory: bodyMemory()})

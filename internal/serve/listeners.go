@@ -78,7 +78,7 @@ func (b *Balancer) install(next *pendingConfig) {
 		b.engine.Retire(l.id)
 	}
 	awaitClosed(next.retire)
-	b.rendered.Configure()
+	b.features.installed()
 }
 
 // awaitClosed waits until the listeners stop accepting, so that their addresses are free after a

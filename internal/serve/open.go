@@ -174,10 +174,8 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	if err := b.openEngine(keys); err != nil {
 		return err
 	}
-	others.Stream, others.Certificates, others.BalancersChanged = b.relay.Take, b.certs.Answer, b.certs.MembersChanged
-	others.Rates, others.RatesStart = b.engine.rates, b.engine.Started()
+	others.Stream = b.relay.Take
 	others.Announced = func() []core.AnnouncedStatus { return b.Status().Announced }
-	others.Snapshot, others.Activity = &b.snapshot, b.activity
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
 	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r core.ProbeResult) { b.control.Probed(r) }})
@@ -207,11 +205,11 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
 		Announced: b.announced.Take, Activity: b.activity, Published: func() {
 			b.activity.Note()
-			b.sources.HealthMayHaveChanged()
-			b.peers.PoolsChanged()
+			b.features.published()
 		}})
 	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Automatic: b.certs,
 		Heard: b.o.Heard, Rendered: b.o.Rendered})
+	b.features = b.newFeatures()
 	return b.peers.Open(b.support.ctx, b.control)
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/memory"
 	"roost/internal/machine/systemd"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/control"
@@ -44,8 +43,6 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.support.start("peers", b.peers.SaveFiles)
 	}
 	b.support.start("view", b.view.Run)
-	b.support.start("history of groups", b.history.Run)
-	b.support.start("memory", func(ctx context.Context) error { memory.Release(ctx, b.activity); return nil })
 	err := b.start()
 	if err == nil {
 		err = b.wait(ctx)
@@ -68,8 +65,7 @@ func (b *Balancer) start() error {
 		err = b.configure(&core.Config{}, b.pending.cfg)
 	}
 	if err == nil {
-		b.restoreChoices()
-		b.peers.WaitForChoices(b.support.ctx)
+		b.features.start(b.support.ctx)
 		b.older.Meet(b.o.Parent.Links(), b.support.start)
 		err = b.o.Parent.Ready(b.o.Version)
 	}
@@ -92,17 +88,13 @@ func (b *Balancer) start() error {
 		}
 	}
 	b.support.start("event loops", b.engine.Run)
-	b.support.start("headroom", b.watchHeadroom)
-	b.support.start("health for node sources", b.sources.FollowHealth)
 	b.older.Lead(upgrade.InForce{Snapshot: &b.snapshot, Status: b.control.Status, Tables: tableCodec()})
 	b.o.Inherited.Own()
 	b.install(b.pending)
 	b.pending = nil
 	b.logReminders(nil)
 	b.logTracingHint()
-	b.support.start("render", func(context.Context) error { b.rendered.Run(b.hurried); return nil })
-	context.AfterFunc(b.ending, b.rendered.Stop)
-	context.AfterFunc(b.ending, b.support.start("automatic certificates", b.certs.Run))
+	b.features.run(b.support)
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup
 	b.log.Info("proxy started; its event loops carry all client connections", "loops", b.engine.loops)
 	if b.watchesFiles {
@@ -146,8 +138,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	} else {
 		b.log.Info("drained")
 	}
-	b.history.Save(b.support.ctx)
-	b.saveChoices()
+	b.features.save(b.support.ctx)
 	switch {
 	case b.stopped.Load():
 		b.awaitOlder(began)

@@ -7,6 +7,9 @@
 // aborted before the drain deadline. Changes and reloads are atomic. A store failure blocks
 // changes, but never traffic.
 //
+// Parts that only follow these stages, such as rate limits or certificates, are entries in one list
+// of features; see feature.go.
+//
 // The assembled packages do not depend on each other, and code that connects two of them belongs
 // here. Any code that changes the served state must first take changeLock. Announcements are the
 // exception; see configure.go.
@@ -149,8 +152,11 @@ type Balancer struct {
 	sources     *discover.Sources
 	rendered    *deploy.Files
 	certs       *certs.Manager
+	certsTopic  peers.Sender
 	storeSecret []byte // nil unless the store is shared
 	older       upgrade.OlderProcesses
+
+	features features // see newFeatures; fixed once Open returns
 
 	metrics *admin.Metrics
 	view    *view.Monitor

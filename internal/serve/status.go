@@ -25,13 +25,10 @@ func (b *Balancer) Status() core.Status {
 	s.Ready = b.ready() == nil
 	s.Members.Seeds = b.peers.Seeds()
 	s.Store = b.storage.Status()
-	s.Rates = b.engine.rates.Status(b.engine.Started())
 	s.Listeners, s.StaleFiles = b.older.AddListeners(b.listenerStatus()), b.staleFiles()
 	b.older.AddNodes(s.Pools)
 	b.older.AddMoves(s.Pools)
-	b.sources.Describe(s.Pools)
-	b.announced.Describe(&s)
-	s.Services, s.Render, s.ACME = b.services.Known(), b.rendered.Status(), b.certificateStatus()
+	b.features.describe(&s)
 	if cluster := b.peers.Cluster(); cluster != nil { // control has only this balancer's name, not its address
 		s.Members.Members = slices.Clone(s.Members.Members)
 		for i := range s.Members.Members {

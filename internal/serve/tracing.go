@@ -10,7 +10,7 @@ import (
 )
 
 // startTracing creates the span exporter when a configuration first enables tracing. The exporter
-// then runs for the life of the process.
+// then runs for the life of the process. It must exist before a snapshot samples requests.
 func (b *Balancer) startTracing(cfg *core.Config) {
 	if cfg.Tracing.Endpoint == "" || b.spans.Load() != nil {
 		return

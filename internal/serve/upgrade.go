@@ -45,8 +45,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	b.older.Leave()
 	replaced := upgrade.Replaced{Snapshot: &b.snapshot, Listeners: b.listenerStatus, StopPlan: b.stopControl, Census: b.engine.Census, Tables: tableCodec(), Log: b.log}
 	b.support.start("latest process", func(ctx context.Context) error { return replaced.Follow(ctx, child.Link) })
-	b.services.Leave()
-	b.rendered.Stop()
+	b.features.replaced()
 	closeAdmin(b.inUse.admin)
 	b.inUse.mu.Lock() // admin requests in progress may still read the list
 	b.inUse.admin = nil
@@ -80,8 +79,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 		return nil, &core.ChangeError{Code: core.CodeStoreUnavailable, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.edits.stored.Rev)}
 	}
 	b.peers.Save(ctx)
-	b.history.Save(ctx)
-	b.saveChoices()
+	b.features.save(ctx)
 	b.storage.Settle(ctx) // the new process starts from our latest tables
 	b.storage.Pause()     // and is the only writer from now on
 	handover, err := b.o.Inherited.HandOver(b.openSockets())

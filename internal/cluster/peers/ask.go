@@ -35,9 +35,11 @@ const (
 
 // WaitForTables waits until this balancer has the latest tables in effect on its peers, for at most
 // startTimeout.
-func (p *Peers) WaitForTables(ctx context.Context) { p.waitAtStart(ctx, p.hasLatest) }
+func (p *Peers) WaitForTables(ctx context.Context) { p.WaitAtStart(ctx, p.hasLatest) }
 
-func (p *Peers) waitAtStart(ctx context.Context, done func() bool) {
+// WaitAtStart delays startup until done returns true, for at most startTimeout. It does not wait if
+// gossip is not running.
+func (p *Peers) WaitAtStart(ctx context.Context, done func() bool) {
 	if p.Cluster() == nil {
 		return // no gossip, or the process being replaced has saved its state
 	}
@@ -236,9 +238,17 @@ func (p *Peers) mergeFrom(ctx context.Context, id core.MemberID) error {
 }
 
 func (p *Peers) ask(ctx context.Context, whom core.MemberID, q wire.Question) ([]byte, error) {
+	return p.askEncoded(ctx, whom, q.Encode())
+}
+
+func (p *Peers) askEncoded(ctx context.Context, whom core.MemberID, question []byte) ([]byte, error) {
+	cluster := p.Cluster()
+	if cluster == nil {
+		return nil, fmt.Errorf("request to %s: gossip is not running", whom)
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return p.Cluster().Ask(ctx, whom, q.Encode())
+	return cluster.Ask(ctx, whom, question)
 }
 
 // answer handles a request from another member.
@@ -259,14 +269,10 @@ func (p *Peers) answer(ctx context.Context, from core.MemberID, question []byte)
 		return json.Marshal(p.fingerprints())
 	case q.Announced && p.o.Announced != nil:
 		return json.Marshal(announcedBy(from, p.o.Announced()))
-	case q.Certificates != nil && p.o.Certificates != nil:
-		return p.o.Certificates(ctx, q.Certificates)
-	case q.Choices != nil:
-		return p.answerChoices(*q.Choices)
 	case q.Forget != "":
 		return nil, p.control.Handle(ctx, control.MemberForgotten{Member: q.Forget})
 	}
-	return nil, errors.New("request type is not supported by this version")
+	return p.answerTopic(ctx, question)
 }
 
 // announcedBy returns the parts of the services that come from one agent.

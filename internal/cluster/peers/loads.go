@@ -20,10 +20,7 @@ func (p *Peers) ReportLoad(r loads.Report) {
 	}
 }
 
-func (p *Peers) receiveLoad(ctx context.Context, from core.Incarnation, topic string, body []byte) {
-	if topic != wire.LoadsTopic {
-		return // unknown topic from a newer version
-	}
+func (p *Peers) receiveLoad(ctx context.Context, from core.Incarnation, body []byte) {
 	r, err := wire.DecodeLoads(body)
 	if err != nil {
 		p.o.Log.Warn("failed to read a load report", "incarnation", from.String(), "error", err)

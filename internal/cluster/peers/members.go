@@ -180,8 +180,3 @@ func (p *Peers) Balancers() (ids []core.MemberID) {
 	}
 	return ids
 }
-
-// AskCertificates sends a message about certificates to one of Balancers, and returns its response.
-func (p *Peers) AskCertificates(ctx context.Context, to core.MemberID, sealed []byte) ([]byte, error) {
-	return p.ask(ctx, to, wire.Question{Certificates: sealed})
-}

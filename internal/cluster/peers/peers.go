@@ -2,6 +2,8 @@
 // loop's state, delivers the peers' state to the loop, and uses requests for data that is too large
 // to publish: tables, edits and keys. It also saves the peers' state in files for the next start.
 //
+// A feature exchanges its own messages by registering a [Topic].
+//
 // The control loop never waits for a peer, and an unresponsive peer does not block requests to
 // others.
 //
@@ -18,20 +20,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/seeds"
 	"roost/internal/core"
-	"roost/internal/core/choices"
 	"roost/internal/format/dburl"
-	"roost/internal/machine/idle"
 	"roost/internal/plan/control"
 	"roost/internal/plan/tablecache"
 	"roost/internal/plan/wire"
 	"roost/internal/store"
-	"roost/internal/traffic/rate"
 )
 
 const (
@@ -57,22 +55,13 @@ type Options struct {
 	Merge     func(context.Context, *core.Edits) error // merges a peer's edits; nil if edits are shared through Store
 	Announced func() []core.AnnouncedStatus            // returns the announced services, for agents' queries
 	Found     func(rev uint64)                         // called with the revision that a peer reports
-	// Certificates answers a peer's AskCertificates, and BalancersChanged is called when the result
-	// of Balancers has changed. Both may be nil.
-	Certificates     func(context.Context, []byte) ([]byte, error)
-	BalancersChanged func()
 	// Store is the shared store, or nil if there is none. Balancers find each other's addresses in
 	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
-
-	Snapshot *atomic.Pointer[core.Snapshot] // the keys that its pools remember are shared with the peers
-	Activity *idle.Activity                 // may be nil
-
-	Rates      *rate.Limiter // its busy buckets are shared with the peers; may be nil
-	RatesStart time.Time     // when the clock of Rates was zero
 }
 
-// Peers manages communication with the other balancers. Call New, then Open, then Run once.
+// Peers manages communication with the other balancers. Call New, Register for each topic, Open,
+// and then Run once.
 type Peers struct {
 	o       Options
 	control *control.Loop
@@ -80,8 +69,7 @@ type Peers struct {
 	finder  *seeds.Finder      // nil if gossip is disabled
 	fetches chan core.MemberID // next peer to fetch tables from; only the latest is kept
 	changed chan struct{}      // signaled when a peer's edits differ from ours
-	rates   chan rateReport    // received reports, for shareRates
-	choices sharedChoices
+	topics  []Topic            // fixed once Open is called
 	files   *files
 
 	mu        sync.Mutex                      // guards the fields below
@@ -95,11 +83,8 @@ type Peers struct {
 
 // New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
-	if o.Snapshot == nil {
-		o.Snapshot = new(atomic.Pointer[core.Snapshot])
-	}
-	return &Peers{o: o, files: newFiles(o.Config.State, o.Log), fetches: make(chan core.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
-		choices: sharedChoices{changed: make(chan struct{}, 1)}, unsent: map[string][]byte{}, edits: map[core.MemberID]core.Digest{}}
+	return &Peers{o: o, files: newFiles(o.Config.State, o.Log), fetches: make(chan core.MemberID, 1), changed: make(chan struct{}, 1),
+		unsent: map[string][]byte{}, edits: map[core.MemberID]core.Digest{}}
 }
 
 // Alone reports whether gossip is disabled.
@@ -251,10 +236,11 @@ func (p *Peers) Run(ctx context.Context) error {
 	if p.o.Merge != nil {
 		asking.Go(func() { p.fetchEdits(ctx) })
 	}
-	if p.o.Rates != nil {
-		asking.Go(func() { p.shareRates(ctx) })
+	for _, t := range p.topics {
+		if t.Run != nil {
+			asking.Go(func() { t.Run(ctx) })
+		}
 	}
-	asking.Go(func() { p.shareChoices(ctx) })
 	return p.Cluster().Run(ctx)
 }
 
@@ -264,12 +250,24 @@ func (p *Peers) Tell(say any) {
 	if p.Alone() {
 		return
 	}
-	topic, body := wire.Encode(say)
+	if state, ok := say.(control.State); ok {
+		p.setOwnEdits(state.Edits)
+	}
+	p.publish(wire.Encode(say))
+}
+
+func (p *Peers) setOwnEdits(d core.Digest) {
 	p.mu.Lock()
-	if state, ok := say.(control.State); ok && p.ownEdits != state.Edits {
-		p.ownEdits = state.Edits
+	defer p.mu.Unlock()
+	if p.ownEdits != d {
+		p.ownEdits = d
 		p.wakeFetch()
 	}
+}
+
+// publish replaces this balancer's message on a topic, or buffers it until the port is bound.
+func (p *Peers) publish(topic string, body []byte) {
+	p.mu.Lock()
 	cluster := p.cluster
 	if cluster == nil {
 		p.unsent[topic] = body
@@ -295,9 +293,6 @@ func (p *Peers) membersChanged(ctx context.Context, all []core.Member) {
 		}
 	}
 	p.epochs = epochs
-	if p.o.Rates != nil {
-		p.o.Rates.SetPeers(len(p.balancers))
-	}
 	maps.DeleteFunc(p.edits, func(id core.MemberID, _ core.Digest) bool {
 		return !slices.ContainsFunc(all, func(m core.Member) bool { return m.ID == id })
 	})
@@ -305,10 +300,10 @@ func (p *Peers) membersChanged(ctx context.Context, all []core.Member) {
 	balancers := p.balancers
 	p.mu.Unlock()
 	p.handle(ctx, control.MembersChanged{Members: all})
-	p.setChoicesPeers(balancers)
-	p.PoolsChanged()
-	if !same && p.o.BalancersChanged != nil {
-		p.o.BalancersChanged()
+	for _, t := range p.topics {
+		if t.Members != nil {
+			t.Members(balancers, !same)
+		}
 	}
 }
 
@@ -317,8 +312,10 @@ func (p *Peers) receiveTopic(ctx context.Context, from core.Member, topic string
 	if body == nil {
 		return // the member is leaving
 	}
-	if topic == choices.Topic {
-		p.receiveChoicesAnnouncement(from, body)
+	if t := p.topic(topic); t != nil {
+		if t.Published != nil {
+			t.Published(from, body)
+		}
 		return
 	}
 	say, err := wire.Decode(topic, body)

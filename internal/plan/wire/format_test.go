@@ -33,7 +33,7 @@ func TestMessageFormatMatchesReleasedVersion(t *testing.T) {
 		{"groups", &control.Groups{}},
 		{"memory", &[]core.MemoryReport{}},
 		{"history", &control.Histories{}}, // its Pools are also the file groups in the state directory
-		{"question", &Question{}},
+		{"question", &releasedQuestion{}},
 		{"listings", &[]control.SavedPeer{}}, // a file of that name in the state directory
 	} {
 		fill(t, reflect.ValueOf(x.value).Elem(), x.name)
@@ -102,7 +102,9 @@ func fill(t *testing.T, v reflect.Value, name string) {
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
 			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if tag != "-" && f.IsExported() {
+			if f.Anonymous && f.Type == reflect.TypeFor[Question]() {
+				fill(t, v.Field(i), name) // JSON shows its fields as those of v
+			} else if tag != "-" && f.IsExported() {
 				fill(t, v.Field(i), name+"."+cmp.Or(tag, f.Name))
 			}
 		}

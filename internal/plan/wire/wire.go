@@ -16,7 +16,6 @@ import (
 	"fmt"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -93,7 +92,8 @@ func unmarshal[T any](body []byte) (T, error) {
 	return v, err
 }
 
-// Question is a request to one balancer. Exactly one field should be set.
+// Question is a request to one balancer. Exactly one field should be set. Features add no fields
+// here: see EncodeTopicQuestion.
 type Question struct {
 	Tables *Tables       `json:"Tables,omitempty"` // get its current manifest and tables, as an Answer
 	Edits  bool          `json:"Edits,omitempty"`  // get its edits, encoded by package replica
@@ -103,10 +103,9 @@ type Question struct {
 	// Announced gets the status of the requesting agent's services, as a JSON array of
 	// core.AnnouncedStatus.
 	Announced bool `json:"Announced,omitempty"`
-	// Certificates is a sealed message of package renewal. So is the response.
+	// Certificates is the request of the topic "certificates", for a sender that has no
+	// peers.Sender. Balancers read it with DecodeTopicQuestion.
 	Certificates []byte `json:"Certificates,omitempty"`
-	// Choices gets the keys that a pool remembers, as a choices.Batch.
-	Choices *choices.Request `json:"Choices,omitempty"`
 }
 
 // Tables lists the tables that the requester already has.

@@ -1,0 +1,81 @@
+package rates
+
+import (
+	"errors"
+	"log/slog"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/peers"
+	"roost/internal/cluster/peers/peerstest"
+	"roost/internal/core"
+	"roost/internal/machine/waittest"
+	"roost/internal/traffic/rate"
+)
+
+func TestRateReportsPassOnlyBetweenBalancers(t *testing.T) {
+	limiter := rate.New([2]uint64{1, 3})
+	start := time.Now()
+	limiter.Enable()
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	lb := peerstest.Balancer(t, 'a', func(p *peers.Peers) { New(Options{Limiter: limiter, Start: start, Peers: p, Log: log}) })
+	var toAgent, toBalancer atomic.Int64
+	count := func(into *atomic.Int64) func(core.Incarnation, string, []byte) {
+		return func(_ core.Incarnation, topic string, _ []byte) {
+			if topic == rate.Topic {
+				into.Add(1)
+			}
+		}
+	}
+	agent := peerstest.Member(t, 'b', gossip.Options{Self: core.Member{Roles: core.Agent}, Datagram: count(&toAgent)})
+	other := peerstest.Member(t, 'c', gossip.Options{Self: core.Member{Roles: core.Balancer}, Datagram: count(&toBalancer)})
+	peerstest.Join(t, lb, agent)
+	peerstest.Join(t, lb, other)
+	waittest.For(t, "the balancer knows both members", func() bool {
+		_, err := lb.Cluster().Ask(t.Context(), "b", nil)
+		return !errors.Is(err, gossip.ErrUnknown) && len(lb.Balancers()) == 1
+	})
+
+	rt := &core.Route{Rates: []core.Rate{{Count: 100_000, Per: time.Hour, Burst: 100_000, ByKey: true}}}
+	rate.Compile([]*core.Route{rt})
+	refused := func(key core.KeyHash) bool {
+		return limiter.Take(rt, true, rate.Key(&core.Key{Hash: key}), int64(time.Since(start))) > 0
+	}
+	exhaust := func(from *gossip.Cluster, key core.KeyHash) {
+		report := rate.Report{Sent: 1, Totals: []rate.Total{{Bucket: uint64(key) ^ rt.Rates[0].ID, Cost: int64(2 * time.Hour)}}}
+		if err := from.Broadcast(rate.Topic, report.Encode()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waittest.For(t, "a balancer's report is applied", func() bool {
+		exhaust(agent, 1)
+		exhaust(other, 2)
+		return refused(2)
+	})
+	for range 50_000 {
+		limiter.Take(rt, true, rate.Client(netip.IPv6Loopback()), int64(time.Since(start)))
+	}
+	waittest.For(t, "a busy bucket is reported", func() bool {
+		exhaust(agent, 1)
+		limiter.Take(rt, true, rate.Client(netip.IPv6Loopback()), int64(time.Since(start)))
+		return toBalancer.Load() >= 3
+	})
+	if refused(1) || toAgent.Load() > 0 {
+		t.Errorf("an agent's report was applied, or the agent received %d", toAgent.Load())
+	}
+}
+
+func TestTableIsAllocatedOnlyForAConfigurationWithLimits(t *testing.T) {
+	l := New(Options{Limiter: NewLimiter(), Start: time.Now(), Peers: peers.New(peers.Options{Config: &core.Config{}})})
+	for _, rates := range [][]core.Rate{nil, {{Count: 1, Per: time.Second}}} {
+		l.Configure(&core.Config{Routes: []*core.Route{{Rates: rates}}})
+		var s core.Status
+		l.Describe(&s)
+		if want := rates != nil; l.o.Limiter.Enabled() != want || (s.Rates != nil) != want {
+			t.Errorf("limits %v: enabled: %v, status: %+v", rates, l.o.Limiter.Enabled(), s.Rates)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package wire
+
+import (
+	"encoding/json"
+	"os"
+	"reflect"
+	"testing"
+
+	"roost/internal/core/choices"
+)
+
+// releasedQuestion is Question as release 7803a147 declared it, with a field for each feature.
+type releasedQuestion struct {
+	Question
+	Choices *choices.Request `json:"Choices,omitempty"`
+}
+
+func TestTopicQuestionsMatchReleasedVersion(t *testing.T) {
+	text, err := os.ReadFile("testdata/question.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var released releasedQuestion
+	if err := json.Unmarshal(text, &released); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		topic   string
+		request any
+		alone   releasedQuestion
+	}{
+		{"certificates", released.Certificates, releasedQuestion{Question: Question{Certificates: released.Certificates}}},
+		{choices.Topic, released.Choices, releasedQuestion{Choices: released.Choices}},
+	} {
+		want, _ := json.Marshal(c.alone)
+		if got, err := EncodeTopicQuestion(c.topic, c.request); err != nil || string(got) != string(want) {
+			t.Errorf("%s is encoded as %s, %v, want %s", c.topic, got, err, want)
+		}
+		request, _ := json.Marshal(c.request)
+		if q, err := DecodeTopicQuestion(want); err != nil || string(q.Request(c.topic)) != string(request) || q.Request("weather") != nil {
+			t.Errorf("%s is decoded as %s, %v", want, q, err)
+		}
+	}
+}
+
+func TestNullIsNoTopicRequest(t *testing.T) {
+	if q, err := DecodeTopicQuestion([]byte(`{"Choices":null}`)); err != nil || q.Request("choices") != nil {
+		t.Errorf("got %s, %v", q, err)
+	}
+}
+
+func TestFieldsOfQuestionAreReserved(t *testing.T) {
+	for f := range reflect.TypeFor[Question]().Fields() {
+		if want := f.Name != "Certificates"; Reserved(f.Name) != want {
+			t.Errorf("Reserved(%q) = %v", f.Name, !want)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package serve
+
+import (
+	"context"
+
+	"roost/internal/cluster/rates"
+	"roost/internal/cluster/remember"
+	"roost/internal/core"
+	"roost/internal/machine/memory"
+)
+
+// newFeatures returns the list of all features. Control, the engine and peers exist by now, but do
+// not run yet, so a feature can still register a topic.
+func (b *Balancer) newFeatures() features {
+	limits := rates.New(rates.Options{Limiter: b.engine.rates, Start: b.engine.Started(), Peers: b.peers, Log: b.log})
+	keys := remember.New(remember.Options{Snapshot: &b.snapshot, Peers: b.peers, ReachesAll: b.control.ReachesAllBalancers,
+		State: b.startConfig.State, Log: b.log, Activity: b.activity})
+	return features{
+		{name: "tracing", configure: b.startTracing},
+		{name: "rate limits", configure: limits.Configure, describe: limits.Describe},
+		{name: "history of groups", run: b.history.Run, save: b.history.Save},
+		{name: "node sources", published: b.sources.HealthMayHaveChanged, run: b.sources.FollowHealth,
+			describe: func(s *core.Status) { b.sources.Describe(s.Pools) }},
+		{name: "remembered keys", published: keys.PoolsChanged, start: keys.Start, save: keys.Save},
+		{name: "announced services", describe: b.announced.Describe},
+		{name: "local services", replaced: b.services.Leave, describe: func(s *core.Status) { s.Services = b.services.Known() }},
+		{name: "render", installed: b.rendered.Configure, run: b.runRender, replaced: b.rendered.Stop,
+			describe: func(s *core.Status) { s.Render = b.rendered.Status() }},
+		b.certificatesFeature(),
+		{name: "headroom", run: b.watchHeadroom},
+		{name: "memory", run: b.releaseMemory},
+	}
+}
+
+// runRender keeps the rendered files up to date until shutdown begins. An update in progress is
+// canceled only if the drain is aborted.
+func (b *Balancer) runRender(context.Context) error {
+	defer context.AfterFunc(b.ending, b.rendered.Stop)()
+	b.rendered.Run(b.hurried)
+	return nil
+}
+
+func (b *Balancer) releaseMemory(ctx context.Context) error {
+	memory.Release(ctx, b.activity)
+	return nil
+}
