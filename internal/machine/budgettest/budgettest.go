@@ -1,5 +1,6 @@
 // Package budgettest runs tests of allocation and memory budgets in a process of their own. Go
-// counts both for the whole process, so goroutines and garbage of other tests would count too.
+// counts both for the whole process, so goroutines and garbage of other tests would count too. It
+// also suits a test that lowers a limit of the process.
 package budgettest
 
 import (
