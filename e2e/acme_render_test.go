@@ -14,6 +14,7 @@ import (
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 func TestRenderedProgramsServeAutomaticCertificates(t *testing.T) {
@@ -28,7 +29,7 @@ func TestRenderedProgramsServeAutomaticCertificates(t *testing.T) {
 			f.configure(t, "routes: [ { match: { host: [ a.test, b.test ] }, allow: 192.0.2.0/24 } ]\n"+onlyNode, nodeThatSays(t, "a"))
 			await := func(host string, old *x509.Certificate) (cert *x509.Certificate) {
 				t.Helper()
-				eventually(t, patience, func() string {
+				waittest.Within(t, promptly, func() string {
 					var err error
 					if cert, err = authority.Handshake(secure, host); err != nil || cert.Equal(old) {
 						return fmt.Sprintf("%s has no new certificate: %v", host, err)
@@ -91,7 +92,7 @@ func TestRenewedCertificateFileReloadsRenderedPrograms(t *testing.T) {
 			f.configure(t, onlyNode, nodeThatSays(t, "a"))
 			f.await(t, core.RenderInForce, "")
 			authority.issue(t, 2, "a.test")
-			eventually(t, patience, func() string {
+			waittest.Within(t, promptly, func() string {
 				if got, err := serialOf(f.addr, "a.test", authority.trust()); got != "2" {
 					return fmt.Sprintf("certificate %q: %v", got, err)
 				}

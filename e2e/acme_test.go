@@ -21,6 +21,7 @@ import (
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/wire"
 	"roost/internal/store/etcdtest"
 )
@@ -61,7 +62,7 @@ func (s *acmeSite) validateAt(m *member) { s.ValidateAt(m.web, s.secure[m]) }
 // awaitCertificate waits until the members serve the same certificate for a name.
 func (s *acmeSite) awaitCertificate(t testing.TB, name string, ms ...*member) (cert *x509.Certificate) {
 	t.Helper()
-	eventually(t, 2*patience, func() string {
+	waittest.Until(t, func() string {
 		for i, m := range ms {
 			got, err := s.Handshake(s.secure[m], name)
 			if err != nil || i > 0 && !got.Equal(cert) {
@@ -177,7 +178,7 @@ func TestAnnouncedNameGetsACertificateThatItsAgentCannotRead(t *testing.T) {
 	sealer, _ := renewal.NewSealer(key, "roost")
 	request := wire.Question{Certificates: sealer.Seal(&renewal.Message{Want: map[string]renewal.Version{"shop.apps.test": {}}}, renewal.Nonce{}, nil)}
 	agent := joinAsAgent(t, m)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if response, err := agent.Ask(t.Context(), "lb1", request.Encode()); err != nil || len(response) > 0 {
 			return fmt.Sprintf("got %q, error %v", response, err)
 		}
@@ -202,7 +203,7 @@ func TestRenewalUnderLoadDropsNoRequest(t *testing.T) {
 		return state.PeerCertificates[0].VerifyHostname("shop.test")
 	}}
 	l := startLoad(t, 50, func(ctx context.Context, c *call) { exchange(ctx, client, "https://shop.test/", nil, c) })
-	eventually(t, 2*patience, func() string {
+	waittest.Until(t, func() string {
 		seen := 0
 		for range serials.Range {
 			seen++

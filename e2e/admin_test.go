@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 func TestAdminAPIReportsTrafficAndEvents(t *testing.T) {
@@ -25,7 +27,7 @@ func TestAdminAPIReportsTrafficAndEvents(t *testing.T) {
 	for i := range 50 {
 		get(t, client, b.url(fmt.Sprintf("/r/f%d", i%10)))
 	}
-	eventually(t, patience, func() string { // a client may have its response before that is counted
+	waittest.Until(t, func() string { // a client may have its response before that is counted
 		if n := b.status(t).Pools[0].InFlight; n > 0 {
 			return fmt.Sprintf("%d in flight", n)
 		}
@@ -68,7 +70,7 @@ func TestReadyzFailsWhileDraining(t *testing.T) {
 	conn := dialRoom(t, b.url("/rooms/1")) // holds the drain open
 	defer conn.CloseNow()
 	b.signal(t, syscall.SIGTERM)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		code, _, body := b.ask(t, "/readyz")
 		if code != http.StatusServiceUnavailable || !strings.Contains(body, "draining") {
 			return fmt.Sprintf("/readyz: %d %s", code, body)

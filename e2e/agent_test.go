@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // TestNodesOfAgentsComeAndGoUnderLoad has balancers of a cluster know of nodes by nothing but the agent beside them.
@@ -20,7 +21,7 @@ func TestNodesOfAgentsComeAndGoUnderLoad(t *testing.T) {
 	// known waits until all balancers send keys to these nodes, and to no others.
 	known := func(want ...string) {
 		t.Helper()
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			for _, m := range ms {
 				at := m.places(t)
 				if now := slices.Compact(slices.Sorted(slices.Values(at[:]))); !slices.Equal(now, want) {
@@ -54,7 +55,7 @@ func TestNodesOfAgentsComeAndGoUnderLoad(t *testing.T) {
 		t.Errorf("an agent that was told to end: exit code %d\n%s", code, leaves.stderr.tail(10))
 	}
 	known("n1", "n3")
-	eventually(t, patience, func() string { // that the other one is dead is noticed after 3 s
+	waittest.Within(t, promptly, func() string { // that the other one is dead is noticed after 3 s
 		for _, m := range ms {
 			if s := m.status(t); !slices.ContainsFunc(s.Members.Members, func(m core.MemberStatus) bool { return m.ID == "beside-n3" && !m.Heard }) {
 				return fmt.Sprintf("%s: %+v", m.name, s.Members.Members)
@@ -93,7 +94,7 @@ func TestUpgradeKeepsAgentNodesWithoutAGap(t *testing.T) {
 	boot(t, m)
 	speakFor(t, "n1", m)
 	speakFor(t, "n2", m)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		at := m.places(t)
 		if now := slices.Compact(slices.Sorted(slices.Values(at[:]))); !slices.Equal(now, []string{"n1", "n2"}) {
 			return fmt.Sprintf("keys are at %v", now)
@@ -116,7 +117,7 @@ func (c *child) awaitSmallAgent(t testing.TB) {
 	if runtime.GOOS != "linux" {
 		return
 	}
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if private := c.memory(t, "RssAnon:"); private > 8<<20 {
 			return fmt.Sprintf("the agent has %d KiB of private memory, want at most 8 MiB", private>>10)
 		}

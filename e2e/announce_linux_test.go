@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // Three agents and two balancers, each on a machine of its own, under 500 requests a second.
@@ -40,7 +42,7 @@ func announcedServiceLifetime(t testing.TB) {
 		t.Helper()
 		began := time.Now()
 		do()
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			for _, m := range ms {
 				var now []string
 				for _, p := range m.status(t).Pools {
@@ -73,7 +75,7 @@ func announcedServiceLifetime(t testing.TB) {
 	step("new-file", func() {
 		agents["app1"].put(t, "blog", "domains: blog.example.com, port: 3000")
 		for _, c := range clients {
-			eventually(t, patience, func() string {
+			waittest.Within(t, promptly, func() string {
 				if resp, _ := get(t, c, "http://blog.example.com"); resp.Header.Get("Node") != "app1" {
 					return fmt.Sprint(resp.Status, resp.Header)
 				}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // announcingConfig has no pool. A member's "more" continues its rules.
@@ -74,7 +76,7 @@ func clientOf(t testing.TB, address string, dial func(context.Context, string, s
 
 func awaitAnswer(t testing.TB, c *http.Client, host string, status int) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		resp, body, err := do(c, http.MethodGet, "http://"+host, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +91,7 @@ func awaitAnswer(t testing.TB, c *http.Client, host string, status int) {
 // awaitOutput waits until a command prints all lines, with any spaces between their words.
 func (m *member) awaitOutput(t testing.TB, command string, lines ...string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		out := m.must(t, strings.Fields(command)...)
 		for _, line := range lines {
 			if !strings.Contains(strings.Join(strings.Fields(out), " "), line) {
@@ -160,7 +162,7 @@ func TestAnnouncedServicesOutliveTheBalancerAndItsFile(t *testing.T) {
 	}{
 		{"a reload", func() { m.must(t, "reload") }},
 		{"kill -9 of all", func() {
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if text, _ := os.ReadFile(filepath.Join(m.state, "listings")); strings.Count(string(text), ".example.com") < 6 {
 					return "saved: " + string(text)
 				}

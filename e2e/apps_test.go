@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"roost/internal/machine/waittest"
 )
 
 func TestAppExamplesHaveNoWarnings(t *testing.T) {
@@ -173,7 +175,7 @@ func TestPatroniExample(t *testing.T) {
 	// await waits until 30 connections in a row reach the wanted servers and no others. "" stands for a refusal.
 	await := func(listener string, want ...string) {
 		t.Helper()
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			got := map[string]bool{}
 			for range 30 {
 				got[readGreeting(t, s.addrs[listener])] = true

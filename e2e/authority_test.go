@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
 )
@@ -19,7 +20,7 @@ func TestThreeBalancersBootedAtOnceAgreeOnAllTheirNodes(t *testing.T) {
 		m.nodes = strings.Join(nodes[3*i:3*i+4], ",")
 	}
 	boot(t, ms...)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, m := range ms { // they may agree on fewer before each has told what it lists
 			if n := len(m.status(t).Pools[0].Nodes); n != 10 {
 				return fmt.Sprintf("%s has %d nodes, want 10", m.name, n)
@@ -64,7 +65,7 @@ func TestARestoredBackupMovesNothing(t *testing.T) {
 
 	l := goRound(t, 100, ms...)
 	var rev int64
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		admin := db.Admin(dbtest.Name(url))
 		defer admin.Close()
 		var manifest string
@@ -122,7 +123,7 @@ func TestRestoredLocalDatabaseMovesNoKeys(t *testing.T) {
 	ms[1].must(t, "nodes", "weight", "n1", "2")
 	ms[2].must(t, "keys", "pin", "/pinned", "n3")
 	for _, m := range ms {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if s := m.status(t); m.nodeStatus(t, "n1").Weight != 2 || s.Pools[0].Pins != 1 {
 				return m.name + " does not know of all changes"
 			}
@@ -158,7 +159,7 @@ func TestBalancersWithDifferentStoresReportIt(t *testing.T) {
 		m.stderr.await(t, 1, "an alarm", func(line string) bool {
 			return strings.Contains(line, "must share one store") && strings.Contains(line, other)
 		})
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if s := m.status(t).Members; !strings.Contains(s.Summary, other+" uses a different store") {
 				return fmt.Sprintf("%s says %q", m.name, s.Summary)
 			}

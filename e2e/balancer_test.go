@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // balancer is a running `roost serve`.
@@ -204,7 +205,7 @@ func (b *balancer) nodeStatus(t testing.TB, id string) core.NodeStatus {
 func (b *balancer) awaitNode(t testing.TB, id string, whole bool) core.NodeStatus {
 	t.Helper()
 	var n core.NodeStatus
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		n = b.nodeStatus(t, id)
 		if whole && n.Effective >= n.Weight || !whole && n.Effective == 0 {
 			return ""

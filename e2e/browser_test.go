@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
 )
@@ -186,7 +188,7 @@ func (p *tab) tryEval(script string, result any) error {
 // await waits until an expression is truthy. Until then it may throw.
 func (p *tab) await(condition string) {
 	p.t.Helper()
-	eventually(p.t, browserPatience, func() string {
+	waittest.Until(p.t, func() string {
 		var amiss string
 		if err := p.tryEval(`(`+condition+`) ? "" : "false; the page says:\n" + document.body.innerText.slice(0, 2000)`, &amiss); err != nil {
 			amiss = err.Error()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/cluster/bucket/buckettest"
+	"roost/internal/machine/waittest"
 )
 
 // TestMembersJoinByBucketAndSurviveItsOutage gives balancers and an agent neither a key nor each other's addresses.
@@ -24,7 +25,7 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	}
 	says := func(m *member, status string, up int) {
 		t.Helper()
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			_, _, metrics := m.ask(t, "/metrics")
 			out := m.must(t, "status")
 			if !strings.Contains(out, status) || !strings.Contains(metrics, fmt.Sprintf("roost_seed_source_up{source=%q} %d", join, up)) {
@@ -36,7 +37,7 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	boot(t, ms[:2]...)
 	agent := start(t, withBucket(roostBinary(t), "agent", "--join", join, "--nodes", "n2="+newNode(t, echo("n2")),
 		"--member", "beside-n2", "--gossip", "127.0.0.1:0", "--state", shortDir(t)))
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if at := ms[0].places(t); !slices.Contains(at[:], "n2") {
 			return "the agent's node has no keys"
 		}

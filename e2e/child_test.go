@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -13,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // child is a program that a test started. It ends with the test at the latest.
@@ -87,7 +90,7 @@ func (c *child) wait(t testing.TB, limit time.Duration) int {
 // listens waits until somebody listens at addr: for servers that do not say when they do.
 func (c *child) listens(t testing.TB, addr string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		select {
 		case <-c.gone:
 			t.Fatalf("%s has ended\n%s", c.name, c.stderr.tail(20))
@@ -185,48 +188,27 @@ func (o *output) from(n int) (lines []string, ended bool, more <-chan struct{}) 
 // await waits for n lines that match.
 func (o *output) await(t testing.TB, n int, what string, match func(line string) bool) {
 	t.Helper()
-	limit := time.After(patience)
-	for seen := 0; ; {
+	seen := 0
+	waittest.OnChangeWithin(t, promptly, func() (string, <-chan struct{}) {
 		lines, ended, more := o.from(seen)
+		seen += len(lines)
 		for _, l := range lines {
 			if match(l) {
 				if n--; n <= 0 {
-					return
+					return "", nil
 				}
 			}
 		}
-		if seen += len(lines); ended {
+		if ended {
 			t.Fatalf("the program ended without: %s\n%s", what, o.tail(20))
 		}
-		select {
-		case <-more:
-		case <-limit:
-			t.Fatalf("not seen within %v: %s\n%s", patience, what, o.tail(20))
-		}
-	}
+		return fmt.Sprintf("not in the output: %s\n%s", what, o.tail(20)), more
+	})
 }
 
 func (o *output) tail(n int) string {
 	lines, _, _ := o.from(0)
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
-}
-
-// eventually waits for what an external program offers no event for. check says what is still amiss, "" when nothing.
-func eventually(t testing.TB, limit time.Duration, check func() string) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.After(limit); ; {
-		amiss := check()
-		if amiss == "" {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("after %v still: %s", limit, amiss)
-		}
-	}
 }
 
 // few reports the first errors of many alike, and how many there were in all.

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 const (
@@ -145,7 +146,7 @@ func (s *shop) operate(t *testing.T) {
 
 // busiest returns the node with the most requests in flight.
 func (s *shop) busiest(t *testing.T) (node *process) {
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		var most int64
 		for _, p := range s.status(t).Pools {
 			for _, n := range p.Nodes {
@@ -177,7 +178,7 @@ var callResult = regexp.MustCompile(`\bn=(\d+) <(.*)>`)
 func (c *caller) settle(t *testing.T) (calls int, lost []string) {
 	t.Helper()
 	until := 0
-	eventually(t, 2*patience, func() string { // a browser has to start
+	waittest.Until(t, func() string { // a browser has to start
 		lines, _, _ := c.stderr.from(c.read)
 		c.read += len(lines)
 		for _, line := range lines {

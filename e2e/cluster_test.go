@@ -18,6 +18,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // member is a balancer among others. Its name, addresses and state outlive its processes.
@@ -186,7 +187,7 @@ func agree(t testing.TB, ms []*member) (leader *member) {
 // agreeBeside is agree where there are agents.
 func agreeBeside(t testing.TB, ms []*member, agents int) (leader *member) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		id := string(ms[0].status(t).Members.Leader)
 		i := slices.IndexFunc(ms, func(m *member) bool { return m.name == id })
 		if why := apart(t, ms, agents); why != "" {
@@ -309,7 +310,7 @@ func (m *member) pin(t testing.TB, key, node string) (status int, code string) {
 // pinned waits until it can.
 func (m *member) pinned(t testing.TB, key, node string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if status, code := m.pin(t, key, node); status != http.StatusOK {
 			return fmt.Sprintf("%s answers a change: %d %s", m.name, status, code)
 		}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // curled is what curl got.
@@ -381,7 +383,7 @@ func TestReplacedCertificateIsServed(t *testing.T) {
 	}
 
 	issuer.issue(t, 21, "one.example")
-	eventually(t, patience, func() string { return serial("one.example", "21") })
+	waittest.Within(t, promptly, func() string { return serial("one.example", "21") })
 	if amiss := serial("two.example", "12"); amiss != "" {
 		t.Error(amiss)
 	}
@@ -396,7 +398,7 @@ func TestReplacedCertificateIsServed(t *testing.T) {
 		t.Error(amiss)
 	}
 	issuer.issue(t, 22, "two.example")
-	eventually(t, patience, func() string { return serial("two.example", "22") })
+	waittest.Within(t, promptly, func() string { return serial("two.example", "22") })
 }
 
 const certsConfig = `

@@ -17,6 +17,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // frontProxy is nginx or HAProxy with a master process, and the Roost that writes its file.
@@ -92,7 +93,7 @@ func (f *frontProxy) configure(t *testing.T, format string, args ...any) {
 // await waits for a state whose problem has some words.
 func (f *frontProxy) await(t *testing.T, state, words string) (s core.RenderStatus) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if all := f.status(t).Render; len(all) > 0 {
 			s = all[0]
 		}
@@ -109,7 +110,7 @@ func (f *frontProxy) change(t *testing.T, do func()) core.RenderStatus {
 	t.Helper()
 	before := f.text(t)
 	do()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if f.text(t) == before {
 			return "the file is as before"
 		}
@@ -121,7 +122,7 @@ func (f *frontProxy) change(t *testing.T, do func()) core.RenderStatus {
 // serves waits for an answer: the workers from before a reload accept for a moment longer.
 func (f *frontProxy) serves(t *testing.T, host, want string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if got := askOnce(f.addr, host); got != want {
 			return fmt.Sprintf("%s: got %q, want %q", host, got, want)
 		}
@@ -273,7 +274,7 @@ func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 		f.configure(t, onlyNode, b)
 		f.await(t, core.RenderFailed, words)
 		f.serves(t, "a.test", "a")
-		eventually(t, patience, func() string { // it may be trying again
+		waittest.Until(t, func() string { // it may be trying again
 			if f.text(t) != good {
 				return "the old file is not back"
 			}

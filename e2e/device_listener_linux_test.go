@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // lineEcho is a node for raw connections.
@@ -65,7 +67,7 @@ routes: [ { match: { listener: plain }, pool: shared }, { match: { listener: [ d
 pools: { shared: { nodes: [ %q ] }, fleet: { nodes: [ %[1]q ], owner: available } }`, lineEcho(t)))
 	for listener, want := range map[string]string{"plain": `keepalive,\d[\d.]*(ms|sec)?,`, "devices": "keepalive,(119|120)min", "set": "keepalive,(29|30)min", "never": `^[^(]*$`} {
 		echoed(dialDevice(t, b.addrs[listener]))
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			out, err := exec.Command(program(t, "ss"), "-Htno", "src", b.addrs[listener]).Output()
 			if len(out) == 0 || !regexp.MustCompile(want).Match(out) {
 				return fmt.Sprintf("%s: %s %v", listener, out, err)

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // witness is a node that remembers which calls reached it.
@@ -65,7 +67,7 @@ func testTerm(t *testing.T, h2c bool) {
 		exchange(context.Background(), newClient(t, h2c), b.url("/slow?ms=2000&call=-1"), body, &c)
 		slow <- c
 	}()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.saw[-1] == 0 {
@@ -76,7 +78,7 @@ func testTerm(t *testing.T, h2c bool) {
 
 	termed := time.Now()
 	b.signal(t, syscall.SIGTERM)
-	eventually(t, patience, func() string { // while the slow call still runs
+	waittest.Until(t, func() string { // while the slow call still runs
 		conn, err := net.DialTimeout("tcp", b.addr, patience)
 		if err == nil {
 			conn.Close()
@@ -159,7 +161,7 @@ func TestRequestsOnOpenConnectionsAreServedWhileDraining(t *testing.T) {
 		}
 	}
 	b.signal(t, syscall.SIGTERM)
-	eventually(t, patience, func() string { // the log says it a moment earlier
+	waittest.Until(t, func() string { // the log says it a moment earlier
 		conn, err := net.DialTimeout("tcp", b.addr, patience)
 		if err != nil {
 			return ""

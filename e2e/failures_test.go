@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
 	"roost/internal/store/etcdtest"
@@ -39,7 +40,7 @@ func killGossipLeader(t testing.TB) {
 	l.begun(t, rate)
 	leader.kill()
 	killed := time.Now()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		for _, m := range others {
 			if s := m.status(t).Members; s.Leader == "" || string(s.Leader) == leader.name {
 				return m.name + ": " + s.Summary
@@ -79,7 +80,7 @@ func killLeaseHolder(t testing.TB) {
 	l.begun(t, rate)
 	leader.kill()
 	killed := time.Now()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		for _, m := range others {
 			if string(m.status(t).Members.Leader) == m.name {
 				return ""
@@ -256,7 +257,7 @@ func agreeOnDeadNodes(t testing.TB) {
 		at := func(want bool) {
 			t.Helper()
 			for _, m := range ms {
-				eventually(t, patience, func() string {
+				waittest.Within(t, promptly, func() string {
 					if (m.place(t, key) == c.node.name) != want {
 						return fmt.Sprintf("%s has key %d at %s, with node %s %s", m.name, key, m.place(t, key), c.node.name, c.how)
 					}
@@ -331,7 +332,7 @@ func TestPausedLeaderMakesNoStaleWrites(t *testing.T) {
 		if err := log.QueryRow("SELECT count(*) FROM accepted").Scan(&before); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			var now int
 			if err := log.QueryRow("SELECT count(*) FROM accepted").Scan(&now); err != nil {
 				t.Fatal(err)
@@ -357,7 +358,7 @@ func TestPausedLeaderMakesNoStaleWrites(t *testing.T) {
 		pause := 100*time.Millisecond + time.Duration((float64(round)+rand.Float64())/float64(rounds)*9.9*float64(time.Second))
 		m := leads()
 		m.signal(t, syscall.SIGSTOP)
-		<-time.After(pause)
+		time.Sleep(pause) // the duration of the fault
 		m.signal(t, syscall.SIGCONT)
 		t.Logf("round %d: %s, which led, was stopped for %v; now %s leads", i+1, m.name, pause.Round(time.Millisecond), leads().name)
 	}
@@ -431,7 +432,7 @@ var leaderFaults = map[string]func(testing.TB, *member){
 		if err := os.Truncate(filepath.Join(m.state, "roost.db"), 100); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if m.status(t).Store.Fault == "" {
 				return "it has not noticed"
 			}
@@ -447,7 +448,7 @@ var leaderFaults = map[string]func(testing.TB, *member){
 			}
 		}()
 		t.Cleanup(func() { m.kill(); <-slow })
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if m.status(t).Pools[0].Nodes[0].InFlight+m.status(t).Pools[0].Nodes[1].InFlight == 0 {
 				return "it has no request"
 			}
@@ -477,7 +478,7 @@ func changeBesideFaultyLeader(t testing.TB, strike func(testing.TB, *member)) {
 	leader := agree(t, ms)
 	others := but(ms, leader)
 	strike(t, leader)
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if l := others[0].status(t).Members.Leader; string(l) == leader.name {
 			return leader.name + " leads, and takes no changes"
 		}
@@ -485,7 +486,7 @@ func changeBesideFaultyLeader(t testing.TB, strike func(testing.TB, *member)) {
 	})
 	// Balancers that met seconds ago wait for each other's changes, and this one cannot take any.
 	others[0].pinned(t, "/first", "n1")
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if others[0].status(t).Pools[0].Pins == 0 {
 			return "the first change is not in force"
 		}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
+
+	"roost/internal/machine/waittest"
 )
 
 func TestFallbackWhileNoNodeIsHealthy(t *testing.T) {
@@ -35,7 +37,7 @@ func TestFallbackWhileNoNodeIsHealthy(t *testing.T) {
 			if !down {
 				want = "main"
 			}
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if got := askOnce(b.addrs["web"], host); got != want {
 					return fmt.Sprintf("%s, unhealthy %v: got %s, want %s", host, down, got, want)
 				}

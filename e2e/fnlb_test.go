@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
 )
 
@@ -83,7 +84,7 @@ func awaitLine(t testing.TB, c *child, text string) {
 // nodesAre waits until /1/lb/nodes says exactly this.
 func nodesAre(t testing.TB, mgmt, want string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if got, _, _ := command(t, patience, "", program(t, "curl"), "-sS", mgmt+"/1/lb/nodes"); got != want+"\n" {
 			return "/1/lb/nodes is " + got
 		}
@@ -286,7 +287,7 @@ func TestFnlbIsUpgradedInPlace(t *testing.T) {
 	if err := syscall.Kill(up.PID, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if strings.Contains(exe(), "roost") {
 			return "the new process lives"
 		}

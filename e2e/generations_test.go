@@ -17,6 +17,7 @@ import (
 
 	"roost/e2e/releasetest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // TestCommandsApplyToConnectionsOfOlderProcesses leaves a WebSocket with each of three processes. The latest one counts them
@@ -29,7 +30,7 @@ func TestCommandsApplyToConnectionsOfOlderProcesses(t *testing.T) {
 		conn := dialRoom(t, b.url(fmt.Sprintf("/rooms/%d", len(rooms))))
 		t.Cleanup(func() { conn.CloseNow() })
 		rooms = append(rooms, conn)
-		eventually(t, patience, func() string { // it is counted when it has begun, which the client may know first
+		waittest.Until(t, func() string { // it is counted when it has begun, which the client may know first
 			if n := b.nodeStatus(t, "n1").Connections; n != int64(len(rooms)) {
 				return fmt.Sprintf("%d connections are counted, not %d", n, len(rooms))
 			}
@@ -54,7 +55,7 @@ func TestCommandsApplyToConnectionsOfOlderProcesses(t *testing.T) {
 	if err := syscall.Kill(first.PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if n := b.nodeStatus(t, "n1").Connections; n != 3 {
 			return fmt.Sprintf("%d connections are counted after the death of a process that had one of four", n)
 		}
@@ -149,7 +150,7 @@ func testReleaseAmongUpgrades(t *testing.T, old string, counted []int) {
 	for i, version := range []string{roostBinary(t), roostBinary(t), old, roostBinary(t), roostBinary(t)} {
 		install(t, version, bin)
 		next := b.upgrade(t).PID
-		eventually(t, patience, func() string { // the released version answers a moment before it stops accepting
+		waittest.Until(t, func() string { // the released version answers a moment before it stops accepting
 			if accepts(replaced) {
 				return "the process that was replaced still accepts connections"
 			}
@@ -158,7 +159,7 @@ func testReleaseAmongUpgrades(t *testing.T, old string, counted []int) {
 		replaced = next
 		c.join(t, 1)
 		want := counted[i]
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if n := b.nodeStatus(t, "n1").Connections; n != int64(want) {
 				return fmt.Sprintf("after upgrade %d %d connections are counted, want %d", i, n, want)
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // TestAStickTableSplitsARoom runs examples/haproxy. Two guests stay in a room, and a third comes after HAProxy's entry has expired.
@@ -34,13 +35,13 @@ func TestAStickTableSplitsARoom(t *testing.T) {
 	}
 	ours := []string{enter(b.addr), enter(b.addr)}
 	var theirs []string
-	eventually(t, patience, func() string { // on a busy machine the entry may expire between two guests
+	waittest.Until(t, func() string { // on a busy machine the entry may expire between two guests
 		if theirs = []string{enter(haproxy), enter(haproxy)}; theirs[0] != theirs[1] {
 			return fmt.Sprintf("the stick table does not work at all: %v", theirs)
 		}
 		return ""
 	})
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		conn, err := net.Dial("unix", stats)
 		if err != nil {
 			return err.Error()

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // TestGroupsOfRealClientsStayTogether takes 24 groups, each with a client of every kind, through the life of a cluster with mosquitto
@@ -58,7 +60,7 @@ func TestGroupsOfRealClientsStayTogether(t *testing.T) {
 	step("drain with all connections in older processes", ifMoved(1), func(t *testing.T) { s.drain(t, "n3") })
 	step("drained node killed", ifMoved(0), func(t *testing.T) {
 		s.killServer("n3")
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if n := s.members[0].nodeStatus(t, "n3"); n.Verdict != "dead" {
 				return "n3 is " + n.Verdict
 			}
@@ -159,7 +161,7 @@ func splitGroups(t testing.TB, owner string) {
 		return ""
 	})
 	if long() || isBenchmark(t) {
-		<-time.After(time.Until(cut.Add(time.Minute)))
+		time.Sleep(time.Until(cut.Add(time.Minute))) // the duration of the partition
 	}
 	for _, d := range s.roll() {
 		for _, stay := range d.stays {

@@ -17,6 +17,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // groupsConfig has the arguments of memberConfig. The last one continues the pool.
@@ -147,7 +148,7 @@ func (s *deviceSite) moveEntry(i int, from, to string) {
 func (s *deviceSite) awaitCluster(t testing.TB) {
 	t.Helper()
 	agree(t, s.members)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, m := range s.members {
 			for _, n := range m.status(t).Pools[0].Nodes {
 				if n.Verdict != "well" {
@@ -172,7 +173,7 @@ func (s *deviceSite) startServer(t testing.TB, node string) {
 		s.servers[node] = append(s.servers[node], start(s.root, cmd))
 	}
 	for _, port := range []string{":1884", ":8081"} {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			conn, err := h.dial(t.Context(), "tcp", h.ip+port)
 			if err != nil {
 				return err.Error()
@@ -266,12 +267,12 @@ func (s *deviceSite) startDevice(t testing.TB, kind string, d device) {
 	}
 }
 
-// await is eventually for the ledger. It looks less often, since a copy of 6,000 devices takes CPU from what is measured.
+// await waits for a state of the ledger. It polls slowly, because copying 6,000 devices takes CPU time from the balancers.
 func (s *deviceSite) await(t testing.TB, check func(roll) string) (r roll) {
 	t.Helper()
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
-	eventually(t, 3*patience, func() string {
+	waittest.Slow(t, 3*patience, func() string {
 		<-tick.C
 		r = s.roll()
 		return check(r)

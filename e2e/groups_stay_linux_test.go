@@ -18,6 +18,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // TestGroupsStayWithTheirBrokers pauses and restarts brokers, with and without a drain. No group may end on another one.
@@ -36,7 +37,7 @@ func TestGroupsStayWithTheirBrokers(t *testing.T) {
 	awaitGrace := func(node string) {
 		t.Helper()
 		for _, m := range s.members {
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if n := loadOf(m.status(t), node); n.Unhealthy != core.UnhealthyInGrace {
 					return fmt.Sprintf("%s has %+v", m.name, n)
 				}
@@ -170,7 +171,7 @@ func TestGroupsLeaveACrashedNodeWhoseDevicesSleep(t *testing.T) {
 		dialLines(t, lb.addr).node(key) // stays open, and never reads again
 	}
 	a.crash()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, key := range keys {
 			if node := nodesOfKeys(t, lb.addr, []string{key})[key]; node != "b" {
 				return fmt.Sprintf("%s has node %q", key, node)
@@ -190,7 +191,7 @@ func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 		nodes[key] = clients[key].node(key)
 	}
 	a.full.Store(true)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if out, _, _ := lb.roost(t, "status"); !strings.Contains(out, "Node a in pool fleet fails its health checks but still serves") {
 			return out
 		}
@@ -224,7 +225,7 @@ func TestSleepingGroupsStayThroughARestartAndAJoin(t *testing.T) {
 
 	lb = launchIn(t, 1, state, admin, "-c", file)
 	lb.must(t, "nodes", "add", "c="+c.addr, "--wait")
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if n := lb.nodeStatus(t, "c"); n.Slots < 1000 {
 			return fmt.Sprintf("the new node has %d slots", n.Slots)
 		}
@@ -294,14 +295,14 @@ func TestLargeGroupThatMovesIsNamedInEvents(t *testing.T) {
 	for range 300 {
 		from = dialLines(t, lb.addr).node("acme")
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if n := loadOf(lb.status(t), from); n.Connections != 300 {
 			return fmt.Sprintf("%+v", n)
 		}
 		return ""
 	})
 	lb.must(t, "nodes", "drain", from)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		events := lb.must(t, "events")
 		for _, want := range []string{"large group moves to another node", "acme", "from=" + from, "cause=drain"} {
 			if !strings.Contains(events, want) {

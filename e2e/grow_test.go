@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
 )
 
@@ -71,7 +72,7 @@ func TestABalancerGrowsToThreeAndMovesToAnotherStoreAsTheManualSays(t *testing.T
 	l.begun(t, rate)
 	allAgree := func(m *member) {
 		t.Helper()
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if out := m.must(t, "members"); !strings.Contains(out, "3 members") || !strings.Contains(out, "all agree") {
 				return out
 			}
@@ -99,7 +100,7 @@ func TestABalancerGrowsToThreeAndMovesToAnotherStoreAsTheManualSays(t *testing.T
 	knows := func() {
 		t.Helper()
 		for _, m := range ms {
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if s := m.status(t); s.Pools[0].Pins != 1 || m.nodeStatus(t, "n1").Weight != 2 {
 					return m.name + " does not know what was changed on the first"
 				}

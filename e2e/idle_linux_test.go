@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/machine/idle"
+	"roost/internal/machine/waittest"
 )
 
 // wakeUps returns how often the threads of the process have gone to sleep. Preemptions do not count,
@@ -62,7 +63,7 @@ admin: { listen: ADMIN }
 	}
 
 	get(t, client, b.url("/"))
-	eventually(t, patience, func() string { // a request is counted after its response is sent
+	waittest.Until(t, func() string { // a request is counted after its response is sent
 		if n := b.status(t).Pools[0].Nodes[0].Requests; n != 2 {
 			return fmt.Sprintf("the node has served %d requests, want 2", n)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 func newTLSNode(t *testing.T, cert tls.Certificate) string {
@@ -87,7 +88,7 @@ func testTheImageAsAPod(t *testing.T, im madeImage) {
 		t.Errorf("roost status -q: exit code %d\n%s%s", code, out, errs)
 	}
 	c.signal(t, syscall.SIGTERM)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if status("/readyz") == http.StatusOK {
 			return "it is ready while it ends"
 		}

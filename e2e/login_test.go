@@ -14,6 +14,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // What the page shows, as conditions for tab.await.
@@ -51,7 +52,7 @@ func (p *tab) wantStatus(want int, method, path string) {
 // awaitEvent waits for an event that contains a text.
 func (p *tab) awaitEvent(method, text string) {
 	p.t.Helper()
-	eventually(p.t, browserPatience, func() string {
+	waittest.Until(p.t, func() string {
 		if all := fmt.Sprintf("%s", p.events(method)); !strings.Contains(all, text) {
 			return fmt.Sprintf("no %s with %s in %s", method, text, all)
 		}
@@ -163,7 +164,7 @@ admin: { listen: "ADMIN" }
 func (b *balancer) sendKeyUntil(t *testing.T, field, value string, shown func() bool) {
 	t.Helper()
 	client := newClient(t, false)
-	eventually(t, browserPatience, func() string {
+	waittest.Until(t, func() string {
 		req, _ := http.NewRequest(http.MethodGet, b.url("/"), nil)
 		req.Header.Set(field, value)
 		resp, err := client.Do(req)

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // serveOwners starts a balancer whose pool has owners, and the nodes n1 and n2. Its access log goes to standard output.
@@ -67,7 +69,7 @@ func TestEventStreamsLeaveADrainingNode(t *testing.T) {
 	}
 	streams := []*http.Response{watch(false), watch(true)}
 	node := streams[0].Header.Get("Roost-Node")
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if moves := b.status(t).Pools[0].Moves; moves.Connections != 2 {
 			return fmt.Sprintf("the status has %+v", moves)
 		}

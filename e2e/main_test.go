@@ -19,6 +19,10 @@ import (
 // patience bounds every wait for an event that takes milliseconds on an idle machine.
 const patience = 30 * time.Second
 
+// promptly limits the wait for an effect that Roost must produce within seconds, such as a failover or the reload of a changed file.
+// It is shorter than the periodic polls and idle timeouts that would produce the same effect later.
+const promptly = 30 * time.Second
+
 // buildTime bounds a build with cold caches, on two cores that other tests share.
 const buildTime = 15 * time.Minute
 

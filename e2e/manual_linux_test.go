@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // The tests in this file run the commands of a page in one bash shell, as typed and in order.
@@ -64,12 +66,12 @@ func runPage(t *testing.T, page string, env ...string) {
 		}
 		if readOnlyCommands.MatchString(b.commands) {
 			// The test is faster than a reader, so a health check or a join may still be in progress.
-			eventually(t, manualPatience, check)
+			waittest.Slow(t, manualPatience, check)
 		} else if problem := check(); problem != "" {
 			t.Fatal(problem)
 		}
 	}
-	eventually(t, manualPatience, func() string {
+	waittest.Slow(t, manualPatience, func() string {
 		// The shell is process 1 of its namespace.
 		if out, _ := sh.run("echo /proc/[0-9]*"); !strings.HasSuffix("\n"+out, "\n/proc/1") {
 			return "the page leaves processes running: " + out

@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // masses is how many connections come at once: 10,000, or what the limit of open files leaves a balancer, and us.
@@ -242,7 +244,7 @@ func TestAFloodIsRefusedExactlyAtTheLimit(t *testing.T) {
 	}
 	if before > 0 {
 		const idle = 32 // to the node
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			if now := descriptors(b); now > before+idle {
 				return fmt.Sprintf("%d descriptors are open, and %d were before", now, before)
 			}
@@ -304,7 +306,7 @@ func visitPath(c net.Conn, br *bufio.Reader, path string) int {
 // awaitConnections waits until the first listener has n connections open.
 func (b *balancer) awaitConnections(t testing.TB, n int64) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if got := b.status(t).Listeners[0].Connections; got != n {
 			return fmt.Sprintf("%d connections are open, and not %d", got, n)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 const (
@@ -64,7 +65,7 @@ scrape_configs: [ { job_name: roost, static_configs: [ { targets: [ %q ] } ] } ]
 	start(t, exec.Command(prometheus, "--config.file", config, "--storage.tsdb.path", t.TempDir(), "--web.listen-address", api)).listens(t, api)
 	finds := func(query string) {
 		t.Helper()
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			traffic()
 			var answer struct{ Data struct{ Result []any } }
 			_, text, _ := do(client, http.MethodGet, "http://"+api+"/api/v1/query?query="+url.QueryEscape(query), nil) // 503 while it starts

@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // TestADrainedNodeLosesNothing drains one of three nodes while 1,000 requests/s run, some of them slow.
@@ -91,7 +92,7 @@ func drainNodeUnderLoad(t testing.TB) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go exchange(ctx, client, b.url("/slow"), nil, &call{}) // ends with ctx
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if n := b.nodeStatus(t, "slow"); n.InFlight != 1 {
 			return fmt.Sprintf("%d requests in flight", n.InFlight)
 		}
@@ -241,7 +242,7 @@ func TestAStoreThatFailsNeverStopsTraffic(t *testing.T) {
 				startFails(t, state, way.says)
 			}
 			mend()
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if _, stderr, code := b.roost(t, "nodes", "weight", "n1", "3"); code != 0 {
 					return stderr
 				}
@@ -318,7 +319,7 @@ func storeFails(t *testing.T, b *balancer, says string) {
 		resp.Body.Close()
 	}
 	var s core.Status
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if s = b.status(t); !strings.Contains(s.Store.Fault, says) {
 			return fmt.Sprintf("the status says %q of the store", s.Store.Fault)
 		}

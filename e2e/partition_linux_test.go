@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // TestASplitNetworkIsServedAndHeals puts three balancers and ten nodes on machines of their own and cuts the network between them in
@@ -59,7 +61,7 @@ func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
 			l.begun(t, rate)
 			cut := time.Now()
 			shape.cut()
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				s := ms[0].status(t)
 				if silent, _, _ := s.Members.Apart(); len(silent) < shape.miss {
 					return "it says " + s.Members.Summary
@@ -81,7 +83,7 @@ func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
 			t.Logf("%s says after %v: %s", ms[0].name, time.Since(cut).Round(time.Second), ms[0].status(t).Members.Summary)
 			s.heal()
 			healed := time.Now()
-			eventually(t, patience, func() string { return unlike(t, ms, was) })
+			waittest.Within(t, promptly, func() string { return unlike(t, ms, was) })
 			measureTime(t, "agreement", time.Since(healed), 10*time.Second)
 			l.begun(t, rate)
 
@@ -179,7 +181,7 @@ func rejoinAfterChanges(t testing.TB) {
 	s.part("lb1", "lb2")
 	s.part("lb1", "lb3")
 	for i, m := range ms {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			s := m.status(t)
 			if silent, _, _ := s.Members.Apart(); len(silent) != 1 && i > 0 || len(silent) != 2 && i == 0 {
 				return fmt.Sprintf("%s misses %v", m.name, silent)
@@ -189,7 +191,7 @@ func rejoinAfterChanges(t testing.TB) {
 	}
 	before := ms[1].places(t)
 	ms[1].must(t, "nodes", "weight", "n1", "3")
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if a, b := ms[1].places(t), ms[2].places(t); a == before || a != b {
 			return "a new weight moves nothing, or not everywhere"
 		}
@@ -198,14 +200,14 @@ func rejoinAfterChanges(t testing.TB) {
 	was := ms[1].places(t)
 	ms[0].pinned(t, "/apart", "n2")
 	if long() {
-		<-time.After(11 * time.Minute) // it is no voter any more
+		time.Sleep(11 * time.Minute) // long enough for the isolated member to lose its vote
 	}
 	s.heal()
 	healed := time.Now()
-	eventually(t, patience, func() string { return unlike(t, ms, was) })
+	waittest.Within(t, promptly, func() string { return unlike(t, ms, was) })
 	measureTime(t, "agreement", time.Since(healed), 10*time.Second)
 	for _, m := range ms {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if s := m.status(t); s.Pools[0].Pins != 1 || m.nodeStatus(t, "n1").Weight != 3 {
 				return fmt.Sprintf("%s: %d pins, weight %v: changes of one side are lost", m.name, s.Pools[0].Pins, m.nodeStatus(t, "n1").Weight)
 			}

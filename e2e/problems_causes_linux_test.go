@@ -21,6 +21,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/store/etcdtest"
 )
 
@@ -181,7 +182,7 @@ pools: { app: { nodes: [ "n1=%s" ] } }
 	dir.write(t, "valid.pem", []byte("no certificate"))
 	db := openDB(t, filepath.Join(b.state, "roost.db"))
 	defer db.Close()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if _, err := db.Exec("UPDATE roost_store SET version = version + 1"); err != nil {
 			return err.Error() // locked by the balancer
 		}
@@ -226,7 +227,7 @@ pools:
 			openThrough(t, b.addrs[listener])
 		}
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, p := range b.status(t).Pools {
 			if p.ID != "full" && (p.Moves == nil || p.Moves.Connections == 0) {
 				return fmt.Sprintf("pool %s has not counted its connections", p.ID)
@@ -266,7 +267,7 @@ func loseMajority(t *testing.T) *balancer {
 	}
 	boot(t, ms...)
 	agree(t, ms)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, m := range ms[0].status(t).Members.Members {
 			if !m.Voter {
 				return fmt.Sprintf("%s is not a voter yet", m.ID)
@@ -316,7 +317,7 @@ func isolateCertificates(t *testing.T) (leader *balancer) {
 		files(m.state).write(t, "certificates", nil)
 	}
 	boot(t, ms...)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, m := range ms {
 			if m.status(t).ACME.SaveError != "" {
 				leader = m.balancer
@@ -334,7 +335,7 @@ func loseSharedStore(t *testing.T) *balancer {
 	ms[0].store = etcd.URL()
 	for _, m := range []*member{ms[1], ms[0]} { // in turn, so that each makes its own tables
 		boot(t, m)
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if m.status(t).Members.Epoch == (core.Epoch{}).String() {
 				return m.name + " has no tables"
 			}
@@ -361,7 +362,7 @@ func awaitMissingStore(t *testing.T) *balancer {
 	m := newMember(t, "lb1", nodeList(echoes(t, 1)...), freePorts(t, 3))
 	m.store = "etcd://" + porttest.Free(t)
 	m.begin(t)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		_, stderr, _ := m.roost(t, "status")
 		return stderr
 	})
@@ -416,7 +417,7 @@ func openThrough(t *testing.T, listener string) {
 // awaitHealthy waits until the nodes have passed a health check.
 func (b *balancer) awaitHealthy(t *testing.T, nodes ...string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, id := range nodes {
 			if n := b.nodeStatus(t, id); n.Verdict != "well" {
 				return fmt.Sprintf("node %s is %s: %s", id, n.Verdict, n.Reason)

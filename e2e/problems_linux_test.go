@@ -15,6 +15,7 @@ import (
 	"roost/internal/admin/problems"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // wantedProblem describes a problem. subject is its kind, name and node, separated by spaces. In
@@ -183,7 +184,7 @@ func (s problemScenario) run(t *testing.T, idle chan *tab) {
 func (b *balancer) awaitProblems(t *testing.T, want []wantedProblem, check func(found []core.Problem) string) {
 	t.Helper()
 	pause := time.After(0)
-	eventually(t, 2*patience, func() string {
+	waittest.Until(t, func() string {
 		<-pause
 		pause = time.After(500 * time.Millisecond) // each attempt starts processes
 		var status core.Status

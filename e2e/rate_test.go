@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/e2e/releasetest"
+	"roost/internal/machine/waittest"
 )
 
 // tenantLimit is the number of requests per second that limitedCluster allows for each tenant.
@@ -90,7 +91,7 @@ func TestRateLimitHoldsAcrossThreeBalancers(t *testing.T) {
 		t.Errorf("the noisy tenant got %.0f %% of its limit, and the quiet one had %d refusals", 100*share, quiet.refused.Load())
 	}
 	t.Logf("%.1f %% of the limit passed", 100*noisy.shareOfLimit())
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if out := ms[0].must(t, "top"); !strings.Contains(out, "Key noisy is over 40/s on route default") || strings.Contains(out, "Key quiet") {
 			return out
 		}

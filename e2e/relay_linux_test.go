@@ -20,6 +20,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 const relayConfig = `
@@ -131,7 +132,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 		}
 		return st
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, b := range all {
 			st := status(b)
 			heard := 0
@@ -193,7 +194,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 		}
 	}
 	t.Logf("30 keys were served within %v of the cut", time.Since(began))
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, p := range status(lb).Pools {
 			if n := p.Nodes[0]; n.ID != "n1" || n.Via == "" {
 				return fmt.Sprintf("%s of %s is reached through %q", n.ID, p.ID, n.Via)
@@ -253,7 +254,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 	}
 	s.part("lb1", "n2")
 	s.part("lb1", "n3")
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, p := range status(lb).Pools {
 			for _, n := range p.Nodes {
 				if n.Via == "" {
@@ -277,7 +278,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 	if a := explain(); a.Choice != "n1" || a.Via != "lb2" && a.Via != "lb3" {
 		t.Errorf("explain: %s through %q", a.Choice, a.Via)
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		log, _ := os.ReadFile(filepath.Join(lb.state, "access.log"))
 		if !regexp.MustCompile(`"pool":"rooms","key":"[^"]*","node":"n1","via":"lb[23]"`).Match(log) {
 			return "the access log has no via"
@@ -287,7 +288,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 
 	// Back to the short way. What is open stays as it is.
 	s.heal()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if a := explain(); a.Choice != "n1" || a.Via != "" {
 			return fmt.Sprintf("%s is still reached through %q", a.Choice, a.Via)
 		}

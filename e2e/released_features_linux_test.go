@@ -17,6 +17,7 @@ import (
 	"roost/e2e/releasetest"
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // featuresConfig uses the features that the first release lacks: named ports, groups that move, services and announcements. It has the
@@ -135,7 +136,7 @@ func (s *featureSite) moveGroups(t *testing.T, m *member) {
 // awaitCount waits until each member has counted the long connections of all members.
 func (s *featureSite) awaitCount(t *testing.T, want int) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		for _, m := range s.members {
 			pools := m.status(t).Pools
 			moves := pools[slices.IndexFunc(pools, func(p core.PoolStatus) bool { return p.ID == "default" })].Moves
@@ -211,7 +212,7 @@ func (s *featureSite) announceAndSave(t *testing.T, name string) {
 	t.Helper()
 	m := s.members[0]
 	agent := s.announce(t, m.bin, name, m)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if text, _ := os.ReadFile(filepath.Join(m.state, "listings")); !strings.Contains(string(text), name+".example.com") {
 			return "the announcement is not saved: " + string(text)
 		}
@@ -319,7 +320,7 @@ func terminateAtEnd(t *testing.T, pid int) {
 		if p.Signal(syscall.SIGTERM) != nil {
 			return
 		}
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); err == nil {
 				return fmt.Sprintf("process %d still runs", pid)
 			}

@@ -13,6 +13,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // forReleases runs a subtest with the binary of each release that the -releases flag selects. testrun finds the tests for
@@ -164,7 +165,7 @@ func testClusterWithRelease(t *testing.T, old string) {
 		t.Fatalf("drain at %s: %d %s", ms[2].name, status, body)
 	}
 	for _, m := range ms {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			var at api.Key
 			if err := json.Unmarshal([]byte(m.keyAt(t, "/pinned")), &at); err != nil || len(at.Homes) != 1 || at.Homes[0] != "n4" {
 				return fmt.Sprintf("%s has the pinned key at %v %v", m.name, at.Homes, err)
@@ -180,7 +181,7 @@ func testClusterWithRelease(t *testing.T, old string) {
 
 	// Any of them may lead.
 	ms[0].kill()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if s := ms[1].status(t); s.Members.Leader == "" || s.Members.Leader == "lb1" {
 			return s.Members.Summary
 		}

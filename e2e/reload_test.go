@@ -15,6 +15,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // TestAHundredReloadsDropNothing reloads in every way there is, under 500 WebSockets and 1,000 requests/s: nodes, weights,
@@ -64,7 +65,7 @@ pools: { other: { nodes: [ "n1=N1" ], retry: { tries: 2 }, limits: { idle_timeou
 		case 1, 2:
 			b.must(t, "reload")
 		}
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			if s := b.status(t); s.Config == digest || !s.Reload.OK {
 				return fmt.Sprintf("reload %d has not come: %+v", i, s.Reload)
 			}
@@ -88,7 +89,7 @@ pools: { other: { nodes: [ "n1=N1" ], retry: { tries: 2 }, limits: { idle_timeou
 			t.Errorf("less than ten reloads by %s: it proves nothing", by)
 		}
 	}
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if s := b.status(t); len(s.Listeners) != 1 || len(s.Pools) != 1 || s.Listeners[0].Connections > 100 {
 			return fmt.Sprintf("something of past configurations is left: %+v", s.Listeners)
 		}

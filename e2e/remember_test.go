@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
+	"roost/internal/machine/waittest"
 )
 
 const rememberConfig = `
@@ -105,7 +106,7 @@ func (c *conversations) awaitShared(t testing.TB, ms ...*member) {
 	t.Helper()
 	for _, m := range ms {
 		for i, node := range c.last {
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if k := m.whereIs(t, c.key(i)); k.Remembered.State != "remembered" || string(k.Homes[0]) != node {
 					return fmt.Sprintf("%s: %s was on %s, but %s", m.name, c.key(i), node, k.Remembered.Text)
 				}
@@ -127,7 +128,7 @@ func (m *member) whereIs(t testing.TB, key string) (k api.Key) {
 func awaitNewKeys(t testing.TB, state string, ms ...*member) {
 	t.Helper()
 	for _, m := range ms {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if r := m.whereIs(t, "/unknown").Remembered; r.State != state {
 				return m.name + ": " + r.Text
 			}
@@ -215,7 +216,7 @@ func TestLoneBalancerRemembersAcrossARestartAndShowsIt(t *testing.T) {
 		args  []string
 		moved int
 	}{{[]string{"drain", node}, keys}, {[]string{"add", "n5=127.0.0.1:9"}, 0}} {
-		eventually(t, patience, func() string { // the keys in use are collected in the background
+		waittest.Until(t, func() string { // the keys in use are collected in the background
 			var changed api.Changed
 			out := m.must(t, append([]string{"nodes"}, append(change.args, "--dry-run", "-o", "json")...)...)
 			if err := json.Unmarshal([]byte(out), &changed); err != nil || changed.Preview == nil {

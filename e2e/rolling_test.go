@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // TestRollingRestartsFailNothing replaces balancers as Kubernetes does: it sends SIGTERM, and the clients learn of it three seconds
@@ -49,7 +51,7 @@ func TestRollingRestartsFailNothing(t *testing.T) {
 		now.signal(t, syscall.SIGTERM)
 		learned := time.NewTimer(learnTime)
 		for path, want := range map[string]int{"/readyz": 503, "/healthz": 200} { // without the latter Kubernetes would kill it
-			eventually(t, patience, func() string {
+			waittest.Until(t, func() string {
 				if status, _, _, err := now.call(patience, "GET", path, ""); status != want {
 					return fmt.Sprintf("the balancer ends, and %s is %d %v", path, status, err)
 				}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"roost/internal/cluster/bucket/buckettest"
+	"roost/internal/machine/waittest"
 )
 
 // scrimpSite is machines that run scrimplb, old or new. lb1 is the seed, and has nginx.
@@ -76,7 +77,7 @@ func (s *scrimpSite) startNginx(sites string) {
 	s.write("nginx.conf", `daemon off; pid nginx.pid; events {} http { access_log off; proxy_set_header X-Own yes; include sites.conf;
 		client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp; }`)
 	start(s.t, s.hosts["lb1"].command(s.nginx()[0], s.nginx()[1:]...))
-	eventually(s.t, patience, func() string {
+	waittest.Until(s.t, func() string {
 		if pid, _ := os.ReadFile(s.dir + "/nginx.pid"); len(pid) == 0 {
 			return "nginx has not started"
 		}
@@ -160,7 +161,7 @@ func (s *scrimpSite) status(args string) string {
 // await waits until look(at) has all parts, and none of those that begin with "!".
 func (s *scrimpSite) await(look func(string) string, at string, parts ...string) {
 	s.t.Helper()
-	eventually(s.t, 4*patience, func() string { // what old members fail to pass on takes rounds of 30 s
+	waittest.Slow(s.t, 4*patience, func() string { // what old members fail to pass on takes rounds of 30 s
 		text := look(at)
 		for _, part := range parts {
 			if bare, not := strings.CutPrefix(part, "!"); strings.Contains(text, bare) == not {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // realProgram is a server that binds port 3000 and returns its client's address.
@@ -197,12 +198,12 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	}
 	killSupervisor(t, dir+"/state/services.sock")
 	logged(1, "starting a new one")
-	eventually(t, patience, stopped)
+	waittest.Until(t, stopped)
 	earlier := output()
 	ask("after the supervisor was killed")
 	// The first worker can reply while another is being forked. A gunicorn worker loses a SIGTERM
 	// that arrives before it has installed its signal handlers.
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if n := strings.Count(strings.TrimPrefix(output(), earlier), "booted"); n < p.workers {
 			return fmt.Sprintf("%d of %d workers have booted", n, p.workers)
 		}
@@ -296,13 +297,13 @@ func TestAServiceWhoseAddressIsInUseStopsNoOther(t *testing.T) {
 			return ""
 		}
 	}
-	eventually(t, patience, shows(true))
+	waittest.Until(t, shows(true))
 	b.ask(t)
 	if out, errs, code := b.roost(t, "reload"); code != 0 {
 		t.Errorf("reload: exit %d: %s%s", code, out, errs)
 	}
 	used.Close()
-	eventually(t, patience, shows(false))
+	waittest.Until(t, shows(false))
 	b.url = "http://" + used.Addr().String()
 	b.ask(t)
 }

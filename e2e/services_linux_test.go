@@ -19,6 +19,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // nobody is a user without rights.
@@ -57,7 +58,7 @@ func TestAProgramBehindRoostRunStartsFreezesAndWakes(t *testing.T) {
 				}
 				s.ask(t)
 				s.stdout.await(t, 1, "the program's output", func(line string) bool { return strings.Contains(line, p.says) })
-				eventually(t, patience, func() string { return s.isNot(t, "frozen") })
+				waittest.Until(t, func() string { return s.isNot(t, "frozen") })
 				before := s.status(t)
 				s.ask(t) // node.js: on the connection from before
 				after := s.status(t)
@@ -78,7 +79,7 @@ func TestAProgramBehindRoostRunStartsFreezesAndWakes(t *testing.T) {
 				if code := s.wait(t, patience); code != 0 {
 					t.Errorf("Ctrl-C: exit %d", code)
 				}
-				eventually(t, patience, func() string { return s.left(t) })
+				waittest.Until(t, func() string { return s.left(t) })
 			})
 		}
 	}
@@ -116,7 +117,7 @@ func TestNothingIsLeftOfAKilledRoostRun(t *testing.T) {
 	s.client.CloseIdleConnections()
 	s.signal(t, syscall.SIGKILL)
 	s.wait(t, patience)
-	eventually(t, patience, func() string { return s.left(t) })
+	waittest.Within(t, promptly, func() string { return s.left(t) })
 	if left, _ := filepath.Glob(filepath.Join(s.cmd.Dir, "roost-*")); left != nil { // its TMPDIR
 		t.Errorf("%v is left", left)
 	}
@@ -166,7 +167,7 @@ func TestRoostRunSurvivesASupervisorRestart(t *testing.T) {
 	}
 	killSupervisor(t, sockets[0])
 	s.stderr.await(t, 1, "another supervisor", func(line string) bool { return strings.Contains(line, "starting a new one") })
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		out, errs, _ := s.roost(t, "services")
 		if strings.Contains(out, "stopped") {
 			return ""

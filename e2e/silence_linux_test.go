@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 const silenceConfig = `
@@ -113,7 +115,7 @@ func retryAfterSilentCut(t testing.TB) {
 		if n := posts.Load() - was; n != 1 {
 			t.Errorf("%s: nodes had the POST %d times", path, n)
 		}
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			if c := ask(path, nil); c.node != "n1" {
 				return "n1 is not back: " + c.String()
 			}

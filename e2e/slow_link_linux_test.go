@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"github.com/coder/websocket"
 )
 
@@ -110,7 +112,7 @@ func browseOnSlowLink(t testing.TB) {
 		}
 		serveNode(t, server.listen(t, port+1), site)
 		addr := fmt.Sprintf("%s:%d", server.ip, port)
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			c, err := browser.dial(t.Context(), "tcp", addr)
 			if err != nil {
 				return err.Error()

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"github.com/miekg/dns"
 )
 
@@ -56,7 +58,7 @@ func (p *faultProxy) set(f answerFault) {
 // await waits until a list has met the fault.
 func (p *faultProxy) await(t *testing.T) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !p.applied {
@@ -76,7 +78,7 @@ func spoilList[T any](p *faultProxy, entries []T) ([]T, answerFault) {
 	case answerReversed:
 		slices.Reverse(entries)
 	case answerSlow:
-		<-time.After(2500 * time.Millisecond) // longer than the first try in DNS
+		time.Sleep(2500 * time.Millisecond) // the fault: longer than the timeout of the first DNS query
 	case answerEmpty:
 		entries = entries[:0]
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 var sourceAway = flag.Duration("source-away", time.Second, "how long the servers of node sources stay away")
@@ -142,7 +143,7 @@ func TestConsulSourceHonoursChecksTokensAndDNS(t *testing.T) {
 		pools += fmt.Sprintf("  p%d: { nodes: [ 'consul:api' ] }\n", i)
 	}
 	b = followPools(t, r.host, pools+"routes: [ { pool: p0 } ]", env...)
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		for _, p := range b.status(t).Pools {
 			if len(p.Nodes) == 0 || p.Sources[0].Problem != "" {
 				return fmt.Sprintf("pool %s: %+v", p.ID, p.Sources[0])
@@ -221,7 +222,7 @@ func (b *balancer) listed(t *testing.T, ips []string) (same, silent bool, text s
 
 func (b *balancer) awaitListed(t *testing.T, when string, ips ...string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if same, silent, text := b.listed(t, ips); !same || silent {
 			return when + ": " + text
 		}
@@ -232,7 +233,7 @@ func (b *balancer) awaitListed(t *testing.T, when string, ips ...string) {
 // awaitSilentSource waits until the balancer knows that its source fails. The nodes must stay all the while.
 func (b *balancer) awaitSilentSource(t *testing.T, when string, ips []string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		same, silent, text := b.listed(t, ips)
 		if !same {
 			t.Fatalf("%s: %s", when, text)
@@ -246,7 +247,7 @@ func (b *balancer) awaitSilentSource(t *testing.T, when string, ips []string) {
 
 func (b *balancer) awaitInStatus(t *testing.T, text string) {
 	t.Helper()
-	eventually(t, patience, func() string {
+	waittest.Within(t, promptly, func() string {
 		if out, errs, _ := b.roost(t, "status"); !strings.Contains(out, text) {
 			return fmt.Sprintf("no %q in:\n%s%s", text, out, errs)
 		}

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/waittest"
 )
 
 const (
@@ -83,7 +85,7 @@ func (r *nodeRegistry) request(method, path, contentType, body string) (status i
 // call asks the server until it succeeds: it may still be starting.
 func (r *nodeRegistry) call(t *testing.T, method, path, json string) {
 	t.Helper()
-	eventually(t, 3*patience, func() string {
+	waittest.Slow(t, 3*patience, func() string {
 		if status, answer, err := r.request(method, path, "application/json", json); err != nil || status >= 300 {
 			return fmt.Sprintf("%s %s: %d %s %v", method, path, status, answer, err)
 		}
@@ -112,7 +114,7 @@ func listOneByOne(listed []string, add, remove func(ip string)) func([]string) {
 func startRegistry(t *testing.T, h *host, cmd *exec.Cmd) *child {
 	t.Helper()
 	server := start(t, cmd)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		c, err := h.dial(t.Context(), "tcp", registryAddress)
 		if err != nil {
 			return err.Error()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
+	"roost/internal/machine/waittest"
 )
 
 // holdingNodes keep each request for /hot open until release is called, and then wait for the clients.
@@ -99,7 +100,7 @@ func TestBalancersShareTheLoadsOfTheirNodes(t *testing.T) {
 
 	awaitElsewhere := func(least, most float64) {
 		t.Helper()
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			var e api.Explanation
 			if err := json.Unmarshal([]byte(ms[0].must(t, "explain", ms[0].url("/hot"), "-o", "json")), &e); err != nil {
 				t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // TestStalledStreamsDoNotBlockNewClients has 200 connections open all their streams and take no response, at a balancer with 1,024 descriptors.
@@ -55,7 +56,7 @@ admin: { listen: %q }
 			}
 			return ""
 		}
-		eventually(t, patience, healthy)
+		waittest.Until(t, healthy)
 
 		var stalled sync.WaitGroup
 		var conns []net.Conn
@@ -76,7 +77,7 @@ admin: { listen: %q }
 		healthChecks := func() int { return strings.Count(readText(t, server.log), "/healthz 200") }
 		var slowest time.Duration
 		statuses, requests, before := map[int]int{}, 0, healthChecks()
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			client, began := newClient(t, true), time.Now()
 			statuses[statusOf(t, client, b.url("/small"))]++
 			slowest = max(slowest, time.Since(began))

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/waittest"
 )
 
 // TestWrongKeysAndTokensAreRefusedCountedAndLoggedOnce has a balancer with another key knock at a cluster, and callers without the token at
@@ -27,7 +29,7 @@ func TestWrongKeysAndTokensAreRefusedCountedAndLoggedOnce(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, patience, func() string { // again and again: that it is logged once can be seen then
+	waittest.Until(t, func() string { // again and again: that it is logged once can be seen then
 		if n := count(); n < 3 {
 			return fmt.Sprintf("%d refusals are counted", n)
 		}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"roost/internal/machine/waittest"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -120,7 +122,7 @@ func (term *terminal) press(t *testing.T, keys, pattern string) {
 		t.Fatal(err)
 	}
 	want := regexp.MustCompile(pattern)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if text, _ := term.screen(); !want.MatchString(text) {
 			return fmt.Sprintf("after %q the screen has no %q:\n%s", keys, pattern, text)
 		}
@@ -137,7 +139,7 @@ func (term *terminal) endsRestored(t *testing.T, code int) {
 	if now := term.settings(t); now != term.before {
 		t.Errorf("the terminal's settings are %+v, and were %+v", now, term.before)
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		const cursor, wrapping, alternateScreen, markedPaste = "?25", "?7", "?1049", "?2004"
 		if _, on := term.screen(); !on[cursor] || !on[wrapping] || on[alternateScreen] || on[markedPaste] {
 			return fmt.Sprint("the terminal's modes are ", on)

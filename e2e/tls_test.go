@@ -15,6 +15,7 @@ import (
 
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // files keeps what a test writes in one directory.
@@ -218,7 +219,7 @@ func TestMutualTLSToNginxAndHAProxyNodes(t *testing.T) {
 	for _, node := range []string{"nginx", "haproxy"} {
 		b.awaitNode(t, node, true)
 	}
-	eventually(t, patience, func() string { // requests met it before probes
+	waittest.Until(t, func() string { // requests met it before probes
 		if reason := b.nodeStatus(t, "misnamed").Reason; !strings.Contains(reason, "its certificate is for app.internal, not for 127.0.0.1") {
 			return fmt.Sprintf("the reason of a node with another name is %q", reason)
 		}
@@ -227,14 +228,14 @@ func TestMutualTLSToNginxAndHAProxyNodes(t *testing.T) {
 
 	dir.write(t, "ca.pem", pkitest.New(t, "another").PEM)
 	for _, path := range []string{"/nginx", "/nginx-h2", "/haproxy", "/haproxy-h2"} {
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			if got := answers(path); !strings.HasPrefix(got, "502") || !strings.Contains(got, "node_tls") {
 				return fmt.Sprintf("%s: %s after its authority is gone", path, got)
 			}
 			return ""
 		})
 	}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if reason := b.nodeStatus(t, "nginx").Reason; !strings.Contains(reason, "unknown authority") {
 			return fmt.Sprintf("the reason is %q", reason)
 		}
@@ -242,7 +243,7 @@ func TestMutualTLSToNginxAndHAProxyNodes(t *testing.T) {
 	})
 	dir.write(t, "ca.pem", ca.PEM)
 	for _, path := range []string{"/nginx", "/nginx-h2", "/haproxy", "/haproxy-h2"} {
-		eventually(t, patience, func() string {
+		waittest.Within(t, promptly, func() string {
 			if got := answers(path); !strings.HasPrefix(got, "200") {
 				return fmt.Sprintf("%s: %s after its authority is back", path, got)
 			}

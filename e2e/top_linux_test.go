@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
+	"roost/internal/machine/waittest"
 )
 
 // top runs 'roost top' with one more variable, and waits for its first frame.
@@ -60,7 +61,7 @@ func TestTopConfirmsChangesAndSurvivesAnUpgrade(t *testing.T) {
 	}
 
 	b.upgrade(t)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if b.cmd.Process.Signal(syscall.Signal(0)) == nil {
 			return "the old process still runs"
 		}

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // collector takes OTLP over HTTP.
@@ -67,7 +68,7 @@ func newCollector(t *testing.T) *collector {
 func (c *collector) await(t *testing.T, trace string, n int) map[string]span {
 	t.Helper()
 	found := map[string]span{}
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, s := range c.spans {

@@ -17,6 +17,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/view"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
@@ -128,7 +129,7 @@ func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
 	p.awaitText("#balancers", "lb3")
 	// These requests come faster than any network brings them, so the tracker may miss some of a round.
 	roundsUntil := func(id, pattern string) {
-		eventually(t, browserPatience, func() (amiss string) {
+		waittest.Until(t, func() (amiss string) {
 			l.round(keys)
 			p.eval(fmt.Sprintf(`(text => /%s/.test(text) ? "" : "the page says " + text)(document.getElementById(%q).textContent)`, pattern, id), &amiss)
 			return amiss

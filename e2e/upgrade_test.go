@@ -13,6 +13,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // installed starts a balancer from a binary that can be replaced, and returns where that is.
@@ -140,7 +141,7 @@ func TestUpgradesDropNothing(t *testing.T) {
 
 	// The old ones end with their last connection, and the new one goes on.
 	b.awaitOld(t, 2)
-	eventually(t, patience, func() string {
+	waittest.Until(t, func() string {
 		if err := syscall.Kill(first.PID, 0); err == nil {
 			return "the first upgrade's process is still there"
 		}
@@ -165,6 +166,13 @@ func TestAnUpgradedProcessEndsAtItsDeadline(t *testing.T) {
 	conn := dialRoom(t, b.url("/rooms/1"))
 	defer conn.CloseNow()
 	u := b.upgrade(t)
+	closed := conn.CloseRead(t.Context())
+	waittest.OnChangeWithin(t, promptly, func() (string, <-chan struct{}) {
+		if closed.Err() == nil {
+			return "the connection from before the upgrade is still open", closed.Done()
+		}
+		return "", nil
+	})
 	b.stderr.await(t, 1, "the deadline", func(line string) bool {
 		return strings.Contains(line, "deadline passed for connections from before the upgrade") && strings.Contains(line, "1 connections aborted")
 	})

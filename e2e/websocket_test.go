@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"github.com/coder/websocket"
 )
 
@@ -41,7 +43,7 @@ func TestSocketsOfOneRoomMeetOnOneNode(t *testing.T) {
 	if len(used) != len(addrs) {
 		t.Errorf("%d rooms are all on %v", many, used)
 	}
-	eventually(t, patience, func() string { // the last client may see its upgrade before it is counted
+	waittest.Until(t, func() string { // the last client may see its upgrade before it is counted
 		if got := b.status(t).Pools[0].InFlight; got != 0 {
 			return fmt.Sprintf("%d idle WebSockets count as %d requests in flight", many*sockets, got)
 		}
@@ -195,7 +197,7 @@ func profile(t testing.TB) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		eventually(t, patience, func() string {
+		waittest.Until(t, func() string {
 			if err := os.RemoveAll(dir); err != nil {
 				return err.Error()
 			}
