@@ -11,13 +11,15 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // testHarness is enough of a harness to start the bench's own children.
@@ -229,7 +231,7 @@ func TestTheUpstreamRefusesAPostedBodyWithWrongBytes(t *testing.T) {
 }
 
 func TestAStoppedChildIsGoneWithItsDescendants(t *testing.T) {
-	cmd := prepare(t.Context(), syscall.SIGKILL, nil, "sh", "-c", "sleep 60 & echo up; wait")
+	cmd := prepare(t.Context(), syscall.SIGKILL, nil, "sh", "-c", "sleep 1000 & echo up; wait")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -246,15 +248,7 @@ func TestAStoppedChildIsGoneWithItsDescendants(t *testing.T) {
 		t.Fatalf("processes %v, %v; want the shell and its sleep", pids, err)
 	}
 	p.stop()
-	limit := time.Now().Add(stopTimeout)
-	for _, pid := range pids {
-		for alive(pid) {
-			if time.Now().After(limit) {
-				t.Fatalf("process %d is left", pid)
-			}
-			runtime.Gosched()
-		}
-	}
+	waittest.For(t, fmt.Sprintf("processes %v have exited", pids), func() bool { return !slices.ContainsFunc(pids, alive) })
 }
 
 func alive(pid int) bool {

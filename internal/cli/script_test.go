@@ -15,12 +15,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden parts of the scripts")
@@ -221,44 +221,33 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.After(readyLimit); ; {
-		err := ts.Exec(args[1], args[2:]...)
-		if err == nil && want.MatchString(ts.ReadFile("stdout")) {
-			return
+	waittest.Until(scriptTB{ts}, func() string {
+		if err := ts.Exec(args[1], args[2:]...); err != nil || !want.MatchString(ts.ReadFile("stdout")) {
+			return fmt.Sprintf("no line matches %s; error: %v", args[0], err)
 		}
-		select {
-		case <-tick.C:
-		case <-end:
-			ts.Fatalf("it never prints %s: %v", args[0], err)
-		}
-	}
+		return ""
+	})
 }
 
-// readyLimit is far beyond what a start takes.
-const readyLimit = 20 * time.Second
+// scriptTB lets waittest fail a script.
+type scriptTB struct{ *testscript.TestScript }
+
+func (scriptTB) Helper() {}
 
 func ready(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: ready address")
 	}
-	client := &http.Client{Timeout: readyLimit}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.After(readyLimit); ; {
+	client := &http.Client{Timeout: waittest.Patience}
+	waittest.Until(scriptTB{ts}, func() string {
 		resp, err := client.Get("http://" + args[0] + "/readyz")
-		if err == nil {
-			resp.Body.Close()
-			if resp.StatusCode == http.StatusOK {
-				return
-			}
-			err = errors.New(resp.Status)
+		if err != nil {
+			return "not ready: " + err.Error()
 		}
-		select {
-		case <-tick.C:
-		case <-end:
-			ts.Fatalf("not ready after %v: %v", readyLimit, err)
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return "not ready: " + resp.Status
 		}
-	}
+		return ""
+	})
 }

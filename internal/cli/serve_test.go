@@ -16,7 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // lines is a standard error that a test can wait for.
@@ -37,22 +38,19 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (l *lines) await(want string) []string {
+// await waits for a match of the pattern want, and returns its submatches.
+func (l *lines) await(want string) (found []string) {
 	l.t.Helper()
 	re := regexp.MustCompile(want)
-	for limit := time.After(20 * time.Second); ; {
+	waittest.OnChange(l.t, func() (string, <-chan struct{}) {
 		l.mu.Lock()
-		found, fresh := re.FindStringSubmatch(l.text.String()), l.fresh
-		l.mu.Unlock()
-		if found != nil {
-			return found
+		defer l.mu.Unlock()
+		if found = re.FindStringSubmatch(l.text.String()); found != nil {
+			return "", nil
 		}
-		select {
-		case <-fresh:
-		case <-limit:
-			l.t.Fatalf("standard error never says %q", want)
-		}
-	}
+		return "standard error has no match of " + want, l.fresh
+	})
+	return found
 }
 
 func TestSignalsReloadReopenTheLogAndCutADrainShort(t *testing.T) {

@@ -6,11 +6,15 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/budgettest"
 	"roost/internal/services/supervisor"
 )
 
 // Descriptors run out for a moment. Clients that come then are accepted later.
 func TestListenerSurvivesDescriptorExhaustion(t *testing.T) {
+	if budgettest.Delegate(t) { // the limit of open files applies to the whole process
+		return
+	}
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +53,7 @@ func TestListenerSurvivesDescriptorExhaustion(t *testing.T) {
 		}
 		accepted <- err
 	}()
-	time.Sleep(20 * time.Millisecond) // it tries in vain; if that took longer, the test would only see less
+	time.Sleep(20 * time.Millisecond) // lets Accept fail; a stall here cannot fail the test
 	syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
 	if err != nil {
 		t.Fatal(err)

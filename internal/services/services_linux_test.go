@@ -2,6 +2,7 @@ package services
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor"
 )
 
@@ -99,6 +101,13 @@ func TestASupervisorOfAnotherBuildIsReplacedOnce(t *testing.T) {
 	}
 }
 
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
+}
+
 func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 	for _, hangs := range []string{"apply", "upgrade"} {
 		dir, m, over := t.TempDir(), mock{build: "another"}, make(chan struct{})
@@ -110,9 +119,16 @@ func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 		}
 		m.supervise(t, dir)
 		t.Cleanup(func() { close(over) })
-		s := New(&core.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler)})
-		s.limit = 50 * time.Millisecond
+		// Only the call that hangs may get the short timeout. Apply logs a failed upgrade before its next call.
+		var s *Services
+		log := writerFunc(func(line []byte) {
+			if hangs == "upgrade" && bytes.Contains(line, []byte("failed to upgrade")) {
+				s.limit = waittest.Patience
+			}
+		})
+		s = New(&core.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.NewTextHandler(log, nil))})
 		for range 2 {
+			s.limit = 50 * time.Millisecond
 			_, err := s.Apply(t.Context(), config(""), nil, func() {})
 			if hangs == "apply" && (err == nil || err.Error() != "the supervisor did not respond within 50ms") || hangs == "upgrade" && err != nil {
 				t.Errorf("it hangs in %s: %v", hangs, err)

@@ -4,9 +4,11 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/clocktest"
 )
 
 // stubborn is a writer that takes nothing while it is shut.
@@ -21,8 +23,9 @@ func (s stubborn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) {
-	t.Parallel() // it waits for a limit
+func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) { clocktest.Run(t, testBlockedLog) }
+
+func testBlockedLog(t *testing.T) {
 	w := stubborn{make(chan struct{}), make(chan string, 10)}
 	h := New(w, core.Log{})
 	log := func(text string) {
@@ -35,15 +38,11 @@ func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) {
 	if text := <-w.took; !strings.Contains(text, "msg=late") {
 		t.Fatalf("first: %q", text)
 	}
-	for len(w.took) == 0 { // until it is known that the late line is written
-		log("after")
-	}
+	synctest.Wait() // until the late write has returned
+	log("after")
 	text := <-w.took
-	if !strings.Contains(text, "lines=") {
-		t.Errorf("it does not say what is missing: %q", text)
-	}
-	if !strings.Contains(text, "level=WARN") || strings.Contains(text, "lines=1\n") {
-		t.Errorf("what it says of the missing lines: %q", text)
+	if !strings.Contains(text, "level=WARN") || !strings.Contains(text, "lines=2\n") {
+		t.Errorf("got %q, want a warning about 2 lines", text)
 	}
 	if text = <-w.took; !strings.Contains(text, "msg=after") {
 		t.Errorf("after it: %q", text)

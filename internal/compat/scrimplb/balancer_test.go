@@ -17,6 +17,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/waittest"
 	"roost/internal/render"
 )
 
@@ -182,7 +183,7 @@ func TestAnyAnnouncementYieldsValidNginxConfig(t *testing.T) {
 		if stranger.Announce(all) != nil {
 			continue
 		}
-		await(t, "the announcement arrives", func() bool {
+		waittest.For(t, "the announcement arrives", func() bool {
 			stranger.list.Join([]string{lb.list.LocalNode().Address()})
 			return slices.ContainsFunc(lb.roster.list(0), func(p peer) bool { return toJSON(p.Applications) == toJSON(all) })
 		})

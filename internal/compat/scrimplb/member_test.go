@@ -14,6 +14,7 @@ import (
 
 	"roost/internal/cluster/bucket/buckettest"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // listen opens a member on loopback. The port that the system picks for TCP may be taken for UDP.
@@ -40,15 +41,6 @@ func run(t *testing.T, m *Member) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); <-time.After(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("not within a minute: " + what)
-		}
-	}
-}
-
 func serves(m *Member, n int) func() bool {
 	return func() bool { return len(decide(m.roster.list(keepLost), anyPort).Applications) == n }
 }
@@ -58,7 +50,7 @@ func TestBackendFindsItsBalancerInTheBucketAndStaysListedAfterItsEnd(t *testing.
 	lb := listen(t, "lb", File{LB: true})
 	bucket.Put("seeds", fmt.Appendf(nil, `{"seeds":[{"address":"","port":"9999"},{"address":"127.0.0.1","port":"%d"}]}`, lb.list.LocalNode().Port))
 	stop := run(t, listen(t, "app", File{Provider: "s3", Bucket: buckettest.Bucket, Region: "eu-west-1", Key: "seeds", Applications: []Application{app("shop")}}))
-	await(t, "shop is served", serves(lb, 1))
+	waittest.For(t, "shop is served", serves(lb, 1))
 	stop()
 	if !serves(lb, 1)() {
 		t.Error("shop was taken back, so a restart would cost requests")
@@ -76,7 +68,7 @@ func TestGossipKeyExcludesMembersWithoutIt(t *testing.T) {
 			}
 		})
 	}
-	await(t, "one is served", serves(lb, 1))
+	waittest.For(t, "one is served", serves(lb, 1))
 	contains(t, lb.roster.list(0)[0].name, "app2")
 }
 

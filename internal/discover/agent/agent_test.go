@@ -13,6 +13,7 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/wire"
 )
@@ -41,20 +42,6 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 			Memory: func() (float64, error) { return 0.5, nil },
 			Gossip: core.Gossip{Member: "ag", Listen: "127.0.0.1:0", Join: []string{balancer.Self().Addr}, Keys: []core.Secret{key}}})
 	}()
-	// await hears until it is so.
-	await := func(what string, so func(say any) bool) {
-		t.Helper()
-		for limit := time.After(time.Minute); ; {
-			select {
-			case say := <-said:
-				if so(say) {
-					return
-				}
-			case <-limit:
-				t.Fatalf("nobody says that %s", what)
-			}
-		}
-	}
 	lists := func(drained bool) func(any) bool {
 		return func(say any) bool {
 			l, ok := say.(control.Lists)
@@ -64,14 +51,14 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 		}
 	}
 	there, half := false, false
-	await("the node is there and half full", func(say any) bool {
+	waittest.Receive(t, "the node's listing and its memory report", said, func(say any) bool {
 		r, _ := say.([]core.MemoryReport)
 		there, half = there || lists(false)(say), half || len(r) == 1 && r[0] == core.MemoryReport{Pool: "fn", Node: "n", Used: 0.5}
 		return there && half
 	})
 	stop()
 	drains, leaves := false, false // in any order
-	await("it drains and the agent leaves", func(say any) bool {
+	waittest.Receive(t, "the drained listing and the agent's leave message", said, func(say any) bool {
 		drains, leaves = drains || lists(true)(say), leaves || say == any(control.State{Leaving: true})
 		return drains && leaves
 	})

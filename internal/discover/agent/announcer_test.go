@@ -31,7 +31,7 @@ func startAnnouncer(t *testing.T) (ill *sync.Map, files chan reading, leave chan
 				return "", true
 			}
 			if ill.CompareAndDelete(target.Addr, "stumbles"); how == "hangs" {
-				<-time.After(target.Settings.Timeout)
+				time.Sleep(target.Settings.Timeout)
 			}
 			return how.(string), how != "unprobed"
 		},

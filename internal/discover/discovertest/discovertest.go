@@ -10,10 +10,11 @@ import (
 	"time"
 
 	"roost/internal/discover/nodelist"
+	"roost/internal/machine/waittest"
 )
 
-// patience is the timeout for a result, allowing for a busy machine.
-const patience = 20 * time.Second
+// resultLimit is shorter than the periodic refresh of any source, which would hide a missed event.
+const resultLimit = 20 * time.Second
 
 // Source is the same interface as discover.Source.
 type Source interface {
@@ -72,19 +73,14 @@ func (f *Followed) AwaitError(when, text string) {
 
 func (f *Followed) await(when, want string, ok func() bool) {
 	f.t.Helper()
-	for limit := time.After(patience); ; {
+	waittest.OnChangeWithin(f.t, resultLimit, func() (string, <-chan struct{}) {
 		f.mu.Lock()
-		found, fresh, got := ok(), f.fresh, fmt.Sprintf("%s, error %v", f.answer, f.err)
-		f.mu.Unlock()
-		if found {
-			return
+		defer f.mu.Unlock()
+		if ok() {
+			return "", nil
 		}
-		select {
-		case <-fresh:
-		case <-limit:
-			f.t.Fatalf("%s: got %s; want %s", when, got, want)
-		}
-	}
+		return fmt.Sprintf("%s: got %s, error %v; want %s", when, f.answer, f.err, want), f.fresh
+	})
 }
 
 // Text formats an answer as its nodes followed by its notes.

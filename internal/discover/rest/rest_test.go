@@ -1,13 +1,19 @@
 package rest
 
 import (
+	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
+
+	"roost/internal/machine/clocktest"
 )
 
 func serve(t *testing.T, h http.HandlerFunc) *Client {
@@ -19,19 +25,10 @@ func serve(t *testing.T, h http.HandlerFunc) *Client {
 }
 
 func TestIncompleteResponseIsAnError(t *testing.T) {
-	ended := make(chan struct{})
-	defer close(ended)
 	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/good":
 			fmt.Fprintf(w, "[%q]", r.Header.Get("X-Token"))
-		case "/slow":
-			fmt.Fprint(w, `["a`)
-			w.(http.Flusher).Flush()
-			select {
-			case <-ended:
-			case <-r.Context().Done():
-			}
 		case "/cut":
 			w.Header().Set("Content-Length", "100")
 			fmt.Fprint(w, `["a"`)
@@ -42,13 +39,9 @@ func TestIncompleteResponseIsAnError(t *testing.T) {
 			fmt.Fprint(w, `{"message":"not for you"}`)
 		}
 	})
-	for path, want := range map[string]string{"/good": "", "/slow": "no complete response within", "/cut": "the connection closed before the response was complete", "/elsewhere": "status 302", "/refused": "status 403: not for you"} {
-		limit := time.Minute
-		if path == "/slow" {
-			limit = 50 * time.Millisecond
-		}
+	for path, want := range map[string]string{"/good": "", "/cut": "the connection closed before the response was complete", "/elsewhere": "status 302", "/refused": "status 403: not for you"} {
 		var got []string
-		switch _, err := c.Get(t.Context(), path, limit, &got); {
+		switch _, err := c.Get(t.Context(), path, time.Minute, &got); {
 		case want == "" && (err != nil || len(got) != 1 || got[0] != "secret"):
 			t.Errorf("%s: %q, %v", path, got, err)
 		case want != "" && (err == nil || !strings.Contains(err.Error(), want)):
@@ -66,19 +59,13 @@ func TestAStreamThatBreaksEnds(t *testing.T) {
 			fmt.Fprint(w, `{"a":`)
 			w.(http.Flusher).Flush()
 			panic(http.ErrAbortHandler)
-		case "/silent":
-			<-r.Context().Done()
 		case "/garbled":
 			fmt.Fprint(w, "<html>")
 		}
 	})
-	for path, want := range map[string]string{"/ends": "", "/cut": "", "/silent": "", "/garbled": "read events: invalid character"} {
-		limit := time.Minute
-		if path == "/silent" {
-			limit = time.Second // the first event must come before
-		}
+	for path, want := range map[string]string{"/ends": "", "/cut": "", "/garbled": "read events: invalid character"} {
 		opened, events := 0, 0
-		err := c.Stream(t.Context(), path, limit, func() { opened++ }, func(json.RawMessage) error { events++; return nil })
+		err := c.Stream(t.Context(), path, time.Minute, func() { opened++ }, func(json.RawMessage) error { events++; return nil })
 		if text := fmt.Sprint(err); opened != 1 || events != 1 || want == "" && err != nil || !strings.Contains(text, want) {
 			t.Errorf("%s: opened %d times, %d events, %v", path, opened, events, err)
 		}
@@ -96,4 +83,43 @@ func TestSizeLimitAppliesPerEventNotPerStream(t *testing.T) {
 	if events != 3 || fmt.Sprint(err) != "read events: an event exceeds 4 MiB" {
 		t.Errorf("%d events, %v", events, err)
 	}
+}
+
+// stalling returns a client whose server sends the start of a body, and then nothing. It uses no
+// sockets, so it works with a fake clock.
+func stalling(t *testing.T, body string) *Client {
+	c := New(Server{URL: "http://source.test"})
+	t.Cleanup(c.Close)
+	c.http.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		go func() {
+			defer far.Close()
+			http.ReadRequest(bufio.NewReader(far))
+			fmt.Fprintf(far, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n", len(body), body)
+			io.Copy(io.Discard, far)
+		}()
+		return near, nil
+	}}
+	return c
+}
+
+func TestStalledResponseTimesOut(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		began := time.Now()
+		_, err := stalling(t, `["a`).Get(t.Context(), "/", time.Second, new([]string))
+		if took := time.Since(began); err == nil || !strings.Contains(err.Error(), "no complete response within") || took != time.Second {
+			t.Errorf("got %v after %v, want a timeout after 1s", err, took)
+		}
+	})
+}
+
+func TestSilentStreamEndsAtItsLimit(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		began := time.Now()
+		var opened, events int
+		err := stalling(t, `{"a":1}`).Stream(t.Context(), "/", time.Second, func() { opened++ }, func(json.RawMessage) error { events++; return nil })
+		if took := time.Since(began); err != nil || opened != 1 || events != 1 || took != time.Second {
+			t.Errorf("opened %d times, %d events, error %v after %v", opened, events, err, took)
+		}
+	})
 }

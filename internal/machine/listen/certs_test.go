@@ -25,6 +25,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki"
+	"roost/internal/machine/waittest"
 )
 
 var serials atomic.Int64
@@ -96,20 +97,21 @@ func (j *journal) Write(p []byte) (int, error) {
 
 func (j *journal) log() *slog.Logger { return slog.New(slog.NewTextHandler(j, nil)) }
 
-// wait returns the next line that holds text.
-func (j *journal) wait(text string) string {
+// noticeLimit is shorter than the interval at which files are polled, which would hide a missed notification.
+const noticeLimit = 20 * time.Second
+
+// wait returns the next line that contains text.
+func (j *journal) wait(text string) (line string) {
 	j.t.Helper()
-	limit := time.After(20 * time.Second)
-	for {
-		select {
-		case line := <-j.lines:
-			if strings.Contains(line, text) {
-				return line
+	waittest.Within(j.t, noticeLimit, func() string {
+		for len(j.lines) > 0 {
+			if line = <-j.lines; strings.Contains(line, text) {
+				return ""
 			}
-		case <-limit:
-			j.t.Fatalf("no log line with %q", text)
 		}
-	}
+		return "no log line with " + text
+	})
+	return line
 }
 
 func openCerts(t *testing.T, j *journal, files ...core.CertFile) *Certs {

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -418,13 +420,13 @@ func TestOneListenerAcceptsFromBothFamilies(t *testing.T) {
 	if len(handover.Files) != 2 || strings.Count(handover.Env, `":80"`) != 2 {
 		t.Errorf("given as %d sockets, %s", len(handover.Files), handover.Env)
 	}
-	// A deadline ends Accept when what is queued has been accepted, and a close ends it for good.
+	// A deadline ends Accept, and so does Close.
 	queued, err := net.Dial("tcp", "[::1]:"+port(t, four))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer queued.Close()
-	if err := ln.SetDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
+	if err := ln.SetDeadline(time.Now().Add(waittest.Patience)); err != nil {
 		t.Fatal(err)
 	}
 	accepted, err := ln.Accept()
@@ -432,6 +434,9 @@ func TestOneListenerAcceptsFromBothFamilies(t *testing.T) {
 		t.Fatal(err)
 	}
 	accepted.Close()
+	if err := ln.SetDeadline(time.Now()); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := ln.Accept(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("after the deadline: %v", err)
 	}

@@ -2,6 +2,7 @@ package listen
 
 import (
 	"crypto/tls"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 func TestAChangedCertificateIsServedAtOnce(t *testing.T) {
@@ -70,16 +72,15 @@ func TestABadNewFileLeavesTheOldCertificate(t *testing.T) {
 }
 
 // awaitStale waits until n files cannot be used.
-func awaitStale(t *testing.T, c *Certs, n int) []core.StaleFile {
+func awaitStale(t *testing.T, c *Certs, n int) (stale []core.StaleFile) {
 	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for limit := time.Now().Add(20 * time.Second); len(c.Stale()) != n; <-tick.C {
-		if time.Now().After(limit) {
-			t.Fatalf("%+v, want %d", c.Stale(), n)
+	waittest.Within(t, noticeLimit, func() string {
+		if stale = c.Stale(); len(stale) != n {
+			return fmt.Sprintf("the stale files are %+v, want %d", stale, n)
 		}
-	}
-	return c.Stale()
+		return ""
+	})
+	return stale
 }
 
 func TestReloadErrorIsLoggedOnce(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // tableOf has a node for each letter. The letters are its digest, and its bytes.
@@ -159,17 +160,6 @@ func TestAPoolIsPlacedIfEitherProcessHasOwners(t *testing.T) {
 	}
 }
 
-func soon(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(LookEvery / 10)
-	defer tick.Stop()
-	for began := time.Now(); !ok(); <-tick.C {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("it never happens: %s", what)
-		}
-	}
-}
-
 func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
@@ -201,7 +191,7 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 	endParent := start("", func(ctx context.Context) error { return parent.Follow(ctx, parentEnd) })
 	endFirst := start("", func(ctx context.Context) error { return first.Follow(ctx, firstEnd) })
 	for _, r := range []*Replaced{parent, first} {
-		soon(t, "the table arrives", func() bool { return letters(r.Snapshot.Load().Pools[0].Table) == "abc" })
+		waittest.For(t, "the table arrives", func() bool { return letters(r.Snapshot.Load().Pools[0].Table) == "abc" })
 		got := r.Snapshot.Load().Pools[0]
 		if c := got.Nodes[2]; !got.Minority || got.Pace.Rate != 50 || got.Settings.Moves != want.Settings.Moves || !got.Liveness.IsDead(0) ||
 			c.Addr != "c:1" || c.AddrOf("mqtt") != "c:1883" || c.Ports.Public != "c.example" || r == first && got.Nodes[1].Live != own.Nodes[0].Live {
@@ -209,10 +199,10 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 		}
 	}
 	endParent()
-	soon(t, "the one that is left has the whole rate", func() bool { return first.Snapshot.Load().Pools[0].Pace.Rate == 100 })
+	waittest.For(t, "the one that is left has the whole rate", func() bool { return first.Snapshot.Load().Pools[0].Pace.Rate == 100 })
 	own.Live.Moved.Add(4)
 	endFirst()
-	soon(t, "nothing is counted any more", func() bool { return o.AddCensus(nil) == nil })
+	waittest.For(t, "nothing is counted any more", func() bool { return o.AddCensus(nil) == nil })
 	pools := []core.PoolStatus{{ID: "fleet", Moves: &core.MovesStatus{Moved: 1}}}
 	if o.AddMoves(pools); pools[0].Moves.Moved != 5 {
 		t.Errorf("%d were moved", pools[0].Moves.Moved)

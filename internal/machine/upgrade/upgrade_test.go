@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // limit ends a test that waits for a process in vain.
@@ -132,19 +133,27 @@ func TestCancelKillsUnreadyChild(t *testing.T) {
 	noChildren(t)
 }
 
-// What a wrapper started is killed with it, though it is no child of ours.
+// A wrapper's children are killed with it, although they are not children of this process.
 func TestChildrenOfWrapperAreKilled(t *testing.T) {
 	life := filepath.Join(t.TempDir(), "life")
 	if err := syscall.Mkfifo(life, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	wrapper := script(t, "sleep 1000 > "+life+" & wait")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	done := make(chan error)
 	go func() {
-		_, err := Start(t.Context(), Options{Path: script(t, "sleep 1000 > "+life+" & wait"), Timeout: time.Second})
+		_, err := Start(ctx, Options{Path: wrapper, Timeout: limit})
 		done <- err
 	}()
-	// The pipe ends when nobody holds its other end any more.
-	if _, err := os.ReadFile(life); err != nil {
+	pipe, err := os.Open(life) // returns once the wrapper's child has opened the other end
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pipe.Close()
+	cancel()
+	if _, err := io.ReadAll(pipe); err != nil { // returns once that child has exited
 		t.Fatal(err)
 	}
 	if err := <-done; err == nil {
@@ -407,19 +416,7 @@ func TestThreeGenerationsServeAtOnceAndOneAccepts(t *testing.T) {
 		t.Fatal(err)
 	}
 	now.end()
-	waitFor(t, func() bool { _, err := os.Lstat(socket); return os.IsNotExist(err) })
-}
-
-// waitFor asks until it is so.
-func waitFor(t *testing.T, so func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(limit); !so(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatal("it never came to be")
-		}
-	}
+	waittest.For(t, "the socket file is removed", func() bool { _, err := os.Lstat(socket); return os.IsNotExist(err) })
 }
 
 func TestNoConnectionIsRefusedOrDroppedDuringTwentyUpgrades(t *testing.T) {

@@ -4,16 +4,18 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 
 	"github.com/fsnotify/fsnotify"
 )
@@ -96,20 +98,10 @@ func run(t *testing.T, w *Watcher, files func() []string, changed func()) {
 	})
 }
 
-// wait waits for a call at which the file held text, or anything for "".
+// wait waits for a call at which the file contained text. "" matches any call.
 func (n *news) wait(text string) {
 	n.t.Helper()
-	limit := time.After(20 * time.Second)
-	for {
-		select {
-		case got := <-n.told:
-			if text == "" || got == text {
-				return
-			}
-		case <-limit:
-			n.t.Fatalf("nobody told of %q", text)
-		}
-	}
+	waittest.Receive(n.t, fmt.Sprintf("a call for the content %q", text), n.told, func(got string) bool { return text == "" || got == text })
 }
 
 // Each way is given a directory and makes the file there hold text: the first time as an installation would, then as a
@@ -201,16 +193,14 @@ func TestUnchangedContentIsNotReported(t *testing.T) {
 		for range 2 { // one look may have begun before
 			before := looks.Load()
 			w.Look() // not every system gives notice of a touch
-			for looks.Load() == before {
-				runtime.Gosched()
-			}
+			waittest.For(t, "the watcher checks the file", func() bool { return looks.Load() != before })
 		}
 	}
 	replace(t, file, "2")
 	select {
 	case <-done:
-	case <-time.After(20 * time.Second):
-		t.Fatal("the change was never told")
+	case <-time.After(waittest.Patience):
+		t.Fatal("the change was not reported")
 	}
 	if want := []string{"1", "2"}; !slices.Equal(told, want) {
 		t.Errorf("told of %q, want %q", told, want)
@@ -298,14 +288,14 @@ func TestADirectoryThatIsNeverQuietDoesNotHideAChange(t *testing.T) {
 	w.poll = never
 	n := follow(t, w, file)
 	write(t, file, "2")
-	noise := time.NewTicker(quietTime / 10)
-	defer noise.Stop()
-	for limit := time.Now().Add(20 * maxQuietWait); len(n.told) == 0; <-noise.C {
-		if time.Now().After(limit) {
-			t.Fatal("the change was never told")
+	// waittest polls several times in each quietTime, so the directory is never quiet.
+	waittest.Within(t, 20*maxQuietWait, func() string {
+		if len(n.told) > 0 {
+			return ""
 		}
 		write(t, filepath.Join(dir, "noise"), "x")
-	}
+		return "the change was not reported"
+	})
 	n.wait("2")
 }
 

@@ -220,11 +220,11 @@ func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(time.Second + time.Millisecond)
+		time.Sleep(time.Second + time.Millisecond)
 		a := &r.snapshot.Load().Pools[0].Nodes[0]
 		a.Live.Requests.Add(1)
 		a.Live.ConnectFail.Add(1)
-		<-time.After(tickEvery)
+		time.Sleep(tickEvery)
 		synctest.Wait()
 		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.Weight != 0 || now.Health != core.Unhealthy || now.Live != a.Live {
 			t.Errorf("%v after a connect failure node a is %+v", tickEvery, now)
@@ -249,9 +249,9 @@ func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
 		for _, n := range []core.NodeID{"a", "b"} {
 			r.Probed(core.ProbeResult{Pool: "fn", Node: n, Addr: map[core.NodeID]string{"a": "10.0.0.1:80", "b": "10.0.0.2:80"}[n], OK: true})
 		}
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		settled := r.snapshot.Load()
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		synctest.Wait()
 		if got := r.snapshot.Load(); got != settled {
 			t.Errorf("an hour later there are %d snapshots more", got.Seq-settled.Seq)
@@ -267,7 +267,7 @@ func TestProbedNeverBlocksAndCountsWhatItDrops(t *testing.T) {
 			r.Probed(core.ProbeResult{Pool: "fn", Node: "a"})
 		}
 		r.run(t.Context())
-		<-time.After(tickEvery)
+		time.Sleep(tickEvery)
 		synctest.Wait()
 		r.end(t)
 		if n := strings.Count(r.log.String(), "dropped=5"); n != 1 {

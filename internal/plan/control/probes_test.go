@@ -2,10 +2,12 @@ package control_test
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/probe"
 )
@@ -25,27 +29,12 @@ func (l lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// await takes lines until one has all the words. The test's own deadline ends a wait in vain.
+// await discards lines until one contains all the words.
 func (l lines) await(t *testing.T, words ...string) {
 	t.Helper()
-	var seen strings.Builder
-	for {
-		select {
-		case line := <-l:
-			seen.WriteString(line)
-			has := 0
-			for _, w := range words {
-				if strings.Contains(line, w) {
-					has++
-				}
-			}
-			if has == len(words) {
-				return
-			}
-		case <-time.After(20 * time.Second):
-			t.Fatalf("no line with %q; the log since:\n%s", words, seen.String())
-		}
-	}
+	waittest.Receive(t, fmt.Sprintf("a log line with %q", words), l, func(line string) bool {
+		return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) })
+	})
 }
 
 func serveOn(t *testing.T, address string) *httptest.Server {
@@ -62,9 +51,10 @@ func serveOn(t *testing.T, address string) *httptest.Server {
 }
 
 func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
-	a, b := serveOn(t, "127.0.0.1:0"), serveOn(t, "127.0.0.1:0")
+	address := porttest.Free(t) // no other test may get this port while b is down
+	a := serveOn(t, "127.0.0.1:0")
 	defer a.Close()
-	address := b.Listener.Addr().String()
+	b := serveOn(t, address)
 	cfg := &core.Config{Cluster: "test", Pools: []core.Pool{{ID: "fn",
 		Intent: core.Intent{Policy: core.Policy{Homes: 1, WalkFloor: core.DefaultWalkFloor}, Nodes: []core.Node{
 			{ID: "a", Addr: a.Listener.Addr().String(), Weight: core.WeightOne}, {ID: "b", Addr: address, Weight: core.WeightOne}}},

@@ -31,7 +31,7 @@ func idleRig(t *testing.T) (r *rig, activity *idle.Activity, ticks *atomic.Int64
 
 // pass advances virtual time.
 func pass(d time.Duration) {
-	<-time.After(d)
+	time.Sleep(d)
 	synctest.Wait()
 }
 

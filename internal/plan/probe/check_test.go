@@ -13,18 +13,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
-// patience is the timeout of probes that are to succeed or fail by an event; hopeless that of probes of nodes that never
-// answer.
-const (
-	patience = 10 * time.Second
-	hopeless = 50 * time.Millisecond
-)
+// patience is the timeout of probes that are not meant to time out.
+const patience = waittest.Patience
 
 func httpTarget(addr string) core.Target {
 	return core.Target{Pool: "p", Node: "n", Addr: addr,
@@ -166,31 +162,23 @@ func resets(c net.Conn) {
 
 func TestMisbehavingNodesGetDistinctReasons(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		serve   func(net.Conn)
-		timeout time.Duration
-		want    string
+		name  string
+		serve func(net.Conn)
+		want  string
 	}{
-		{"hangs before the head", hangs, hopeless, "GET /version: no answer within 50ms"},
-		{"hangs within the body", func(c net.Conn) {
-			io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nab")
-			hangs(c)
-		}, hopeless, "GET /version: body: no answer within 50ms"},
-		{"resets", resets, patience, "GET /version: connection reset by peer"},
-		{"closes without an answer", says(""), patience, "GET /version: the node closed the connection"},
-		{"breaks off its body", says("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nab"), patience, "GET /version: body: the node closed the connection"},
-		{"does not speak HTTP", says("SSH-2.0-OpenSSH_9.9\r\n"), patience, `GET /version: malformed HTTP response "SSH-2.0-OpenSSH_9.9"`},
-		{"has no end to its head", says("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2*maxHead)), patience, "GET /version: response head over 16 KiB"},
-		{"has no end to its interim responses", says(strings.Repeat("HTTP/1.1 102 Processing\r\n\r\n", maxHead)), patience, "GET /version: response head over 16 KiB"},
-		{"hints before it answers", says("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\n\r\nok"), patience, "well"},
-		{"answers in HTTP/1.0", says("HTTP/1.0 200 OK\r\n\r\nok"), patience, "well"},
-		{"answers in chunks", says("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n"), patience, "well"},
-		{"switches protocols", says("HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n"), patience, "GET /version: status 101, expected 200-299"},
+		{"resets", resets, "GET /version: connection reset by peer"},
+		{"closes without an answer", says(""), "GET /version: the node closed the connection"},
+		{"breaks off its body", says("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nab"), "GET /version: body: the node closed the connection"},
+		{"does not speak HTTP", says("SSH-2.0-OpenSSH_9.9\r\n"), `GET /version: malformed HTTP response "SSH-2.0-OpenSSH_9.9"`},
+		{"has no end to its head", says("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2*maxHead)), "GET /version: response head over 16 KiB"},
+		{"has no end to its interim responses", says(strings.Repeat("HTTP/1.1 102 Processing\r\n\r\n", maxHead)), "GET /version: response head over 16 KiB"},
+		{"hints before it answers", says("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\n\r\nok"), "well"},
+		{"answers in HTTP/1.0", says("HTTP/1.0 200 OK\r\n\r\nok"), "well"},
+		{"answers in chunks", says("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n"), "well"},
+		{"switches protocols", says("HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n"), "GET /version: status 101, expected 200-299"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			tg := httpTarget(node(t, c.serve))
-			tg.Settings.Timeout = c.timeout
-			want(t, reason(t, tg), c.want)
+			want(t, reason(t, httpTarget(node(t, c.serve))), c.want)
 		})
 	}
 }

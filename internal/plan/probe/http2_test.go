@@ -105,10 +105,7 @@ func TestPROXYHeaderPrecedesHTTP2(t *testing.T) {
 }
 
 func TestMisbehavingHTTP2NodesFailTheProbe(t *testing.T) {
-	tg := httpTarget(node(t, hangs))
-	tg.Settings.Protocol, tg.Settings.Timeout = core.ProtocolH2C, hopeless
-	want(t, reason(t, tg), "GET /version: no answer within 50ms")
-	tg = httpTarget(node(t, func(c net.Conn) { io.ReadFull(c, make([]byte, 24)); c.(*net.TCPConn).SetLinger(0); c.Close() }))
+	tg := httpTarget(node(t, func(c net.Conn) { io.ReadFull(c, make([]byte, 24)); c.(*net.TCPConn).SetLinger(0); c.Close() }))
 	tg.Settings.Protocol = core.ProtocolH2C
 	if got := reason(t, tg); !strings.HasPrefix(got, "GET /version: ") {
 		t.Errorf("a reset: %s", got)

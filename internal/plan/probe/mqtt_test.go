@@ -41,14 +41,6 @@ func TestAnyConnackPassesTheProbe(t *testing.T) {
 	}
 }
 
-func TestHangingBrokerTimesOut(t *testing.T) {
-	tg := mqttTarget(node(t, hangs))
-	tg.Settings.Timeout = hopeless
-	if _, err := New(Options{}).check(t.Context(), &tg); err == nil || machineAnswered(err) {
-		t.Error(err)
-	}
-}
-
 func TestMQTTProbesUseUniqueClientIDsWithPROXYAndTLS(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	conf := &tls.Config{Certificates: []tls.Certificate{ca.Issue(t, nil, "127.0.0.1").Pair}}

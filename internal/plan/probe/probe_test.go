@@ -53,7 +53,7 @@ func (w *world) dial(_ context.Context, t *core.Target) (net.Conn, error) {
 	w.most = max(w.most, all)
 	if w.deaf > 0 {
 		w.mu.Unlock()
-		<-time.After(w.deaf)
+		time.Sleep(w.deaf)
 		w.mu.Lock()
 	}
 	near, far := net.Pipe()
@@ -123,7 +123,7 @@ func in(t *testing.T, f func(t *testing.T, w *world, p *Prober)) {
 
 // pass lets virtual time pass.
 func pass(d time.Duration) {
-	<-time.After(d)
+	time.Sleep(d)
 	synctest.Wait()
 }
 

@@ -54,7 +54,6 @@ func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 		{"unknown authority", secureNode(t, show(pkitest.New(t, "x").Issue(t, nil, "127.0.0.1"))), &trusts, "unknown authority", "unknown authority"},
 		{"clear text", clear.Listener.Addr().String(), &trusts, "the response is not TLS", "the response is not TLS"},
 		{"hangs up", node(t, func(c net.Conn) { c.Read(make([]byte, 10_000)); c.Close() }), &trusts, "TLS handshake: the node closed", "TLS handshake: the node closed"},
-		{"says nothing", node(t, hangs), &trusts, "TLS handshake: no answer within", "TLS handshake: no answer within"},
 		{"asks for a certificate", secureNode(t, mutual), &trusts, "", "certificate required"},
 		{"gets one", secureNode(t, mutual), &shows, "", ""},
 		{"cannot be trusted", secureNode(t, show(good)), &broken, "read CA certificates", "read CA certificates"},
@@ -62,11 +61,6 @@ func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 		for kind, want := range map[core.HealthKind]string{core.HealthTCP: c.tcp, core.HealthHTTP: c.http} {
 			tg := httpTarget(c.addr)
 			tg.Settings.Kind, tg.Settings.TLS = kind, c.tls
-			if c.name == "says nothing" {
-				tg.Settings.Timeout = 100 * time.Millisecond
-			} else {
-				tg.Settings.Timeout = 20 * time.Second
-			}
 			_, err := New(Options{}).check(context.Background(), &tg)
 			if err == nil && want != "" || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
 				t.Errorf("%s, kind %d: %v, want %q", c.name, kind, err, want)

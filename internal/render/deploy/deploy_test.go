@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // fixture is a target that the test drives step by step.
@@ -147,6 +148,7 @@ func TestFailedChangeIsRolledBack(t *testing.T) {
 	f.expect("a", core.RenderFailed, "old", "old")
 	f.says("\nnot well")
 	f.setting.Reload = []string{"sh", "-c", "seq 100000; exit 3"}
+	f.setting.Timeout = waittest.Patience
 	f.expect("b", core.RenderFailed, "old", "old")
 	if f.says("\n100000"); len(f.status.Problem) > 2*maxOutput {
 		t.Errorf("%d bytes", len(f.status.Problem))

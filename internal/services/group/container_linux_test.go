@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -18,7 +20,7 @@ func TestProcessesThatOthersStarted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all processes are there", func() bool { return count(t, g) == 3 })
+	waittest.For(t, "all processes are there", func() bool { return count(t, g) == 3 })
 	if g.Kind() != Signals {
 		t.Errorf("%v would freeze this test, too", g.Kind())
 	}

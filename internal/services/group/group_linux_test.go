@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/budgettest"
+	"roost/internal/machine/waittest"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -78,16 +81,6 @@ func start(t *testing.T, kind Kind, script string) (*Group, *exec.Cmd, *bufio.Re
 	return g, c, r
 }
 
-// until asks again until it is so.
-func until(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !done(); { // only guards against a hang
-		if time.Now().After(end) {
-			t.Fatal("never: ", what)
-		}
-	}
-}
-
 func count(t *testing.T, g *Group) int {
 	t.Helper()
 	pids, err := g.Processes()
@@ -100,10 +93,10 @@ func count(t *testing.T, g *Group) int {
 func TestFrozenGroupUsesNoCPU(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, _, _ := start(t, kind, program)
-		until(t, "all processes are there", func() bool { return count(t, g) == processes })
+		waittest.For(t, "all processes are there", func() bool { return count(t, g) == processes })
 		for range 4 {
 			before := g.CPU()
-			until(t, "it uses CPU time", func() bool { return g.CPU() > before })
+			waittest.For(t, "it uses CPU time", func() bool { return g.CPU() > before })
 			if err := g.Freeze(); err != nil {
 				t.Fatal(err)
 			}
@@ -181,7 +174,7 @@ func TestTheRestOfAGroupIsFoundWhenItsFirstProcessHasEnded(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, c, _ := start(t, kind, `(sleep 1000 & setsid sh -c "sleep 1000 & sleep 1000" & ); echo ready`)
 		c.Wait()
-		until(t, "4 are left", func() bool { return count(t, g) == 4 })
+		waittest.For(t, "4 are left", func() bool { return count(t, g) == 4 })
 		if err := g.Signal(unix.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +240,7 @@ threading.Event().wait(30)'`
 	each(t, func(t *testing.T, kind Kind) {
 		g, _, out := start(t, kind, script)
 		began := time.Now()
-		until(t, "the main thread sleeps", func() bool {
+		waittest.For(t, "the main thread sleeps", func() bool {
 			p, _ := readProcess(g.leader)
 			return p.state == 'S'
 		})
@@ -281,7 +274,7 @@ func TestOrphansAreFoundFromTheSavedGroup(t *testing.T) {
 func TestResumeRecreatesSavedGroup(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, c, _ := start(t, kind, program)
-		until(t, "all processes are there", func() bool { return count(t, g) == processes })
+		waittest.For(t, "all processes are there", func() bool { return count(t, g) == processes })
 		if err := g.Freeze(); err != nil {
 			t.Fatal(err)
 		}
@@ -296,7 +289,7 @@ func TestResumeRecreatesSavedGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := other.CPU()
-		until(t, "it runs", func() bool { return other.CPU() > before })
+		waittest.For(t, "it runs", func() bool { return other.CPU() > before })
 		if err := other.Kill(); err != nil {
 			t.Fatal(err)
 		}
@@ -388,6 +381,9 @@ func TestTheOwnControlGroupIsFoundWhereverItIsMounted(t *testing.T) {
 
 // While too many files are open, nobody can say that a program has ended.
 func TestProcessesAreNotForgottenWhileTooManyFilesAreOpen(t *testing.T) {
+	if budgettest.Delegate(t) { // the limit of open files applies to the whole process
+		return
+	}
 	each(t, func(t *testing.T, kind Kind) {
 		g, _, _ := start(t, kind, program)
 		var before unix.Rlimit

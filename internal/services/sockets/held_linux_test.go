@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 func (p *program) lookAtProcess() Connections {
@@ -36,7 +37,7 @@ func TestClientsAtOtherSocketsCount(t *testing.T) {
 			ask(t, control, "dial "+address) // the program is not its own client
 		}
 		control.Close()
-		until(t, "no client is left", func() bool { return p.lookAtProcess().Accepted == 0 })
+		waittest.For(t, "no client is left", func() bool { return p.lookAtProcess().Accepted == 0 })
 		c, err := net.Dial(network, address)
 		if err != nil {
 			t.Fatal(err)
@@ -47,7 +48,7 @@ func TestClientsAtOtherSocketsCount(t *testing.T) {
 		if network == "tcp" {
 			client = c.LocalAddr().String()
 		}
-		until(t, "the client counts once", func() bool {
+		waittest.For(t, "the client counts once", func() bool {
 			got := p.lookAtProcess()
 			return got.Accepted == 1 && got.Latest == client && !got.LastByte.IsZero()
 		})
@@ -66,7 +67,7 @@ func TestUnsentBytesAreActivity(t *testing.T) {
 		ask(t, c, "dial "+store.Addr().String())
 		fmt.Fprintln(c, transfer)
 		stalled := time.Now().Add(300 * time.Millisecond) // the buffers are full long before
-		until(t, transfer+" is still activity", func() bool { return p.lookAtProcess().LastByte.After(stalled) })
+		waittest.For(t, transfer+" is still activity", func() bool { return p.lookAtProcess().LastByte.After(stalled) })
 		if got := p.lookAtProcess(); (got.Uploaded > 0) != (transfer == "upload") {
 			t.Errorf("%s: %+v", transfer, got)
 		}

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -156,16 +158,6 @@ func (p *program) look() Connections {
 	return c
 }
 
-// until asks again until it is so.
-func until(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !done(); { // only guards against a hang
-		if time.Now().After(end) {
-			t.Fatal("never: ", what)
-		}
-	}
-}
-
 func TestLookReportsConnectionActivity(t *testing.T) {
 	p := start(t)
 	if c := p.look(); c.Accepted+c.Unanswered+c.Waiting+c.Handshakes != 0 {
@@ -179,7 +171,7 @@ func TestLookReportsConnectionActivity(t *testing.T) {
 		t.Errorf("two clients since %v: %+v", before, c)
 	}
 	ask(t, p.dial(), "hush")
-	until(t, "one waits for an answer", func() bool { c := p.look(); return c.Accepted == 3 && c.Unanswered == 1 })
+	waittest.For(t, "one waits for an answer", func() bool { c := p.look(); return c.Accepted == 3 && c.Unanswered == 1 })
 
 	// While it is stopped, new ones queue, and those that leave are still its own.
 	p.stop()
@@ -217,7 +209,7 @@ func TestLookReportsConnectionActivity(t *testing.T) {
 	other.Close()
 	p.dial()
 	p.process.Kill()
-	until(t, "only what waits is left", func() bool { c := p.look(); return c.Accepted == 0 && c.Waiting == 2 })
+	waittest.For(t, "only what waits is left", func() bool { c := p.look(); return c.Accepted == 0 && c.Waiting == 2 })
 }
 
 func TestAShortConnectionIsRemembered(t *testing.T) {
@@ -230,7 +222,7 @@ func TestAShortConnectionIsRemembered(t *testing.T) {
 			t.Fatal(n, err)
 		}
 		c.Close()
-		until(t, "it is over", func() bool {
+		waittest.For(t, "it is over", func() bool {
 			c := p.look()
 			return c.Accepted == 0 && c.LastByte.After(before.Add(-50*time.Millisecond))
 		})
@@ -263,7 +255,7 @@ func TestIncompleteHandshakeIsCounted(t *testing.T) {
 		t.Errorf("%+v %v, /proc/net: %+v %v", got, err, less, err2)
 	}
 	fmt.Fprintln(c, "hello")
-	until(t, "it waits", func() bool { c, _ := Look(uint16(port)); return c.Waiting == 1 && c.Handshakes == 0 })
+	waittest.For(t, "it waits", func() bool { c, _ := Look(uint16(port)); return c.Waiting == 1 && c.Handshakes == 0 })
 }
 
 func TestWatcherWakesFrozenProgramOnActivity(t *testing.T) {
@@ -314,7 +306,7 @@ func TestPausedDownloadWakesWhenItsClientReads(t *testing.T) {
 	p := start(t)
 	client := p.dial()
 	fmt.Fprintln(client, "download")
-	until(t, "the download has paused", func() (paused bool) {
+	waittest.For(t, "the download has paused", func() (paused bool) {
 		each(socketsOf([]int{p.process.Pid}), func(fd int) {
 			info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 			paused = paused || err == nil && info.Notsent_bytes > 0 && info.Last_data_sent > 500
@@ -401,7 +393,7 @@ func TestThousandsOfConnections(t *testing.T) {
 	for range many {
 		p.dial()
 	}
-	until(t, "all are accepted", func() bool { return p.look().Accepted == many })
+	waittest.For(t, "all are accepted", func() bool { return p.look().Accepted == many })
 	p.stop()
 	begin := time.Now()
 	p.look()

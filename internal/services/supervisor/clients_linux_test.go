@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/services/launch"
 )
 
@@ -51,17 +52,8 @@ func TestTheFirstClientKeepsItsAddress(t *testing.T) {
 				}
 			}
 			h.untilLogged("shop: started by a connection from 127.0.0.9:")
-			waitFor(t, "the program's families are recorded", func() bool { return slices.Equal(loadTraits(h.o.State, "shop").Families, c.families) })
+			waittest.For(t, "the program's families are recorded", func() bool { return slices.Equal(loadTraits(h.o.State, "shop").Families, c.families) })
 		})
-	}
-}
-
-func waitFor(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); <-time.After(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("timeout: ", what)
-		}
 	}
 }
 

@@ -24,7 +24,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/services/launch"
 )
 
@@ -169,19 +171,22 @@ func podman(t *testing.T) []string {
 	global := []string{"podman", "--root", filepath.Join(dir, "storage"), "--runroot", filepath.Join(dir, "run"), "--tmpdir", filepath.Join(dir, "tmp"),
 		"--storage-driver", "vfs", "--cgroup-manager", "cgroupfs", "--events-backend", "file", "--runtime", "runc"}
 	t.Cleanup(func() {
-		for end := time.Now().Add(patience); ; { // Podman removes one in the background if its command had gone
-			left, err := exec.Command(global[0], append(global[1:], "ps", "--all", "--quiet")...).Output()
-			if err == nil && len(left) == 0 {
-				break
-			} else if err != nil || time.Now().After(end) {
-				t.Errorf("containers are left: %s %v", left, err)
-				break
-			}
-		}
 		if os.Geteuid() != 0 { // ends a process that holds its namespaces
 			exec.Command(global[0], append(global[1:], "system", "migrate")...).Run()
 		}
 		os.RemoveAll(dir)
+	})
+	t.Cleanup(func() {
+		waittest.Until(t, func() string { // Podman removes a container in the background if its command has exited
+			left, err := exec.Command(global[0], append(global[1:], "ps", "--all", "--quiet")...).Output()
+			if err != nil {
+				t.Fatalf("list containers: %v", err)
+			}
+			if len(left) > 0 {
+				return fmt.Sprintf("containers are left: %s", left)
+			}
+			return ""
+		})
 	})
 	root := filepath.Join(dir, "rootfs")
 	if err := os.Mkdir(root, 0o755); err != nil {
@@ -249,7 +254,7 @@ func TestContainersFreezeAndWake(t *testing.T) {
 			}
 			frozen := h.untilState("frozen")
 			before := h.cpu()
-			<-time.After(300 * time.Millisecond)
+			time.Sleep(300 * time.Millisecond)                        // the period of the measurement
 			if used := h.cpu() - before; used > 10*time.Millisecond { // the engine's command is not frozen
 				t.Errorf("it used %v while frozen", used)
 			}
@@ -593,8 +598,8 @@ func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
-	for i := range 10 { // each a little later in the start
-		<-time.After(time.Duration(i) * 40 * time.Millisecond)
+	for i := range 10 {
+		time.Sleep(time.Duration(i) * 40 * time.Millisecond) // varies the point at which the start is interrupted
 		if err := h.Restart(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}
@@ -608,6 +613,9 @@ func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
 
 // A runtime that comes while too many files are open is heard later. Else its container would wait for ever.
 func TestRuntimeIsAcceptedAfterDescriptorExhaustion(t *testing.T) {
+	if budgettest.Delegate(t) { // the limit of open files applies to the whole process
+		return
+	}
 	dir, err := os.MkdirTemp("", "agent") // t.TempDir may be too long for a socket
 	if err != nil {
 		t.Fatal(err)

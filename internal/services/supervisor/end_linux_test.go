@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // The application needs its database after SIGTERM, and then ignores the signal.
@@ -47,7 +48,7 @@ func TestOrphansOfAProgramAreReaped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the orphan is collected", func() bool {
+	waittest.For(t, "the orphan is collected", func() bool {
 		_, err := os.Stat("/proc/" + strings.TrimSpace(string(pid)))
 		return err != nil
 	})

@@ -24,9 +24,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
-const patience = 30 * time.Second
+const patience = waittest.Patience
 
 // This binary is also the supervisor of its tests, and a program.
 func TestMain(m *testing.M) {
@@ -241,21 +242,19 @@ func (h *host) until(what string, is func(Status) bool) Status {
 	return h.untilOf("shop", what, is)
 }
 
-func (h *host) untilOf(id core.ServiceID, what string, is func(Status) bool) Status {
+func (h *host) untilOf(id core.ServiceID, what string, is func(Status) bool) (s Status) {
 	h.t.Helper()
-	for end := time.After(patience); ; {
+	waittest.OnChange(h.t, func() (string, <-chan struct{}) {
 		h.mu.Lock()
-		s, news := h.states[id], h.news
+		s = h.states[id]
+		news := h.news
 		h.mu.Unlock()
 		if s.ID != "" && is(s) {
-			return s
+			return "", nil
 		}
-		select {
-		case <-news:
-		case <-end:
-			h.t.Fatalf("not %s: %+v", what, s)
-		}
-	}
+		return fmt.Sprintf("not %s: %+v", what, s), news
+	})
+	return s
 }
 
 func (h *host) untilState(state string) Status {
@@ -263,23 +262,19 @@ func (h *host) untilState(state string) Status {
 	return h.until(state, func(s Status) bool { return s.State == state })
 }
 
-// untilLogged waits for a line.
+// untilLogged waits for a log line that contains text.
 func (h *host) untilLogged(text string) {
 	h.t.Helper()
-	for end := time.After(patience); ; {
+	waittest.Until(h.t, func() string { // polls, because the file does not signal a change
 		h.mu.Lock()
-		all, news := strings.Join(h.logged, "\n"), h.news
+		all := strings.Join(h.logged, "\n")
 		h.mu.Unlock()
 		file, _ := os.ReadFile(filepath.Join(h.o.State, "supervisor.err")) // also has the lines from before the watch began
 		if strings.Contains(all, text) || strings.Contains(string(file), text) {
-			return
+			return ""
 		}
-		select {
-		case <-news:
-		case <-end:
-			h.t.Fatalf("%q is not in\n%s", text, all)
-		}
-	}
+		return fmt.Sprintf("%q is not in\n%s", text, all)
+	})
 }
 
 func (h *host) address() string {

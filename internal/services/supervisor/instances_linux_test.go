@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/services/sockets"
 )
 
@@ -38,15 +39,16 @@ func (h *host) turns() []int {
 	return sizes
 }
 
-// untilAnswered waits until n more requests have finished. Its deadline only guards against a hang.
+// untilAnswered waits until n more requests have finished.
 func (h *host) untilAnswered(answered *atomic.Int64, n int64) {
 	h.t.Helper()
 	want := answered.Load() + n
-	for end := time.Now().Add(patience); answered.Load() < want; <-time.After(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			h.t.Fatalf("%d of %d requests are still unanswered", want-answered.Load(), n)
+	waittest.Until(h.t, func() string {
+		if left := want - answered.Load(); left > 0 {
+			return fmt.Sprintf("%d of %d requests are still unanswered", left, n)
 		}
-	}
+		return ""
+	})
 }
 
 func TestInstancesFollowTheLoad(t *testing.T) {
@@ -115,16 +117,15 @@ func (h *host) untilAllListen(n int) {
 // untilReplaced waits until n instances run, of which none is among old.
 func (h *host) untilReplaced(n int, old []int) (pids []int) {
 	h.t.Helper()
-	for end := time.Now().Add(patience); ; <-time.After(10 * time.Millisecond) {
+	waittest.Until(h.t, func() string {
 		pids = h.processes("shop")
-		if len(pids) == n && !slices.ContainsFunc(pids, func(pid int) bool { return slices.Contains(old, pid) }) {
-			h.untilInstances(n)
-			return pids
+		if len(pids) != n || slices.ContainsFunc(pids, func(pid int) bool { return slices.Contains(old, pid) }) {
+			return fmt.Sprintf("the processes are %v, want %d that are not among %v", pids, n, old)
 		}
-		if time.Now().After(end) {
-			h.t.Fatalf("%v run, and before %v", pids, old)
-		}
-	}
+		return ""
+	})
+	h.untilInstances(n)
+	return pids
 }
 
 // Whatever happens to several instances, each client is answered.
@@ -224,7 +225,7 @@ func TestHungInstanceGetsNoNewClients(t *testing.T) {
 	h.untilAllListen(3)
 	askTogether(t, 30, address)
 	done := h.queue(90, pids[1])
-	for inARow, end := 0, time.Now().Add(2*patience); inARow < 30; inARow++ {
+	for inARow, end := 0, time.Now().Add(patience); inARow < 30; inARow++ {
 		if time.Now().After(end) { // only guards against a hang
 			t.Fatal("the stopped instance still gets connections")
 		}
@@ -315,19 +316,18 @@ func (h *host) allHaveConnections(address string) bool {
 	return true
 }
 
-// untilFrozen waits until no instance gets CPU time.
+// untilFrozen waits until n instances are frozen, and have used no CPU time for 200 ms.
 func (h *host) untilFrozen(n int) {
 	h.t.Helper()
-	for end := time.Now().Add(patience); ; {
-		before := h.cpu()
-		<-time.After(200 * time.Millisecond)
-		if h.cpu() == before && len(h.processes("shop")) == n && h.untilInstances(n).State == "frozen" {
-			return
+	cpu := h.cpu()
+	since := time.Now()
+	waittest.For(h.t, "all instances are frozen", func() bool {
+		if now := h.cpu(); now != cpu {
+			cpu = now
+			since = time.Now()
 		}
-		if time.Now().After(end) {
-			h.t.Fatal("they still run")
-		}
-	}
+		return time.Since(since) >= 200*time.Millisecond && h.cpu() == cpu && len(h.processes("shop")) == n && h.untilInstances(n).State == "frozen"
+	})
 }
 
 func TestSeveralContainers(t *testing.T) {

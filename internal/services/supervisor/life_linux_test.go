@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // processes returns those of a service.
@@ -86,7 +86,7 @@ func TestSleepingServiceUsesNoCPU(t *testing.T) {
 	h.untilState("frozen")
 	program := h.cpu()
 	before := h.used()
-	<-time.After(time.Second)
+	time.Sleep(time.Second)                                    // the period of the measurement
 	if used := h.used() - before; used > 10*time.Millisecond { // which our questions need
 		t.Errorf("the supervisor used %v of a second", used)
 	}
@@ -174,9 +174,7 @@ func isStopped(pid int) bool {
 // queue stops a program, lets clients connect, and returns when all wait. They expect an answer until done is called.
 func (h *host) queue(clients, pid int) (done func()) {
 	syscall.Kill(pid, syscall.SIGSTOP)
-	for !isStopped(pid) {
-		runtime.Gosched()
-	}
+	waittest.For(h.t, "the program has stopped", func() bool { return isStopped(pid) })
 	address := h.address()
 	var all sync.WaitGroup
 	for range clients {

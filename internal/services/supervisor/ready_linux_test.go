@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // untilWritten waits until the programs of "shop" have written a text n times.
 func (h *host) untilWritten(text string, n int) {
 	h.t.Helper()
-	waitFor(h.t, "the program writes "+text, func() bool {
+	waittest.For(h.t, "the program writes "+text, func() bool {
 		log, _ := os.ReadFile(logPath(h.o.State, "shop"))
 		return strings.Count(string(log), text) >= n
 	})

@@ -29,6 +29,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // Kinds of servers.
@@ -203,26 +204,22 @@ func (s *Server) Restart(options ...string) {
 	go func() { ended <- cmd.Wait() }() // Server.end waits for this goroutine
 	s.cmd, s.ended = cmd, ended
 
-	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
-	defer cancel()
 	db := s.Admin("")
 	defer db.Close()
-	poll := time.NewTicker(20 * time.Millisecond)
-	defer poll.Stop()
-	for {
-		err := s.ready(ctx, db)
-		if err == nil {
-			return
-		}
+	waittest.Until(s.t, func() string {
 		select {
-		case <-poll.C:
 		case died := <-ended:
 			ended <- died
 			s.t.Fatalf("%s ended: %v\n%s", s.Kind, died, s.Log())
-		case <-ctx.Done():
-			s.t.Fatalf("%s does not answer: %v\n%s", s.Kind, err, s.Log())
+		default:
 		}
-	}
+		ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
+		defer cancel()
+		if err := s.ready(ctx, db); err != nil {
+			return fmt.Sprintf("%s is not ready: %v\n%s", s.Kind, err, s.Log())
+		}
+		return ""
+	})
 }
 
 // ready returns nil once the server accepts statements. A Galera server accepts connections before
@@ -338,13 +335,9 @@ func (s *Server) Resume() { s.signal(syscall.SIGCONT) }
 // running, and responding, for a moment after the signal.
 func Halted(t testing.TB, pids ...int) {
 	t.Helper()
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for end := time.Now().Add(stopTimeout); slices.ContainsFunc(pids, func(pid int) bool { return !halted(pid) }); <-poll.C {
-		if time.Now().After(end) {
-			t.Fatalf("processes %v still run %v after SIGSTOP", pids, stopTimeout)
-		}
-	}
+	waittest.For(t, fmt.Sprintf("processes %v have stopped after SIGSTOP", pids), func() bool {
+		return !slices.ContainsFunc(pids, func(pid int) bool { return !halted(pid) })
+	})
 }
 
 // signal sends sig to all of the server's processes. The parent gets it first, so that it cannot

@@ -15,24 +15,22 @@ import (
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 )
 
-// back waits until the store can be used again, by using it: each failed call waits a while itself.
-func back(t *testing.T, d *database) *core.Edits {
+// back waits until the store can be read again, and returns its edits.
+func back(t *testing.T, d *database) (e *core.Edits) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	for {
-		e, err := d.Load(ctx)
-		if err == nil {
-			return e
+	waittest.Until(t, func() string {
+		var err error
+		if e, err = d.Load(t.Context()); err != nil {
+			return err.Error()
 		}
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-	}
+		return ""
+	})
+	return e
 }
 
 // fails checks what a failure says.
@@ -56,7 +54,7 @@ func TestRecoversAfterEtcdRestart(t *testing.T) {
 		acked := now
 		var crash sync.WaitGroup
 		crash.Go(func() {
-			<-time.After(time.Duration(50+100*round) * time.Millisecond)
+			time.Sleep(time.Duration(50+100*round) * time.Millisecond) // varies the point at which a save is interrupted
 			e.Kill()
 		})
 		for {
@@ -129,18 +127,15 @@ func TestAClusterLosesMembers(t *testing.T) {
 	all[0].Resume()
 	all[1].Kill()
 	all[2].Kill()
-	d.client.current = 0 // the others are asked after it, and do not answer: its own answer is what people are told
-	end := time.Now().Add(30 * time.Second)
-	for { // until the last one knows that it leads nobody
+	d.client.current = 0              // the others are asked after it, and do not answer: its own answer is what people are told
+	waittest.Until(t, func() string { // until the last member has noticed that it is alone
 		_, err := d.Load(t.Context())
-		if err != nil && strings.Contains(err.Error(), "no majority") {
-			fails(t, err, store.Unavailable, "start the members")
-			break
+		if err == nil || !strings.Contains(err.Error(), "no majority") {
+			return fmt.Sprintf("without a majority, Load returns %v", err)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("without a majority: %v", err)
-		}
-	}
+		fails(t, err, store.Unavailable, "start the members")
+		return ""
+	})
 	all[1].Restart()
 	if e := back(t, d); e.Rev != edits.Rev {
 		t.Errorf("it is at revision %d, want %d", e.Rev, edits.Rev)

@@ -19,14 +19,13 @@ import (
 	"time"
 
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
 )
 
 const (
 	// startWait is the startup timeout. On a busy machine an election takes seconds.
 	startWait = 30 * time.Second
-	// pollEvery is the interval between health checks of a starting server.
-	pollEvery = 100 * time.Millisecond
 	// logTail is the number of bytes of a server's log that a failed test prints.
 	logTail = 4 << 10
 )
@@ -134,20 +133,18 @@ func (s *Server) Wait() {
 	s.t.Helper()
 	client := http.Client{Timeout: startWait}
 	defer client.CloseIdleConnections()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for end := time.Now().Add(startWait); time.Now().Before(end); <-tick.C {
+	waittest.Until(s.t, func() string {
 		resp, err := client.Get(s.health)
 		if err != nil {
-			continue
+			return "etcd is not healthy: " + err.Error()
 		}
+		defer resp.Body.Close()
 		io.Copy(io.Discard, resp.Body)
-		resp.Body.Close()
-		if resp.StatusCode == http.StatusOK {
-			return
+		if resp.StatusCode != http.StatusOK {
+			return "etcd is not healthy: " + resp.Status
 		}
-	}
-	s.t.Fatalf("etcd did not serve within %v", startWait)
+		return ""
+	})
 }
 
 // Pause suspends the server, simulating a hung machine: connections stay open but get no response.

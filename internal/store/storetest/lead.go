@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/store"
 )
 
@@ -266,26 +267,24 @@ func leases(t *testing.T, s store.Store) {
 func leasesEnd(t *testing.T, s store.Store) {
 	start := time.Now() // before the bid, since a busy machine may return it long after the lease began
 	a := lead(t, s, store.Bid{By: incarnation(1), For: brief})
-	poll := time.NewTicker(20 * time.Millisecond)
-	defer poll.Stop()
 	// etcd checks for expired leases twice a second, and has a minimum TTL of a few seconds.
-	const patience = 20 * brief
-	for {
-		b, err := s.Lead(t.Context(), store.Bid{By: incarnation(2), For: long})
-		took := time.Since(start)
-		if err == nil {
-			if took < brief*3/4 {
-				t.Errorf("a lease of %v ended after %v", brief, took)
-			}
-			if b.Term <= a.Term {
-				t.Errorf("after %+v it gives %+v", a, b)
-			}
-			break
+	var b store.Lease
+	waittest.Within(t, 20*brief, func() string {
+		var err error
+		b, err = s.Lead(t.Context(), store.Bid{By: incarnation(2), For: long})
+		if errors.Is(err, store.Held) {
+			return err.Error()
 		}
-		if !errors.Is(err, store.Held) || took > patience {
-			t.Fatalf("after %v: %v", took, err)
+		if err != nil {
+			t.Fatal(err)
 		}
-		<-poll.C
+		return ""
+	})
+	if took := time.Since(start); took < brief*3/4 {
+		t.Errorf("a lease of %v ended after %v", brief, took)
+	}
+	if b.Term <= a.Term {
+		t.Errorf("lease %+v follows %+v, want a later term", b, a)
 	}
 	if _, err := s.Lead(t.Context(), store.Bid{By: incarnation(1), For: long}); !errors.Is(err, store.Held) {
 		t.Errorf("the one before bids again: %v", err)

@@ -20,6 +20,7 @@ import (
 
 	"roost/internal/machine/budgettest"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 )
 
 // journal is the operators' log, whose lines a test waits for.
@@ -34,17 +35,7 @@ func (j journal) log() *slog.Logger { return slog.New(slog.NewTextHandler(j, nil
 
 func (j journal) wait(t *testing.T, text string) {
 	t.Helper()
-	limit := time.After(20 * time.Second)
-	for {
-		select {
-		case line := <-j:
-			if strings.Contains(line, text) {
-				return
-			}
-		case <-limit:
-			t.Fatalf("no log line with %q", text)
-		}
-	}
+	waittest.Receive(t, "a log line with "+text, j, func(line string) bool { return strings.Contains(line, text) })
 }
 
 func openLog(t testing.TB, where string, j journal) *Log {
@@ -220,7 +211,7 @@ func TestBlockedLogDoesNotPreventShutdown(t *testing.T) {
 			go func() { done <- l.Run(ctx) }()
 			l.Write(full(), "web", Mask{})
 			if busy {
-				<-time.After(time.Minute) // of the bubble's clock
+				time.Sleep(time.Minute) // of the bubble's clock
 			}
 			since := time.Now()
 			cancel()
