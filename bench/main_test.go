@@ -91,7 +91,7 @@ func TestEachApplicationHasItsHostRouteAndPool(t *testing.T) {
 		t.Fatalf("%v\n%s", ds, files["/d/roost.yaml"])
 	}
 	for i, rt := range cfg.Routes {
-		if rt.Match.Host != appHost(3, i+3) || int(rt.Pool) != i {
+		if rt.Match.Hosts[0] != appHost(3, i+3) || int(rt.Pool) != i {
 			t.Errorf("route %d: %+v", i, rt)
 		}
 	}

@@ -59,7 +59,7 @@ func TestAHundredAgentsWithTenServicesAgreeWithinTenSeconds(t *testing.T) {
 		var all strings.Builder
 		for _, r := range b.snap.Listeners[0].Routes {
 			p := &b.snap.Pools[r.Pool]
-			fmt.Fprintln(&all, r.Name, r.Match.Host, p.ID, p.Settings.Protocol, p.Table.Digest, p.Table.Epoch)
+			fmt.Fprintln(&all, r.Name, r.Match.Hosts, p.ID, p.Settings.Protocol, p.Table.Digest, p.Table.Epoch)
 			takers += p.ActiveNodes
 		}
 		return all.String(), takers

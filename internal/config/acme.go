@@ -190,8 +190,7 @@ func (d *decoder) checkACMENames(f *configDraft, l *listenerDraft) {
 	listed := l.conf.TLS.ACME.Names
 	hasNames := len(listed) > 0 || f.servesAnnounced(l.conf.Name)
 	for _, r := range l.rules {
-		for i := range r.rt.Match.HostCount() {
-			host := r.rt.Match.HostAt(i)
+		for _, host := range r.rt.Match.Hosts {
 			parent, wildcard := strings.CutPrefix(host, "*")
 			hasNames = true
 			if wildcard && !slices.ContainsFunc(covered, func(c string) bool { return strings.EqualFold(c, host) }) &&

@@ -348,12 +348,12 @@ func (f *configDraft) checkOrder(d *decoder) {
 		by, left := taker(i, "", r.onListeners)
 		var taken []int // indexes of shadowed hosts
 		var last *routeDraft
-		for k := 0; by == nil && k < r.rt.Match.HostCount(); k++ {
-			if t, _ := taker(i, r.rt.Match.HostAt(k), left); t != nil {
+		for k := 0; by == nil && k < len(r.rt.Match.Hosts); k++ {
+			if t, _ := taker(i, r.rt.Match.Hosts[k], left); t != nil {
 				taken, last = append(taken, k), t
 			}
 		}
-		if by == nil && len(taken) > 0 && len(taken) == r.rt.Match.HostCount() {
+		if by == nil && len(taken) > 0 && len(taken) == len(r.rt.Match.Hosts) {
 			by = last
 		}
 		if by != nil {
@@ -361,9 +361,9 @@ func (f *configDraft) checkOrder(d *decoder) {
 			continue
 		}
 		for _, k := range taken {
-			t, _ := taker(i, r.rt.Match.HostAt(k), left)
+			t, _ := taker(i, r.rt.Match.Hosts[k], left)
 			at := d.value(r.hosts.n.Content[k], fmt.Sprintf("%s[%d]", r.hosts.path, k))
-			d.warn(at, CodeUnreachable, "", "requests for %s never reach this route: %s matches them first", quoted(r.rt.Match.HostAt(k)), t.at.path)
+			d.warn(at, CodeUnreachable, "", "requests for %s never reach this route: %s matches them first", quoted(r.rt.Match.Hosts[k]), t.at.path)
 		}
 	}
 }

@@ -123,8 +123,8 @@ log: { level: debug, format: json, access: /var/log/roost.log }
 	check("routes of edge", len(edge.Routes), 3)
 	check("names", []string{cfg.Routes[0].Name, cfg.Routes[1].Name, cfg.Routes[2].Name}, []string{"two", "one", "one-2"})
 	m := edge.Routes[0]
-	check("match", m.Match, core.Match{Host: "*.example.com", Text: "/a%2fb/{x}", Methods: []string{"PUT"},
-		Path:   []core.Segment{{Literal: "a%2Fb", Capture: -1}, {Name: "x"}},
+	check("match", m.Match, core.Match{Hosts: []string{"*.example.com"}, Methods: []string{"PUT"},
+		Paths:  []core.Pattern{{Text: "/a%2fb/{x}", Segments: []core.Segment{{Literal: "a%2Fb", Capture: -1}, {Name: "x"}}}},
 		Fields: []core.FieldMatch{{Slot: 0, Name: "x-a", Exact: "b"}, {Slot: 1, Name: "x-c"}}})
 	check("pool of the route", m.Pool, core.PoolRef(1))
 	check("on missing", m.OnMissing, core.MissingReject)
@@ -168,13 +168,13 @@ func TestTheDigestFollowsTheTextAndItsEnvironment(t *testing.T) {
 
 func TestARouteTakesOneHostOrAList(t *testing.T) {
 	for text, want := range map[string]core.Match{
-		`Shop.Example.com.`:                           {Host: "shop.example.com"},
-		`[ shop.example.com ]`:                        {Host: "shop.example.com"},
-		`"[2001:DB8::0]"`:                             {Host: "2001:db8::"},
-		`[ b.example, "*.A.example", "[::1]", a_b ]`:  {Host: "b.example", Hosts: []string{"*.a.example", "::1", "a_b"}},
-		`"a.example, *.b.example c.example"`:          {Host: "a.example", Hosts: []string{"*.b.example", "c.example"}},
-		`"${HOST}.example"`:                           {Host: "10.0.0.7.example"},
-		`[ xn--bcher-kva.example, "${HOST}, [::1]" ]`: {Host: "xn--bcher-kva.example", Hosts: []string{"10.0.0.7", "::1"}},
+		`Shop.Example.com.`:                           {Hosts: []string{"shop.example.com"}},
+		`[ shop.example.com ]`:                        {Hosts: []string{"shop.example.com"}},
+		`"[2001:DB8::0]"`:                             {Hosts: []string{"2001:db8::"}},
+		`[ b.example, "*.A.example", "[::1]", a_b ]`:  {Hosts: []string{"b.example", "*.a.example", "::1", "a_b"}},
+		`"a.example, *.b.example c.example"`:          {Hosts: []string{"a.example", "*.b.example", "c.example"}},
+		`"${HOST}.example"`:                           {Hosts: []string{"10.0.0.7.example"}},
+		`[ xn--bcher-kva.example, "${HOST}, [::1]" ]`: {Hosts: []string{"xn--bcher-kva.example", "10.0.0.7", "::1"}},
 	} {
 		cfg := read(t, "routes: [ { match: { host: "+text+" } } ]\npools: { fn: { nodes: [ 'a:1' ] } }\n")
 		if got := cfg.Routes[0].Match; !reflect.DeepEqual(got, want) {
@@ -193,7 +193,7 @@ func TestAFileMayHaveAHundredThousandHosts(t *testing.T) {
 	b.WriteString("- name: rest\n")
 	cfg := read(t, b.String())
 	web, api := &cfg.Listeners[0], &cfg.Listeners[1]
-	if n := cfg.Routes[0].Match.HostCount(); n != 100_000 || web.ByHost == nil || web.ByHost != api.ByHost {
+	if n := len(cfg.Routes[0].Match.Hosts); n != 100_000 || web.ByHost == nil || web.ByHost != api.ByHost {
 		t.Errorf("%d hosts, indexes %p and %p", n, web.ByHost, api.ByHost)
 	}
 	for host, want := range map[string]int{"www.customer-99999.example.com": 0, "www.customer-100000.example.com": 1} {

@@ -54,13 +54,13 @@ func NewBase(cfg *core.Config) *Base {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		first := slices.DeleteFunc(slices.Clone(l.Routes), func(r *core.Route) bool { return b.fallbacks[r.Name] })
-		b.listeners[l.Name] = baseListener{l, len(first), route.NewOrder(append(first, &core.Route{Match: core.Match{Text: "/*", Path: []core.Segment{{Capture: -1, Rest: true}}}}))}
+		b.listeners[l.Name] = baseListener{l, len(first), route.NewOrder(append(first, &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: "/*", Segments: []core.Segment{{Capture: -1, Rest: true}}}}}}))}
 	}
 	return b
 }
 
 func matchesAll(m *core.Match) bool {
-	return m.Host == "" && len(m.Methods)+len(m.Fields)+len(m.Query) == 0 && (m.Text == "" || len(m.Path) == 1 && m.Path[0].Rest)
+	return len(m.Hosts) == 0 && len(m.Methods)+len(m.Fields)+len(m.Query) == 0 && (len(m.Paths) == 0 || len(m.Paths[0].Segments) == 1 && m.Paths[0].Segments[0].Rest)
 }
 
 // Extended is a configuration with announced services.

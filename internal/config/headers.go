@@ -49,7 +49,7 @@ func (r *routeDraft) scope() (sc route.Scope) {
 	if r == nil {
 		return sc
 	}
-	sc.Captures = route.Captures(r.rt.Match.Path, r.rt.Match.Paths...)
+	sc.Captures = route.Captures(r.rt.Match.Paths)
 	for _, k := range r.rt.Keys {
 		for _, op := range k.Ops {
 			if op.From == core.FromJWT && sc.Token == nil {

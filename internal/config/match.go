@@ -58,7 +58,7 @@ func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 		} else if err := route.AddPattern(m, text); err != nil {
 			d.failSyntax(v, CodePattern, err)
 			ok = false
-		} else if slices.ContainsFunc(m.PathAt(m.PathCount()-1).Path, hasStrayBar) {
+		} else if slices.ContainsFunc(m.Paths[len(m.Paths)-1].Segments, hasStrayBar) {
 			d.warn(v.atOffset(strings.IndexByte(text, '|')), CodePattern, "write whole segments, as in /(v1|v2)/x, or a list of paths",
 				"this | is compared literally, because its segment is not in parentheses as a whole")
 		}
@@ -68,10 +68,10 @@ func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 	} else {
 		d.oneOrMore(v, maxPaths, read)
 	}
-	if m.Text == "" && ok && d.found.count(Error) == before { // an empty list would match every request
+	if len(m.Paths) == 0 && ok && d.found.count(Error) == before { // an empty list would match every request
 		d.fail(v, CodeMissing, "leave the setting out for any path", "no path is given")
 	}
-	return ok && m.Text != ""
+	return ok && len(m.Paths) > 0
 }
 
 func hasStrayBar(seg core.Segment) bool { return !seg.Choice && strings.Contains(seg.Literal, "|") }
@@ -95,17 +95,14 @@ func (r *routeDraft) readHosts(d *decoder, v value) {
 			return
 		}
 		host, err := route.ParseHost(strings.Trim(text, spaces))
-		switch {
-		case err != nil:
+		if err != nil {
 			d.failSyntax(v, CodePattern, err)
-		case m.Host == "":
-			m.Host = host
-		default:
-			m.Hosts = append(m.Hosts, host)
+			return
 		}
+		m.Hosts = append(m.Hosts, host)
 	})
 	// An empty list would match every request.
-	if v.written() && m.Host == "" && d.found.count(Error) == before {
+	if v.written() && len(m.Hosts) == 0 && d.found.count(Error) == before {
 		d.fail(v, CodeMissing, "leave the setting out for any host", "no host is given")
 	}
 }

@@ -372,7 +372,7 @@ func TestIntendedUnicodeCharactersAreKept(t *testing.T) {
 		}
 	}
 	cfg, ds := parse("roost.yaml", []byte("routes: [ { match: { path: '/wiki/می\u200cخواهم' } } ]"+onePool), w)
-	if cfg == nil || !strings.Contains(cfg.Routes[0].Match.Path[1].Literal, "%E2%80%8C") {
+	if cfg == nil || !strings.Contains(cfg.Routes[0].Match.Paths[0].Segments[1].Literal, "%E2%80%8C") {
 		t.Errorf("%+v", ds)
 	}
 }

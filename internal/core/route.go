@@ -85,52 +85,17 @@ func (r *Route) ReadsMessage() bool { return r.Reads(FromMQTT) || r.Reads(FromJS
 
 // Match selects requests. A request must satisfy every part that is set.
 type Match struct {
-	Host    string   // exact, "*.example.com", or "" for any; port and case are ignored
-	Hosts   []string // alternatives to Host; empty if Host is ""
-	Path    []Segment
-	Text    string   // the path pattern as written; "" for any path
-	Methods []string // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
+	Hosts   []string  // each exact or "*.example.com"; empty for any; port and case are ignored
+	Paths   []Pattern // empty for any; captures with the same name share a slot
+	Methods []string  // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
 	Fields  []FieldMatch
-	Paths   []Pattern    // alternatives to Path; captures with the same name share a slot
 	Query   []FieldMatch // query parameters, compared after decoding; Slot is unused
 }
 
 // Pattern is a compiled path pattern.
 type Pattern struct {
-	Path []Segment
-	Text string // as written
-}
-
-// PathCount returns the number of path patterns in m, or 0 if m matches any path.
-func (m *Match) PathCount() int {
-	if m.Text == "" {
-		return 0
-	}
-	return 1 + len(m.Paths)
-}
-
-// PathAt returns the i-th path pattern of m.
-func (m *Match) PathAt(i int) Pattern {
-	if i == 0 {
-		return Pattern{m.Path, m.Text}
-	}
-	return m.Paths[i-1]
-}
-
-// HostCount returns the number of hosts in m, or 0 if m matches any host.
-func (m *Match) HostCount() int {
-	if m.Host == "" {
-		return 0
-	}
-	return 1 + len(m.Hosts)
-}
-
-// HostAt returns the i-th host of m.
-func (m *Match) HostAt(i int) string {
-	if i == 0 {
-		return m.Host
-	}
-	return m.Hosts[i-1]
+	Segments []Segment
+	Text     string // as written
 }
 
 // FieldMatch requires a header field in the request.

@@ -48,7 +48,7 @@ type ListenerView struct {
 // HostIndex finds the routes of a listener that may match a host. Package route builds and reads
 // it.
 type HostIndex struct {
-	Names           map[string]RouteSpan // keyed by host, in the form of Match.Host
+	Names           map[string]RouteSpan // keyed by host, in the form of Match.Hosts
 	Others          RouteSpan            // routes that match any host or must be checked individually
 	Indexes         []uint32             // indexes into ListenerView.Routes, ascending within a span
 	WildcardLengths [4]uint64            // bit n is set if some name is a star followed by n bytes

@@ -341,7 +341,7 @@ func haproxyKeyPart(op *core.KeyOp, r *core.Route) (text string, ok bool) {
 	case core.FromPath:
 		return "%[path]", true
 	case core.FromCapture:
-		for i, s := range r.Match.Path {
+		for i, s := range pathOf(&r.Match).Segments {
 			if s.Capture == op.Index && s.Rest {
 				return fmt.Sprintf("%%[path,field(%d,/,0)]", i+2), true
 			} else if s.Capture == op.Index {

@@ -39,7 +39,7 @@ func (h *haproxy) match(l *core.Listener, number int, strict bool) (m haproxyMat
 	if hasRoutesBeforeRedirect(l) && !r.NamesListener {
 		m.scheme = isNotClear
 	}
-	if r.Match.HostCount() > 0 {
+	if len(r.Match.Hosts) > 0 {
 		if !h.hostACL(b, number, r, strict) {
 			return m
 		}
@@ -81,8 +81,8 @@ func (h *haproxy) hostACL(b *writer, number int, r *core.Route, strict bool) (de
 	if strict {
 		fetch += ",rtrim(.)"
 	}
-	for i := range r.Match.HostCount() {
-		host := strings.ToLower(r.Match.HostAt(i))
+	for _, host := range r.Match.Hosts {
+		host = strings.ToLower(host)
 		switch {
 		case !isHost(host):
 			b.note("\t", "route %s: its host %s cannot be rendered", r.Name, host)

@@ -172,7 +172,7 @@ func (h *haproxy) rewrite(number int, r *core.Route) {
 
 // target writes the rules that take the raw path apart, and returns t as a format string.
 func (h *haproxy) target(t *target, when string) string {
-	if t.match.Text != "" {
+	if len(t.match.Paths) > 0 {
 		h.line("\thttp-request return status 400 if%s !{ path -m reg '%s' }", when, t.source(func(_ int, expr string) string { return expr }))
 	}
 	return t.text(func(p targetPart) string {

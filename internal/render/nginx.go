@@ -325,7 +325,7 @@ func (n *nginx) location(l *core.Listener, index int, r *core.Route) string {
 	}
 	expr, ok := pathRegexp(&r.Match, func(slot int, what string) string { return fmt.Sprintf("(?<roost_%d>%s)", slot, what) })
 	if !ok {
-		n.servers.note("", "route %s is left out: its path %s cannot be rendered", r.Name, r.Match.Text)
+		n.servers.note("", "route %s is left out: its path %s cannot be rendered", r.Name, pathOf(&r.Match).Text)
 		n.broken.omit(r, unusualPath)
 		return ""
 	}
@@ -423,7 +423,7 @@ func samePool(r *core.Route, after []*core.Route) bool {
 		if next.Pool != r.Pool || !onlyForwards(r) || !onlyForwards(next) {
 			return false
 		}
-		if m := &next.Match; m.Text == "" && m.HostCount() == 0 && !hasConditions(m) {
+		if m := &next.Match; len(m.Paths) == 0 && len(m.Hosts) == 0 && !hasConditions(m) {
 			return true
 		}
 	}

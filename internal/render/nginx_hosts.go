@@ -26,11 +26,11 @@ func serversOf(w *writer, broken *RuleErrors, routes []*core.Route, certified []
 		}
 	}
 	for i, r := range routes {
-		if r.Match.HostCount() == 0 {
+		if len(r.Match.Hosts) == 0 {
 			at[""] = append(at[""], i)
 		}
-		for j := range r.Match.HostCount() {
-			host := strings.ToLower(r.Match.HostAt(j))
+		for _, host := range r.Match.Hosts {
+			host = strings.ToLower(host)
 			if isHost(host) && host != MarkHost {
 				at[host] = append(at[host], i)
 			} else {

@@ -114,7 +114,7 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 // keepInLocation returns directives that reject the requests of r that its location misses, such as
 // /p/a%2Fb for /p/{pad}. A later route would forward them without r's rewrite or header rules.
 func (n *nginx) keepInLocation(r *core.Route) string {
-	if !slices.ContainsFunc(r.Match.Path, func(s core.Segment) bool { return s.Capture >= 0 }) {
+	if !slices.ContainsFunc(pathOf(&r.Match).Segments, func(s core.Segment) bool { return s.Capture >= 0 }) {
 		return ""
 	}
 	decoded, _ := pathRegexp(&r.Match, func(_ int, what string) string { return what })
@@ -197,7 +197,7 @@ func (n *nginx) reply(b *writer, r *core.Route, headers nginxHeaders) {
 
 // target writes the directive that takes the raw path apart, and returns the text of t.
 func (n *nginx) target(b *writer, t *target) string {
-	if t.match.Text != "" {
+	if len(t.match.Paths) > 0 {
 		expr := t.source(func(segment int, expr string) string { return fmt.Sprintf("(?<roost_raw_%d>%s)", segment, expr) })
 		b.line("\t\tif ($request_uri !~ \"%s\") { return 400; }", expr)
 	}

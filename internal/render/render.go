@@ -317,11 +317,11 @@ func duration(d time.Duration) string {
 // pathRegexp returns a regular expression for a route's path, or "" if any path matches. It calls
 // capture to wrap each capture of the pattern.
 func pathRegexp(m *core.Match, capture func(slot int, what string) string) (expr string, ok bool) {
-	if m.Text == "" {
+	if len(m.Paths) == 0 {
 		return "", true
 	}
 	expr = "^"
-	for i, s := range m.Path {
+	for i, s := range pathOf(m).Segments {
 		switch {
 		case s.Rest && s.Capture < 0 && i == 0:
 			return "", true

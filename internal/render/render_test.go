@@ -216,14 +216,14 @@ func hostile(pick func() string) *core.Config {
 		}
 		cfg.Pools = append(cfg.Pools, p)
 		r := &core.Route{Name: pick(), Pool: core.PoolRef(i), Keys: keys, OnMissing: core.OnMissing(i)}
-		r.Match.Host, r.Match.Hosts = pick(), []string{pick(), "*." + pick()}
+		r.Match.Hosts = []string{pick(), pick(), "*." + pick()}
 		if i == 1 {
 			r.Match = core.Match{Methods: []string{pick()}, Fields: []core.FieldMatch{{Name: pick(), Exact: pick()}}}
 		}
 		if path, err := route.ParsePattern("/" + pick() + "/{a}/{b...}"); err == nil {
-			r.Match.Path, r.Match.Text = path, pick()
+			r.Match.Paths = []core.Pattern{{Segments: path, Text: pick()}}
 		} else {
-			r.Match.Path, r.Match.Text = []core.Segment{{Capture: -1, Literal: pick()}, {Capture: -1, Rest: true}}, "x"
+			r.Match.Paths = []core.Pattern{{Segments: []core.Segment{{Capture: -1, Literal: pick()}, {Capture: -1, Rest: true}}, Text: "x"}}
 		}
 		cfg.Routes = append(cfg.Routes, r)
 	}

@@ -154,19 +154,27 @@ func splitPaths(cfg *core.Config) *core.Config {
 
 func routePerPath(routes []*core.Route) (split []*core.Route) {
 	for _, r := range routes {
-		if r == nil || len(r.Match.Paths) == 0 {
+		if r == nil || len(r.Match.Paths) <= 1 {
 			split = append(split, r)
 			continue
 		}
-		for i := range r.Match.PathCount() {
-			one, p := *r, r.Match.PathAt(i)
-			one.Match.Path, one.Match.Text, one.Match.Paths = p.Path, p.Text, nil
-			lacksCapture := func(op core.KeyOp) bool { return op.From == core.FromCapture && captureAt(p.Path, op.Index) < 0 }
+		for _, p := range r.Match.Paths {
+			one := *r
+			one.Match.Paths = []core.Pattern{p}
+			lacksCapture := func(op core.KeyOp) bool { return op.From == core.FromCapture && captureAt(p.Segments, op.Index) < 0 }
 			one.Keys = slices.DeleteFunc(slices.Clone(r.Keys), func(k core.KeyProgram) bool { return slices.ContainsFunc(k.Ops, lacksCapture) })
 			split = append(split, &one)
 		}
 	}
 	return split
+}
+
+// pathOf returns the only pattern of a route after splitPaths. It is empty if any path matches.
+func pathOf(m *core.Match) core.Pattern {
+	if len(m.Paths) == 0 {
+		return core.Pattern{}
+	}
+	return m.Paths[0]
 }
 
 // captureAt returns the index of the segment that has the given capture, or -1.

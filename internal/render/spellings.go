@@ -35,14 +35,14 @@ const maxToken = 4000
 // must be matched at the start of the path. The result is nil if m matches all paths. The literals
 // of m must have passed pathRegexp.
 func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
-	if m.Text == "" || len(m.Path) > 0 && m.Path[0].Rest {
+	if len(m.Paths) == 0 || len(pathOf(m).Segments) > 0 && pathOf(m).Segments[0].Rest {
 		return nil, true
 	}
 	// Segments are compared by position. If nodes disagree on the positions, it is enough that the
 	// literals occur in order.
 	var byPosition, inOrder string
 	ambiguous, end := dotSegment+"|"+suffix, separator+"*+"+pathEnd
-	for _, s := range m.Path {
+	for _, s := range pathOf(m).Segments {
 		switch {
 		case s.Rest:
 			end = segmentEnd
@@ -101,7 +101,7 @@ func literalRegexp(s core.Segment) (expr string, ok bool) {
 // exactPath returns an expression for the paths that all nodes read as one of m, or "" if m has no
 // path. Such a request is exempt from the restrictions of later routes.
 func exactPath(m *core.Match) string {
-	if m.Text == "" {
+	if len(m.Paths) == 0 {
 		return ""
 	}
 	return rawPath(m, func(_ int, s core.Segment) string {
@@ -119,7 +119,7 @@ func exactPath(m *core.Match) string {
 // does not end a segment. m must have a path.
 func undecodedPath(m *core.Match) (expr string, ok bool) {
 	expr = "^"
-	for _, s := range m.Path {
+	for _, s := range pathOf(m).Segments {
 		switch {
 		case s.Rest && s.Capture < 0:
 			expr += `(?:/[^?]*)?`
@@ -143,7 +143,7 @@ func undecodedPath(m *core.Match) (expr string, ok bool) {
 // slash before it.
 func rawPath(m *core.Match, variable func(i int, s core.Segment) string) string {
 	expr := "^" + noDots
-	for i, s := range m.Path {
+	for i, s := range pathOf(m).Segments {
 		if s.Rest || s.Capture >= 0 {
 			expr += variable(i, s)
 		} else {

@@ -27,6 +27,7 @@ const complexTarget = "only a path of plain text, whole segments and a final * i
 // simpleTarget converts t for the requests that match m. ok is false if t has a query, a fragment or
 // unusual characters, or a placeholder that is only a part of a segment.
 func simpleTarget(t *core.Template, m *core.Match) (_ *target, ok bool) {
+	pattern := pathOf(m).Segments
 	out := &target{match: m}
 	if n := len(t.Ops); n < 2 || t.Ops[n-1].From != core.FromRawQuery || t.Ops[n-1].Name != "?" {
 		return nil, false
@@ -43,15 +44,15 @@ func simpleTarget(t *core.Template, m *core.Match) (_ *target, ok bool) {
 		case core.FromScheme, core.FromHost:
 			written += "x"
 		case core.FromCapture, core.FromRest:
-			part.segment = len(m.Path) - 1
+			part.segment = len(pattern) - 1
 			if op.From == core.FromCapture {
-				part.segment = captureAt(m.Path, op.Index)
+				part.segment = captureAt(pattern, op.Index)
 			}
 			isLast := i == len(ops)-1
-			if part.segment < 0 || !strings.HasSuffix(written, "/") || !isLast && (m.Path[part.segment].Rest || !strings.HasPrefix(ops[i+1].Name, "/")) {
+			if part.segment < 0 || !strings.HasSuffix(written, "/") || !isLast && (pattern[part.segment].Rest || !strings.HasPrefix(ops[i+1].Name, "/")) {
 				return nil, false
 			}
-			if m.Path[part.segment].Rest {
+			if pattern[part.segment].Rest {
 				_, path, _ := strings.Cut(written[strings.Index(written, "//")+1:], "/")
 				part.from, part.bare = core.FromRest, written == "/" || written[0] != '/' && strings.Count(path, "/") == 1
 				if !part.bare {

@@ -214,14 +214,14 @@ func newTemplateRoute(w *writer, r *core.Route) *templateRoute {
 		return nil
 	}
 	var hosts []string
-	for i := range r.Match.HostCount() {
-		if host := strings.ToLower(r.Match.HostAt(i)); isHost(host) {
+	for _, host := range r.Match.Hosts {
+		if host := strings.ToLower(host); isHost(host) {
 			hosts = append(hosts, host)
 		} else {
 			w.note("", "route %s: its host %s cannot be rendered", r.Name, host)
 		}
 	}
-	if len(hosts) == 0 && r.Match.HostCount() > 0 {
+	if len(hosts) == 0 && len(r.Match.Hosts) > 0 {
 		return nil
 	}
 	slices.Sort(hosts)

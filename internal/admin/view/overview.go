@@ -102,12 +102,18 @@ func destination(r *core.Route) string {
 }
 
 func matchText(m *core.Match) string {
-	text := m.Host + m.Text
-	if len(m.Paths) > 0 {
-		text += " and " + human.Count(len(m.Paths), "other path")
-	}
+	text := ""
 	if len(m.Hosts) > 0 {
-		text += " and " + human.Count(len(m.Hosts), "other host")
+		text = m.Hosts[0]
+	}
+	if len(m.Paths) > 0 {
+		text += m.Paths[0].Text
+	}
+	if len(m.Paths) > 1 {
+		text += " and " + human.Count(len(m.Paths)-1, "other path")
+	}
+	if len(m.Hosts) > 1 {
+		text += " and " + human.Count(len(m.Hosts)-1, "other host")
 	}
 	if len(m.Methods) > 0 {
 		text = strings.TrimSpace(strings.Join(m.Methods, ", ") + " " + text)

@@ -61,7 +61,7 @@ func TestProblemsOfAViewAreBoundedAndHideKeys(t *testing.T) {
 func TestOverviewListsEveryPart(t *testing.T) {
 	inWorld(t, 2, 3, func(t *testing.T, w *world) {
 		w.current.Load().Listeners = []core.ListenerView{{Name: "web", Routes: []*core.Route{{Name: "api", PoolID: "p0",
-			Match: core.Match{Host: "example.com", Text: "/v1/*", Fields: []core.FieldMatch{{Name: "x-token", Exact: "hush"}}}}}}}
+			Match: core.Match{Hosts: []string{"example.com"}, Paths: []core.Pattern{{Text: "/v1/*"}}, Fields: []core.FieldMatch{{Name: "x-token", Exact: "hush"}}}}}}}
 		w.status.Listeners = []core.ListenerStatus{{Name: "notes", Address: ":81"}, {Name: "web", Address: ":443", TLS: true, Connections: 7,
 			Certificates: []core.CertStatus{{File: "web.pem", Names: []string{"example.com"}, NotAfter: time.Now().Add(100 * time.Hour)}}}}
 		w.status.Services = []core.ServiceStatus{{ID: "notes", Address: ":81", State: "stopped", Refusing: true, Problem: "it exited"}}
@@ -103,7 +103,7 @@ func TestAViewerOfAThousandBusyPoolsGetsAtMost50KBASecond(t *testing.T) {
 	inWorld(t, 1000, 2, func(t *testing.T, w *world) {
 		web := core.ListenerView{Name: "web"}
 		for _, p := range w.status.Pools {
-			web.Routes = append(web.Routes, &core.Route{Name: string(p.ID), PoolID: p.ID, Match: core.Match{Host: string(p.ID) + ".example.com"}})
+			web.Routes = append(web.Routes, &core.Route{Name: string(p.ID), PoolID: p.ID, Match: core.Match{Hosts: []string{string(p.ID) + ".example.com"}}})
 		}
 		w.current.Load().Listeners = []core.ListenerView{web}
 		load := uint64(100)

@@ -229,7 +229,7 @@ func TestNothingIsOrderedWithoutAPlaceToSaveIt(t *testing.T) {
 
 func TestNamesAndChallengesFollowTheListeners(t *testing.T) {
 	route := func(pool core.PoolRef, hosts ...string) *core.Route {
-		return &core.Route{Pool: pool, PoolID: "app", Match: core.Match{Host: hosts[0], Hosts: hosts[1:]}}
+		return &core.Route{Pool: pool, PoolID: "app", Match: core.Match{Hosts: hosts}}
 	}
 	cfg := &core.Config{Pools: []core.Pool{{}, {Announced: true}}, Listeners: []core.Listener{
 		{TLS: &core.TLS{ACME: &core.ACME{Names: []string{"listed.test"}}},

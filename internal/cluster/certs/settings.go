@@ -71,8 +71,8 @@ func (s *Settings) addNames(cfg *core.Config, l *core.Listener) {
 		if r.Reply == nil && cfg.Pools[r.Pool].Announced {
 			service = core.ServiceID(r.PoolID)
 		}
-		for i := range r.Match.HostCount() {
-			add(r.Match.HostAt(i), service)
+		for _, host := range r.Match.Hosts {
+			add(host, service)
 		}
 	}
 }

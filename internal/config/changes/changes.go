@@ -364,9 +364,9 @@ func routeSettings(s []setting, r *core.Route, listeners []string) []setting {
 	for i := range r.Keys {
 		keys = append(keys, keyText(&r.Keys[i]))
 	}
-	hosts := any(m.Host)
-	if len(m.Hosts) > 0 {
-		hosts = append([]string{m.Host}, m.Hosts...)
+	hosts := any(m.Hosts)
+	if len(m.Hosts) == 1 {
+		hosts = m.Hosts[0]
 	}
 	return appendSettings(s, "listeners", listeners, "match.host", hosts, "match.path", pathsText(m), "match.methods", m.Methods, "match.headers", conditions(m.Fields),
 		"key", strings.Join(keys, ", "), "key.verify", verifiers(r), "on_missing_key", r.OnMissing, "pool", r.PoolID)

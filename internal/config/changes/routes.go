@@ -36,10 +36,10 @@ func ratesText(rates []core.Rate) string {
 }
 
 func pathsText(m *core.Match) string {
-	if len(m.Paths) == 0 {
-		return m.Text
+	if len(m.Paths) == 1 {
+		return m.Paths[0].Text
 	}
-	texts := []string{m.Text}
+	var texts []string
 	for _, p := range m.Paths {
 		texts = append(texts, p.Text)
 	}

@@ -77,8 +77,7 @@ func missingCertWarnings(cfg *core.Config, listeners []core.ListenerStatus) map[
 		}
 		for _, r := range cfg.Listeners[at].Routes {
 			id := core.ServiceID(r.PoolID)
-			for i := range r.Match.HostCount() {
-				host := r.Match.HostAt(i)
+			for _, host := range r.Match.Hosts {
 				if automatic && !strings.HasPrefix(host, "*") {
 					continue
 				}

@@ -92,8 +92,7 @@ func uncoveredNames(cfg *core.Config, l *core.Listener, certified map[string][]s
 		rank[name] = configured
 	}
 	for _, r := range l.Routes {
-		for i := range r.Match.HostCount() {
-			host := r.Match.HostAt(i)
+		for _, host := range r.Match.Hosts {
 			if r.Reply != nil || !cfg.Pools[r.Pool].Announced {
 				rank[host] = configured
 			} else if _, known := rank[host]; !known {

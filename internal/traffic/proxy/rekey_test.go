@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 
 	"roost/internal/core"
@@ -35,7 +36,7 @@ func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
 func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
 	file, other, url := &core.Lookup{File: "a.csv"}, &core.Lookup{File: "b.csv"}, &core.Lookup{URL: "http://registry.test/"}
 	route := func(host, key string, lookup *core.Lookup) *core.Route {
-		return &core.Route{Match: core.Match{Host: host}, Keys: []core.KeyProgram{{Text: key, Lookup: lookup}}}
+		return &core.Route{Match: core.Match{Hosts: strings.Fields(host)}, Keys: []core.KeyProgram{{Text: key, Lookup: lookup}}}
 	}
 	for name, c := range map[string]struct {
 		was, is *core.Route

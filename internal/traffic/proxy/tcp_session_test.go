@@ -21,7 +21,7 @@ const clientHello = "\x16\x03\x01\x00\x41\x01\x00\x00\x3d\x03\x03" + "rrrrrrrrrr
 // raw makes the world's route one of raw connections.
 func (w *world) raw(host string, keys ...string) *world {
 	w.t.Helper()
-	rt := &core.Route{Name: "r", PoolID: "p", Match: core.Match{Host: host}, OnMissing: core.MissingReject}
+	rt := &core.Route{Name: "r", PoolID: "p", Match: core.Match{Hosts: strings.Fields(host)}, OnMissing: core.MissingReject}
 	for _, text := range keys {
 		k, err := route.ParseKey(text, route.Scope{})
 		if err != nil {

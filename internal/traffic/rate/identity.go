@@ -80,9 +80,11 @@ func Compile(routes []*core.Route) {
 
 func matchText(m *core.Match) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%q %q %q", m.Host, m.Hosts, m.Methods)
-	for i := range m.PathCount() {
-		fmt.Fprintf(&b, " path %q", m.PathAt(i).Text)
+	// Balancers of all releases must derive the same ID, so the first host stands apart.
+	first := min(len(m.Hosts), 1)
+	fmt.Fprintf(&b, "%q %q %q", strings.Join(m.Hosts[:first], ""), m.Hosts[first:], m.Methods)
+	for i := range m.Paths {
+		fmt.Fprintf(&b, " path %q", m.Paths[i].Text)
 	}
 	for _, f := range m.Fields {
 		fmt.Fprintf(&b, " field %q %q %t", f.Name, f.Exact, f.Absent)

@@ -140,11 +140,20 @@ func TestBucketIDsAreStable(t *testing.T) {
 	if want := "d5ea90d3f6cf0771 f5eb629436cf0570 e8399e9c0c45eae4"; got != want {
 		t.Errorf("IDs = %s, want %s", got, want)
 	}
+	for want, m := range map[uint64]core.Match{
+		0x38e4ca267593e434: {Hosts: []string{"a"}},
+		0x2d8f8d0db3881093: {Hosts: []string{"a", "b", "c"}, Paths: []core.Pattern{{Text: "/x"}, {Text: "/y"}}},
+	} {
+		rt := &core.Route{Match: m, Rates: []core.Rate{perSecond(12)}}
+		if Compile([]*core.Route{rt}); rt.Rates[0].ID != want {
+			t.Errorf("%v has the ID %#x, want %#x", m, rt.Rates[0].ID, want)
+		}
+	}
 }
 
 func TestIDDependsOnMatchAndLimitOnly(t *testing.T) {
 	route := func(name, host string, r core.Rate) *core.Route {
-		return &core.Route{Name: name, Match: core.Match{Host: host}, Rates: []core.Rate{r}}
+		return &core.Route{Name: name, Match: core.Match{Hosts: strings.Fields(host)}, Rates: []core.Rate{r}}
 	}
 	before := []*core.Route{route("p", "a", perSecond(1))}
 	after := []*core.Route{route("p", "b", perSecond(1)), route("p-2", "a", perSecond(2)), route("p-3", "a", perSecond(1)), route("p-4", "a", perSecond(1))}

@@ -18,7 +18,7 @@ func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 	for name, protocol := range toNodes() {
 		p := engine.start(t, func(s *Setup) {
 			s.Pool.Protocol = protocol
-			s.Routes = []*core.Route{{Match: core.Match{Host: "web"}, Port: "web"}, {}}
+			s.Routes = []*core.Route{{Match: core.Match{Hosts: []string{"web"}}, Port: "web"}, {}}
 			s.Ports = []*core.NodePorts{{Addrs: map[string]string{"web": port("web")}}}
 		}, port("own"))
 		c, br := p.Send("")

@@ -33,7 +33,7 @@ func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setu
 			change(s)
 		}
 		s.Edit = func(s *core.Snapshot) {
-			rt := &core.Route{Name: "raw", PoolID: "pool", Keys: []core.KeyProgram{k}, Match: core.Match{Host: host}, OnMissing: core.MissingReject}
+			rt := &core.Route{Name: "raw", PoolID: "pool", Keys: []core.KeyProgram{k}, Match: core.Match{Hosts: strings.Fields(host)}, OnMissing: core.MissingReject}
 			s.Listeners[0].Routes, s.Listeners[0].NeedsSNI = []*core.Route{rt}, route.NeedsHello(rt)
 		}
 	}, nodes...)

@@ -46,7 +46,7 @@ func newRelaySite(t *testing.T, room int, takes time.Duration) *relaySite {
 		one := snapshot(view.Settings, settings, []string{oneNode})
 		one.Pools[0].Nodes[0].Via = &core.RelayPath{Member: "lb2"}
 		route := one.Listeners[0].Routes[0]
-		route.Pool, route.Match.Host = core.PoolRef(i), fmt.Sprint("n", i)
+		route.Pool, route.Match.Hosts = core.PoolRef(i), []string{fmt.Sprint("n", i)}
 		snap.Pools, view.Routes = append(snap.Pools, one.Pools[0]), append(view.Routes, route)
 	}
 	m := &relaySite{testLoop: s, room: room, takes: takes, response: noContent, due: map[time.Duration][]func(){}}

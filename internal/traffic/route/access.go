@@ -34,7 +34,7 @@ func Allows(rt *core.Route, client netip.Addr) bool {
 // that refuses the client if a node could read the path as outside of rt's pattern and inside of
 // that route's. For example, /admin%2Fx matches /{page}, but resembles /admin/*.
 func checkLaterRestrictions(lv *core.ListenerView, rt *core.Route, r *core.Request, host string) *core.Route {
-	if rt.Match.Text == "" || !strings.ContainsAny(r.Path, `%;\`) || refuses(rt, r.Client) {
+	if len(rt.Match.Paths) == 0 || !strings.ContainsAny(r.Path, `%;\`) || refuses(rt, r.Client) {
 		return rt
 	}
 	dotted := hasDots(r.Path)
@@ -45,17 +45,17 @@ func checkLaterRestrictions(lv *core.ListenerView, rt *core.Route, r *core.Reque
 		s := splitter[string]{rest: r.Captures[seg.Capture]}
 		return s.next() != r.Captures[seg.Capture]
 	}
-	if !dotted && !slices.ContainsFunc(rt.Match.PathAt(int(r.Pattern)).Path, splits) {
+	if !dotted && !slices.ContainsFunc(rt.Match.Paths[r.Pattern].Segments, splits) {
 		return rt
 	}
 	for _, later := range lv.Routes[slices.Index(lv.Routes, rt)+1:] {
 		m := &later.Match
-		if !Restricts(later) || !matchesHost(m.Host, host) && !matchesAny(m.Hosts, host) || !refuses(later, r.Client) {
+		if !Restricts(later) || !matchesHosts(m.Hosts, host) || !refuses(later, r.Client) {
 			continue
 		}
 		other := *r
 		// If the later route matches the path as it is, rt is a deliberate exception from it.
-		isException := !dotted && (m.Text == "" || matchesPaths(m, &other))
+		isException := !dotted && (len(m.Paths) == 0 || matchesPaths(m, &other))
 		if !isException && (&matcher{}).matchesRest(later, &other) {
 			*r = other
 			return later
@@ -66,8 +66,8 @@ func checkLaterRestrictions(lv *core.ListenerView, rt *core.Route, r *core.Reque
 
 func resemblesAny(m *core.Match, path string) bool {
 	dotted := hasDots(path)
-	for i := range m.PathCount() {
-		if resembles(m.PathAt(i).Path, path, dotted) {
+	for i := range m.Paths {
+		if resembles(m.Paths[i].Segments, path, dotted) {
 			return true
 		}
 	}

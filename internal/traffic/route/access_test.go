@@ -102,7 +102,7 @@ func TestNoReadingOfAPathGetsAroundARestriction(t *testing.T) {
 			for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(readings)-1), 0, 6).Draw(t, "readings") {
 				seen = readings[i](seen)
 			}
-			_, reaches := matchesPath(rt.Match.Path, seen, new([core.MaxCaptures]string))
+			reaches := matchesPath(rt.Match.Paths[0].Segments, seen, new([core.MaxCaptures]string))
 			if reaches && Match(listenerWith(rt), request("GET", "h", target, nil)) != rt {
 				t.Fatalf("%s is not refused, but a node may read it as %s", target, seen)
 			}
@@ -153,7 +153,7 @@ func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 }
 
 func TestDecodeAndLowerGiveOneKeyForEverySpelling(t *testing.T) {
-	rt, _ := compile(t, core.Match{Text: "/p/{pad...}"}, "query:pad", "{pad}")
+	rt, _ := compile(t, core.Match{Paths: patterns(t, "/p/{pad...}")}, "query:pad", "{pad}")
 	for i := range rt.Keys {
 		rt.Keys[i].Decode, rt.Keys[i].Lower = true, true
 	}

@@ -29,11 +29,11 @@ func NewOrder(routes []*core.Route) *Order {
 			k := orderKey{host, o.literal[i]}
 			o.places[k] = append(o.places[k], i)
 		}
-		if rt.Match.Host == "" {
+		if len(rt.Match.Hosts) == 0 {
 			add("")
 		}
-		for j := range rt.Match.HostCount() {
-			add(rt.Match.HostAt(j))
+		for _, host := range rt.Match.Hosts {
+			add(host)
 		}
 	}
 	return o
@@ -41,8 +41,11 @@ func NewOrder(routes []*core.Route) *Order {
 
 // commonPrefix returns the literal segments with which all patterns of m begin.
 func commonPrefix(m *core.Match) (prefix string) {
-	for i, seg := range m.Path {
-		if seg.Rest || seg.Capture >= 0 || seg.Choice || slices.ContainsFunc(m.Paths, func(p core.Pattern) bool { return i >= len(p.Path) || p.Path[i] != seg }) {
+	if len(m.Paths) == 0 {
+		return ""
+	}
+	for i, seg := range m.Paths[0].Segments {
+		if seg.Rest || seg.Capture >= 0 || seg.Choice || slices.ContainsFunc(m.Paths, func(p core.Pattern) bool { return i >= len(p.Segments) || p.Segments[i] != seg }) {
 			break
 		}
 		prefix += "/" + seg.Literal
@@ -75,8 +78,12 @@ func (o *Order) Before(i int, host string) iter.Seq[int] {
 // Covering returns the first of routes that matches all requests that m matches, or nil. If m has
 // several hosts, only the first is considered.
 func Covering(routes []*core.Route, m *core.Match) *core.Route {
+	host := ""
+	if len(m.Hosts) > 0 {
+		host = m.Hosts[0]
+	}
 	for _, rt := range routes {
-		if (matchesHost(rt.Match.Host, m.Host) || matchesAny(rt.Match.Hosts, m.Host)) && covers(&rt.Match, m) {
+		if matchesHosts(rt.Match.Hosts, host) && covers(&rt.Match, m) {
 			return rt
 		}
 	}
@@ -89,13 +96,13 @@ func covers(a, b *core.Match) bool {
 }
 
 func coversPaths(a, b *core.Match) bool {
-	if a.Text == "" || b.Text == "" {
-		return a.Text == ""
+	if len(a.Paths) == 0 || len(b.Paths) == 0 {
+		return len(a.Paths) == 0
 	}
 next:
-	for j := range b.PathCount() {
-		for i := range a.PathCount() {
-			if coversPath(a.PathAt(i).Path, b.PathAt(j).Path) {
+	for j := range b.Paths {
+		for i := range a.Paths {
+			if coversPath(a.Paths[i].Segments, b.Paths[j].Segments) {
 				continue next
 			}
 		}

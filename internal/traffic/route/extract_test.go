@@ -93,7 +93,7 @@ func TestEverySourceYieldsItsPartOfTheRequest(t *testing.T) {
 	} {
 		text, token, _ := strings.Cut(key, " at ")
 		text, regex, _ := strings.Cut(text, " ~ ")
-		rt, want2 := keyed(t, core.Match{Text: "/r/{app}/{fn...}"}, text, token, regex)
+		rt, want2 := keyed(t, core.Match{Paths: patterns(t, "/r/{app}/{fn...}")}, text, token, regex)
 		r := request("POST", "Example.COM:8080", target, want2, fields...)
 		r.SNI = "SNI.example.com."
 		r.Cert = &core.CertNames{CommonName: "device-7", Orgs: []string{"acme", "more"}, DNS: []string{"Seven.example.org", "b"},
@@ -113,7 +113,7 @@ func TestEverySourceYieldsItsPartOfTheRequest(t *testing.T) {
 
 func TestUnverifiedCertificateYieldsNoKey(t *testing.T) {
 	for _, name := range []string{"cn", "o", "ou", "dns", "uri", "email", "spiffe"} {
-		rt, want := keyed(t, core.Match{Text: "/"}, "cert:"+name, "", "")
+		rt, want := keyed(t, core.Match{Paths: patterns(t, "/")}, "cert:"+name, "", "")
 		for _, names := range []*core.CertNames{nil, {}} {
 			r := request("GET", "lb", "/", want)
 			r.Cert = names
@@ -129,12 +129,8 @@ func TestUnverifiedCertificateYieldsNoKey(t *testing.T) {
 
 func keyed(t testing.TB, m core.Match, text, token, regex string) (*core.Route, []string) {
 	t.Helper()
-	segs, err := ParsePattern(m.Text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.Path = segs
-	sc := Scope{Captures: Captures(segs)}
+	sc := Scope{Captures: Captures(m.Paths)}
+	var err error
 	if token != "" {
 		sc.Token, err = ParseToken(token)
 		if err != nil {
@@ -317,7 +313,7 @@ func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
 		"{app}/{fn}", "path", "host", "path[-1]", "header:X-Org", "query:a b", "cookie:c", "client_ip", "sni", "jwt:nested.room", "cert:cn", "cert:dns",
 		"{header:X-Org}-{query:room}-{cookie:c}-{jwt:org}-{client_ip}",
 	} {
-		rt, want := compile(t, core.Match{Text: "/r/{app}/{fn...}"}, "query:missing", text)
+		rt, want := compile(t, core.Match{Paths: patterns(t, "/r/{app}/{fn...}")}, "query:missing", text)
 		lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 		r := request("GET", "EXAMPLE.com:80", "/r/app/f%2Fn?room=1&a%20b=x", want, "X-Org: acme", "Cookie: a=b; c=d",
 			"Authorization: Bearer "+jwtOf(`{"org":"acme","nested":{"room":17}}`))
@@ -344,7 +340,7 @@ func BenchmarkMatchAndExtract(b *testing.B) {
 		{"", "jwt:org_id", "/"},
 	} {
 		b.Run(strings.Trim(c.pattern+" "+c.key, " "), func(b *testing.B) {
-			rt, want := compile(b, core.Match{Text: c.pattern}, c.key)
+			rt, want := compile(b, core.Match{Paths: patterns(b, c.pattern)}, c.key)
 			lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 			r := request("GET", "example.com", c.target, want, "Authorization: Bearer "+
 				jwtOf(`{"iss":"https://idp.example.com/","sub":"user-17","aud":["a","b"],"exp":1900000000,"org_id":"acme","scope":"read write"}`))

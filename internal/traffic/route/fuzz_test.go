@@ -25,7 +25,7 @@ func FuzzPattern(f *testing.F) {
 		if segs == nil {
 			return
 		}
-		rt := &core.Route{Match: core.Match{Text: text, Path: segs}}
+		rt := &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: text, Segments: segs}}}}
 		if !takesAll(rt, rt) {
 			t.Fatalf("%q does not cover itself", text)
 		}
@@ -34,7 +34,7 @@ func FuzzPattern(f *testing.F) {
 			return // it takes more than itself
 		}
 		// A pattern without captures takes itself, and nothing else but its other encodings.
-		if len(Captures(segs)) == 0 {
+		if len(Captures([]core.Pattern{{Segments: segs}})) == 0 {
 			if Match(lv, &core.Request{Target: strings.ReplaceAll(text, "%", "%25")}) != nil && strings.Contains(text, "%") {
 				t.Fatalf("%q takes what is encoded twice", text)
 			}
@@ -101,7 +101,7 @@ func FuzzExtract(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		one, want, err := Bind(&core.Route{Match: core.Match{Path: segs, Text: "/r/{app}/{fn...}"}, Keys: []core.KeyProgram{p}}, nil)
+		one, want, err := Bind(&core.Route{Match: core.Match{Paths: []core.Pattern{{Segments: segs, Text: "/r/{app}/{fn...}"}}}, Keys: []core.KeyProgram{p}}, nil)
 		if err != nil {
 			return
 		}

@@ -22,7 +22,7 @@ const (
 func IndexHosts(routes []*core.Route) *core.HostIndex {
 	hosts := 0
 	for _, rt := range routes {
-		hosts += rt.Match.HostCount()
+		hosts += len(rt.Match.Hosts)
 	}
 	if hosts <= fewHosts {
 		return nil
@@ -37,9 +37,8 @@ func indexHosts(routes []*core.Route, hosts int) *core.HostIndex {
 	for i, rt := range routes {
 		place := uint32(i)
 		x.Indexes[i] = place // serves as the span of hosts that only this route names
-		others[i] = rt.Match.Host == ""
-		for j := range rt.Match.HostCount() {
-			host := rt.Match.HostAt(j)
+		others[i] = len(rt.Match.Hosts) == 0
+		for _, host := range rt.Match.Hosts {
 			if !indexable(host) {
 				others[i] = true
 				continue

@@ -22,18 +22,7 @@ func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 	})
 	paths := rapid.SampledFrom([]string{"", "", "", "/*", "/{x}", "/{x}/{y...}", "/a", "/a/*", "/a/{z}"})
 	route := rapid.Custom(func(t *rapid.T) *core.Route {
-		var m core.Match
-		if all := rapid.SliceOfN(pattern, 0, 4).Draw(t, "hosts"); len(all) > 0 {
-			m.Host, m.Hosts = all[0], all[1:]
-		}
-		m.Text = paths.Draw(t, "path")
-		if m.Text != "" {
-			var err error
-			m.Path, err = ParsePattern(m.Text)
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
+		m := core.Match{Hosts: rapid.SliceOfN(pattern, 0, 4).Draw(t, "hosts"), Paths: patterns(t, paths.Draw(t, "path"))}
 		m.Methods = rapid.SampledFrom([][]string{nil, nil, nil, {"GET"}, {"PUT", "POST"}}).Draw(t, "methods")
 		m.Fields = rapid.SampledFrom([][]core.FieldMatch{nil, nil, nil, {{Name: "f"}}, {{Name: "f", Exact: "1"}}}).Draw(t, "fields")
 		return &core.Route{Match: m}
@@ -66,10 +55,9 @@ func TestUnindexableHostsStillMatch(t *testing.T) {
 	for i := range 2 * maxNested {
 		nested.Hosts = append(nested.Hosts, "*."+strings.Repeat("a.", i)+"a")
 	}
-	nested.Host, nested.Hosts = nested.Hosts[0], nested.Hosts[1:]
 	long := strings.Repeat("x", 300)
-	routes := []*core.Route{{Match: core.Match{Host: "*foo"}}, {Match: core.Match{Host: "Upper"}}, {Match: core.Match{Host: long}},
-		{Match: core.Match{Host: "b", Hosts: []string{""}, Methods: []string{"PUT"}}}, {Match: nested}}
+	routes := []*core.Route{{Match: core.Match{Hosts: []string{"*foo"}}}, {Match: core.Match{Hosts: []string{"Upper"}}}, {Match: core.Match{Hosts: []string{long}}},
+		{Match: core.Match{Methods: []string{"PUT"}}}, {Match: nested}}
 	lv := &core.ListenerView{Routes: routes, ByHost: indexHosts(routes, 0)}
 	for host, want := range map[string]int{"xfoo": 0, "upper": 1, long: 2, "b": -1, "b.a": 4, strings.Repeat("a.", 3*maxNested) + "a": 4, "a": -1} {
 		got := Match(lv, &core.Request{Method: "GET", Host: host})
@@ -88,12 +76,12 @@ func applications(n int) []*core.Route {
 	if err != nil {
 		panic(err)
 	}
-	routes := []*core.Route{{Match: core.Match{Text: "/.well-known/acme-challenge/{token}", Path: path}}}
+	routes := []*core.Route{{Match: core.Match{Paths: []core.Pattern{{Text: "/.well-known/acme-challenge/{token}", Segments: path}}}}}
 	for i := range n {
 		host := fmt.Sprintf("app%d.example.com", i)
-		routes = append(routes, &core.Route{Match: core.Match{Host: host, Hosts: []string{"www." + host}}})
+		routes = append(routes, &core.Route{Match: core.Match{Hosts: []string{host, "www." + host}}})
 	}
-	return append(routes, &core.Route{Match: core.Match{Host: "*.example.com"}})
+	return append(routes, &core.Route{Match: core.Match{Hosts: []string{"*.example.com"}}})
 }
 
 func TestFindingAHostAllocatesNothing(t *testing.T) {

@@ -49,8 +49,7 @@ func (s *matcher) run(lv *core.ListenerView, r *core.Request) (rt *core.Route) {
 
 func (s *matcher) linear(lv *core.ListenerView, r *core.Request, host string) *core.Route {
 	for _, rt := range lv.Routes {
-		m := &rt.Match
-		if (matchesHost(m.Host, host) || m.Hosts != nil && matchesAny(m.Hosts, host)) && s.matchesRest(rt, r) {
+		if matchesHosts(rt.Match.Hosts, host) && s.matchesRest(rt, r) {
 			return rt
 		}
 	}
@@ -68,8 +67,7 @@ func (s *matcher) indexed(lv *core.ListenerView, r *core.Request, host string) *
 		}
 		for left := &c.spans[span]; left.From < left.To && c.places[left.From] <= until; left.From++ {
 			rt := lv.Routes[c.places[left.From]]
-			m := &rt.Match
-			if (span > 0 || matchesHost(m.Host, host) || matchesAny(m.Hosts, host)) && s.matchesRest(rt, r) {
+			if (span > 0 || matchesHosts(rt.Match.Hosts, host)) && s.matchesRest(rt, r) {
 				return rt
 			}
 		}
@@ -83,7 +81,7 @@ func (s *matcher) matchesRest(rt *core.Route, r *core.Request) bool {
 		!matchesMethod(m.Methods, r.Method) || !matchesFields(m.Fields, r) || m.Query != nil && !matchesQuery(m.Query, r.Query) {
 		return false
 	}
-	if m.Text != "" {
+	if len(m.Paths) > 0 {
 		if !s.dotted && matchesPaths(m, r) {
 			s.dotted = hasDotSegment(r.Path)
 			if !s.dotted {
@@ -102,15 +100,10 @@ func (s *matcher) matchesRest(rt *core.Route, r *core.Request) bool {
 // matchesPaths matches r.Path against each pattern of m. On success it sets r.Captures and
 // r.Pattern.
 func matchesPaths(m *core.Match, r *core.Request) bool {
-	if n, ok := matchesPath(m.Path, r.Path, &r.Captures); ok {
-		clear(r.Captures[n:])
-		r.Pattern = 0
-		return true
-	}
 	for i := range m.Paths {
-		clear(r.Captures[:])
-		if _, ok := matchesPath(m.Paths[i].Path, r.Path, &r.Captures); ok {
-			r.Pattern = uint16(i + 1)
+		clear(r.Captures[:]) // a pattern need not set every slot
+		if matchesPath(m.Paths[i].Segments, r.Path, &r.Captures) {
+			r.Pattern = uint16(i)
 			return true
 		}
 	}
@@ -132,21 +125,18 @@ func Hostname(host string) string {
 	return strings.TrimSuffix(host, ".")
 }
 
-// matchesAny reports whether any of the patterns matches host.
-func matchesAny(patterns []string, host string) bool {
+// matchesHosts reports whether host matches one of patterns, or there are none.
+func matchesHosts(patterns []string, host string) bool {
 	for _, pattern := range patterns {
 		if matchesHost(pattern, host) {
 			return true
 		}
 	}
-	return false
+	return len(patterns) == 0
 }
 
 // matchesHost reports whether host matches a lower-case pattern, as returned by ParseHost.
 func matchesHost(pattern, host string) bool {
-	if pattern == "" {
-		return true
-	}
 	if suffix, ok := strings.CutPrefix(pattern, "*"); ok {
 		cut := len(host) - len(suffix)
 		return cut > 0 && equalFold(host[cut:], suffix)
@@ -185,15 +175,14 @@ func matchesQuery(params []core.FieldMatch, raw string) bool {
 	return true
 }
 
-// matchesPath matches path against pattern and fills captures in order. n is the number of
-// captures, and is valid only if ok is true. A single-segment capture is never empty, but {name...}
-// may be. A trailing star also matches the path before its slash.
-func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCaptures]string) (n int, ok bool) {
+// matchesPath matches path against pattern and fills captures by slot. A single-segment capture is
+// never empty, but {name...} may be. A trailing star also matches the path before its slash.
+func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCaptures]string) bool {
 	rest, more := strings.CutPrefix(path, "/")
 	for i := range pattern {
 		seg := &pattern[i]
 		if star := seg.Rest && seg.Capture < 0; star || !more {
-			return n, star && (more || i > 0)
+			return star && (more || i > 0)
 		}
 		part := rest
 		if seg.Rest {
@@ -203,17 +192,16 @@ func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCapture
 		}
 		if seg.Capture < 0 {
 			if !seg.Choice && part != seg.Literal || seg.Choice && !isChoice(seg.Literal, part) {
-				return n, false
+				return false
 			}
 			continue
 		}
 		if part == "" && !seg.Rest {
-			return n, false
+			return false
 		}
 		captures[seg.Capture] = part
-		n++
 	}
-	return n, !more
+	return !more
 }
 
 // isChoice reports whether part is one of the alternatives in list.

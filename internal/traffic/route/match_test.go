@@ -13,19 +13,24 @@ import (
 	"roost/internal/core"
 )
 
+// patterns compiles the path of a match. An empty text stands for any path.
+func patterns(t interface{ Fatal(...any) }, text string) []core.Pattern {
+	var m core.Match
+	if text == "" {
+		return nil
+	}
+	if err := AddPattern(&m, text); err != nil {
+		t.Fatal(err)
+	}
+	return m.Paths
+}
+
 // compile makes a route of texts, as package config does, for a listener that wants nothing else.
 func compile(t testing.TB, m core.Match, keys ...string) (*core.Route, []string) {
 	t.Helper()
 	rt := &core.Route{Name: "test", Match: m}
-	var err error
-	if m.Text != "" {
-		rt.Match.Path, err = ParsePattern(m.Text)
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, k := range keys {
-		p, err := ParseKey(k, Scope{Captures: Captures(rt.Match.Path)})
+		p, err := ParseKey(k, Scope{Captures: Captures(rt.Match.Paths)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,12 +177,12 @@ func TestPatternsMatchWholeSegments(t *testing.T) {
 		{"", "*", ""},
 		{"", "/a/../b", ""},
 	} {
-		rt, want := compile(t, core.Match{Text: c.pattern})
+		rt, want := compile(t, core.Match{Paths: patterns(t, c.pattern)})
 		r := request("GET", "", c.path, want)
 		r.Captures[3] = "left over"
 		got := "no"
 		if Match(&core.ListenerView{Routes: []*core.Route{rt}}, r) != nil {
-			got = strings.Join(r.Captures[:len(Captures(rt.Match.Path))], "|")
+			got = strings.Join(r.Captures[:len(Captures(rt.Match.Paths))], "|")
 			if r.Captures[3] != "" {
 				t.Errorf("%q on %q left %q in a capture that the route does not have", c.pattern, c.path, r.Captures[3])
 			}
@@ -193,7 +198,7 @@ func TestEveryPartOfAMatchMustHold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rt, want := compile(t, core.Match{Host: host, Text: "/x", Methods: []string{"GET", "POST"},
+	rt, want := compile(t, core.Match{Hosts: []string{host}, Paths: patterns(t, "/x"), Methods: []string{"GET", "POST"},
 		Fields: []core.FieldMatch{{Name: "x-a"}, {Name: "x-b", Exact: "1"}}})
 	lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 	for _, c := range []struct {
@@ -219,14 +224,14 @@ func TestEveryPartOfAMatchMustHold(t *testing.T) {
 }
 
 func TestTheFirstRouteThatMatchesWins(t *testing.T) {
-	a, _ := compile(t, core.Match{Text: "/{x}/{y}/a"})
-	b, _ := compile(t, core.Match{Text: "/{only}/{rest...}"})
+	a, _ := compile(t, core.Match{Paths: patterns(t, "/{x}/{y}/a")})
+	b, _ := compile(t, core.Match{Paths: patterns(t, "/{only}/{rest...}")})
 	c, _ := compile(t, core.Match{})
 	lv := &core.ListenerView{Routes: []*core.Route{a, b, c}}
 	for target, want := range map[string]*core.Route{"/1/2/a": a, "/1/2/b": b, "/1": c, "*": c} {
 		r := request("GET", "", target, nil)
 		if got := Match(lv, r); got != want {
-			t.Errorf("%s went to %q", target, got.Match.Text)
+			t.Errorf("%s went to %q", target, got.Match.Paths[0].Text)
 		}
 		if want == b && (r.Captures[0] != "1" || r.Captures[1] != "2/b") {
 			t.Errorf("captures of %s: %q", target, r.Captures)
@@ -309,7 +314,7 @@ func TestMatchAgreesWithAModelOfRegularExpressions(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
-		rt := &core.Route{Match: core.Match{Text: text, Path: segs, Host: hostPattern}}
+		rt := &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: text, Segments: segs}}, Hosts: strings.Fields(hostPattern)}}
 		r := &core.Request{Target: target, Host: reqHost}
 		got := Match(&core.ListenerView{Routes: []*core.Route{rt}}, r) != nil
 
@@ -349,9 +354,9 @@ func takesAll(a, b *core.Route) bool {
 		}
 		return false
 	}
-	all := b.Match.Host != ""
-	for i := range b.Match.HostCount() {
-		all = all && taken(b.Match.HostAt(i))
+	all := len(b.Match.Hosts) > 0
+	for _, host := range b.Match.Hosts {
+		all = all && taken(host)
 	}
 	return all || taken("")
 }
@@ -365,17 +370,12 @@ func TestShadowedRouteIsNeverReached(t *testing.T) {
 			for i := range parts {
 				parts[i] = strings.Replace(parts[i], "c", fmt.Sprintf("c%d", i), 1)
 			}
-			m.Text = "/" + strings.Join(parts, "/")
-			m.Text += rapid.SampledFrom([]string{"", "/{rest...}", "/*"}).Draw(t, name+" rest")
-			var err error
-			m.Path, err = ParsePattern(m.Text)
-			if err != nil {
-				t.Fatal(err)
-			}
+			rest := rapid.SampledFrom([]string{"", "/{rest...}", "/*"}).Draw(t, name+" rest")
+			m.Paths = patterns(t, "/"+strings.Join(parts, "/")+rest)
 		}
 		hosts := rapid.SampledFrom([]string{"h", "x.h", "*.h", "*.x.h"})
 		if rapid.Bool().Draw(t, name+" has hosts") {
-			m.Host, m.Hosts = hosts.Draw(t, name+" host"), rapid.SliceOfN(hosts, 0, 2).Draw(t, name+" hosts")
+			m.Hosts = rapid.SliceOfN(hosts, 1, 3).Draw(t, name+" hosts")
 		}
 		m.Methods = rapid.SampledFrom([][]string{nil, nil, {"GET"}, {"HEAD"}, {"GET", "PUT"}}).Draw(t, name+" methods")
 		m.Fields = rapid.SampledFrom([][]core.FieldMatch{nil, nil, {{Name: "f"}}, {{Name: "f", Exact: "1"}}}).Draw(t, name+" fields")
@@ -413,8 +413,8 @@ func TestCoversDetectsShadowedPatterns(t *testing.T) {
 		{"/a/*", "/a", true}, {"/a/*", "/a/{r...}", true}, {"/a/{r...}", "/a/*", false}, {"/*", "/{r...}", true}, {"/{r...}", "/*", true},
 		{"/a/*", "/{x}", false}, {"/a", "/a/*", false},
 	} {
-		a, _ := compile(t, core.Match{Text: c.a})
-		b, _ := compile(t, core.Match{Text: c.b})
+		a, _ := compile(t, core.Match{Paths: patterns(t, c.a)})
+		b, _ := compile(t, core.Match{Paths: patterns(t, c.b)})
 		if got := takesAll(a, b); got != c.want {
 			t.Errorf("%q covers %q: %v", c.a, c.b, got)
 		}

@@ -185,11 +185,11 @@ func parseLiteral(part string, off int) (string, error) {
 	return literal, nil
 }
 
-// Captures lists the capture names of a pattern and its alternatives, by slot.
-func Captures(pattern []core.Segment, alternatives ...core.Pattern) []string {
+// Captures lists the capture names of a route's patterns, by slot.
+func Captures(patterns []core.Pattern) []string {
 	var names []string
-	for _, p := range append([]core.Pattern{{Path: pattern}}, alternatives...) {
-		for _, seg := range p.Path {
+	for _, p := range patterns {
+		for _, seg := range p.Segments {
 			if seg.Capture >= len(names) {
 				names = append(names, seg.Name)
 			}
@@ -204,11 +204,7 @@ func AddPattern(m *core.Match, text string) error {
 	if err != nil {
 		return err
 	}
-	if m.Text == "" {
-		m.Path, m.Text = segs, text
-		return nil
-	}
-	names := Captures(m.Path, m.Paths...)
+	names := Captures(m.Paths)
 	for i := range segs {
 		if seg := &segs[i]; seg.Capture >= 0 {
 			if !slices.Contains(names, seg.Name) {
@@ -220,11 +216,11 @@ func AddPattern(m *core.Match, text string) error {
 	if len(names) > core.MaxCaptures {
 		return errorAt(0, "the paths of a route have at most %d different captures", core.MaxCaptures)
 	}
-	m.Paths = append(m.Paths, core.Pattern{Path: segs, Text: text})
+	m.Paths = append(m.Paths, core.Pattern{Segments: segs, Text: text})
 	return nil
 }
 
-// ParseHost compiles a host pattern and returns it in the form that Match.Host holds. A pattern is
+// ParseHost compiles a host pattern and returns it in the form that Match.Hosts holds. A pattern is
 // a name, an address, or "*." followed by a name. The wildcard matches all subdomains of the name,
 // but not the name itself. Errors are of type *SyntaxError.
 func ParseHost(text string) (string, error) {

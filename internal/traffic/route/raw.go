@@ -140,5 +140,5 @@ func parseTLV(arg string, off int) (core.KeyOp, error) {
 
 // NeedsHello reports whether a route for raw connections uses the TLS server name.
 func NeedsHello(rt *core.Route) bool {
-	return rt.Reads(core.FromSNI) || rt.Match.Host != ""
+	return rt.Reads(core.FromSNI) || len(rt.Match.Hosts) > 0
 }

@@ -58,8 +58,8 @@ func IsSecretField(name string) bool {
 
 // HasSecretCapture reports whether IsSecretSegment is true for any segment.
 func HasSecretCapture(r *core.Route) bool {
-	for n := 0; r != nil && n < r.Match.PathCount(); n++ {
-		if slices.ContainsFunc(r.Match.PathAt(n).Path, func(seg core.Segment) bool { return namesSecret(seg.Name) }) {
+	for n := 0; r != nil && n < len(r.Match.Paths); n++ {
+		if slices.ContainsFunc(r.Match.Paths[n].Segments, func(seg core.Segment) bool { return namesSecret(seg.Name) }) {
 			return true
 		}
 	}
@@ -69,8 +69,8 @@ func HasSecretCapture(r *core.Route) bool {
 // IsSecretSegment reports whether a pattern of the route captures the i-th segment of a path under
 // a name that suggests a credential. r may be nil.
 func IsSecretSegment(r *core.Route, i int) bool {
-	for n := 0; r != nil && n < r.Match.PathCount(); n++ {
-		pattern := r.Match.PathAt(n).Path
+	for n := 0; r != nil && n < len(r.Match.Paths); n++ {
+		pattern := r.Match.Paths[n].Segments
 		if seg := &pattern[min(i, len(pattern)-1)]; (i < len(pattern) || seg.Rest) && namesSecret(seg.Name) {
 			return true
 		}

@@ -155,7 +155,7 @@ func escapeNonASCII(s string) string {
 func appendEscape(dst []byte, c byte) []byte { return append(dst, '%', upperHex[c>>4], upperHex[c&15]) }
 
 func targetCapture(name string, off int, m *core.Match) (core.KeyOp, error) {
-	names := Captures(m.Path, m.Paths...)
+	names := Captures(m.Paths)
 	name = strings.TrimSuffix(name, "...")
 	slot := slices.Index(names, name)
 	if slot < 0 {
@@ -169,8 +169,8 @@ func targetCapture(name string, off int, m *core.Match) (core.KeyOp, error) {
 
 // patternWithout returns the text of a pattern of m in which no segment satisfies f, or "".
 func patternWithout(m *core.Match, f func(core.Segment) bool) string {
-	for i := range m.PathCount() {
-		if p := m.PathAt(i); !slices.ContainsFunc(p.Path, f) {
+	for i := range m.Paths {
+		if p := m.Paths[i]; !slices.ContainsFunc(p.Segments, f) {
 			return p.Text
 		}
 	}
@@ -219,7 +219,10 @@ func IsPlainPath(r *core.Request) bool {
 // index in the result at which the path begins.
 func AppendUnchecked(dst []byte, t *core.Template, m *core.Match, r *core.Request, scheme string) (_ []byte, path int) {
 	raw := strings.TrimSuffix(r.Target[:len(r.Target)-len(r.Query)], "?")
-	pattern := m.PathAt(int(r.Pattern)).Path
+	var pattern []core.Segment
+	if len(m.Paths) > 0 {
+		pattern = m.Paths[r.Pattern].Segments
+	}
 	start := len(dst)
 	for i := range t.Ops {
 		switch op := &t.Ops[i]; op.From {

@@ -100,7 +100,10 @@ func FuzzTarget(f *testing.F) {
 			t.Fatalf("%q lacks the query", got)
 		}
 		if textPath, _, _ := strings.Cut(text, "?"); strings.Contains(textPath, "*") {
-			n := max(len(rt.Match.Path), 1)
+			n := 1
+			if len(rt.Match.Paths) > 0 {
+				n = max(len(rt.Match.Paths[0].Segments), 1)
+			}
 			if parts := strings.SplitN(rawPath, "/", n+1); len(parts) > n && !strings.Contains(path, parts[n]) {
 				t.Fatalf("%q lacks %q", got, parts[n])
 			}
