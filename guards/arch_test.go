@@ -39,7 +39,7 @@ var (
 	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/sourcekind compat/frozen
 		format/dburl format/human format/pki format/proxyproto format/textfile
 		traffic/census traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/redirect traffic/route
-		traffic/sniff traffic/warm
+		traffic/sniff traffic/warm traffic/wsframe
 		plan/apps plan/health plan/intent plan/loads plan/moves plan/place plan/preview plan/replica
 		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
 	banned = []string{"net", "net/http", "os", "os/exec", "database/sql", "log", "log/slog", "math/rand", "math/rand/v2",
@@ -58,7 +58,7 @@ var (
 // These packages check the engine's handling of HTTP, so they may not use its parsers.
 var (
 	independent = strings.Fields(`traffic/enginetest traffic/differ`)
-	parsers     = strings.Fields(`traffic/h1 traffic/h2 traffic/mqtt traffic/proxy traffic/redirect traffic/sniff`)
+	parsers     = strings.Fields(`traffic/h1 traffic/h2 traffic/mqtt traffic/proxy traffic/redirect traffic/sniff traffic/wsframe`)
 )
 
 type pkg struct {

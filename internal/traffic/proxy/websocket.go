@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/wsframe"
 )
 
 // A WebSocket client sends its first message only after the upgrade. If the key is in that message,
@@ -128,14 +129,14 @@ func (x *Exchange) declinedReply() LocalReply {
 
 // appendClose appends a reply as a close frame, whose reason begins with the status and the code.
 func appendClose(dst []byte, r LocalReply) []byte {
-	dst = append(dst, finBit|opClose, 0)
+	dst = wsframe.AppendHeader(dst, wsframe.Close, 0)
 	at := len(dst)
 	dst = binary.BigEndian.AppendUint16(dst, closeCode(r))
 	if r.Status != 101 {
 		dst = append(strconv.AppendInt(dst, int64(r.Status), 10), ' ')
 		dst = append(append(append(dst, r.Code...), ": "...), r.Text...)
 	}
-	dst = dst[:min(len(dst), at+maxControl)]
+	dst = dst[:min(len(dst), at+wsframe.MaxControl)]
 	dst[at-1] = byte(len(dst) - at)
 	return dst
 }

@@ -43,7 +43,7 @@ func TestContractDoesNotImportTheParsers(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal("no contract files:", err)
 	}
-	parsers := []string{"h1", "h2", "mqtt", "proxy", "redirect", "sniff"}
+	parsers := []string{"h1", "h2", "mqtt", "proxy", "redirect", "sniff", "wsframe"}
 	for _, name := range files {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
 		if err != nil {

@@ -2,7 +2,8 @@ package redirect
 
 import (
 	"encoding/binary"
-	"math/bits"
+
+	"roost/internal/traffic/wsframe"
 )
 
 // Constants from MQTT 5.0: the first bytes of packets (2.1.2), a reason code (2.4) and a property
@@ -24,11 +25,11 @@ type packet struct {
 	oldName bool   // the protocol name is that of MQTT 3.1
 }
 
-// scanPackets implements Scan for MQTT. mask is a WebSocket mask whose lowest byte applies to b[0].
-func (f *Framing) scanPackets(s Side, b []byte, mask uint32) (end int) {
+// scanPackets implements Scan for MQTT. mask is the WebSocket mask of b, or 0.
+func (f *Framing) scanPackets(s Side, b []byte, mask wsframe.Mask) (end int) {
 	p := &f.Partial[s].packet
 	for i := 0; i < len(b) && f.kinds[s] != opaque; {
-		c, n, ok := b[i]^byte(maskAfter(mask, i)), 1, true
+		c, n, ok := b[i]^mask.At(i), 1, true
 		switch {
 		case f.kinds[s] == silent:
 			f.kinds[s], p.header, ok = maybeMQTT, 1, s == Client && c == connect
@@ -84,8 +85,6 @@ func (f *Framing) matchName(p *packet, c byte) bool {
 }
 
 func (f *Framing) stopParsingPackets(s Side) { f.kinds[s], f.Partial[s].packet = opaque, packet{} }
-
-func maskAfter(mask uint32, n int) uint32 { return bits.RotateLeft32(mask, -8*(n%4)) }
 
 // serverReferencePacket returns a CONNACK or DISCONNECT that refers the client to other servers
 // (MQTT 5.0, 4.11).

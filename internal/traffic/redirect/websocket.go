@@ -1,70 +1,34 @@
 package redirect
 
-import "encoding/binary"
+import (
+	"encoding/binary"
 
-// Bits and opcodes in the first byte of a frame (RFC 6455, 5.2).
-const (
-	final     = 0x80
-	extended  = 0x70 // an extension has transformed the payload, usually by compression
-	opcode    = 0x0f
-	isControl = 0x08
-	opText    = 0x01
-	opBinary  = 0x02
-	opClose   = 0x08
+	"roost/internal/traffic/wsframe"
 )
 
 const (
 	// serviceRestart is the close code that asks a client to reconnect. Many libraries treat 1000
 	// and 1001 as final.
 	serviceRestart = 1012
-	maxCloseReason = 123
+	maxCloseReason = wsframe.MaxControl - 2
 )
 
-// frame is the parser's position within a WebSocket message.
+// frame is the position within a WebSocket message.
 type frame struct {
-	left       uint64 // remaining bytes of the payload
-	mask       uint32 // the lowest byte applies to the next payload byte
-	first      byte
-	begun      uint8 // how many of the first two header bytes have been read
-	lengthLeft uint8 // remaining bytes of the extended length
-	maskLeft   uint8
+	wsframe.Header
 	fragmented bool // more frames of the message follow
 }
 
-// next consumes one header byte or a piece of payload, and returns the number of bytes consumed.
-// data is the message payload among them, still masked with mask.
-func (w *frame) next(b []byte) (n int, data []byte, mask uint32) {
-	n = 1
-	switch c := b[0]; {
-	case w.begun == 0:
-		w.first, w.begun = c, 1
-		if c&isControl == 0 {
-			w.fragmented = c&final == 0
-		}
-	case w.begun == 1:
-		w.begun, w.maskLeft = 2, c>>7*4
-		switch c &= 0x7f; c {
-		case 126:
-			w.lengthLeft = 2
-		case 127:
-			w.lengthLeft = 8
-		default:
-			w.left = uint64(c)
-		}
-	case w.lengthLeft > 0:
-		w.left, w.lengthLeft = w.left<<8|uint64(c), w.lengthLeft-1
-	case w.maskLeft > 0:
-		w.mask, w.maskLeft = w.mask>>8|uint32(c)<<24, w.maskLeft-1
-	default:
-		if n = int(min(uint64(len(b)), w.left)); w.first&isControl == 0 {
-			data, mask = b[:n], w.mask
-		}
-		w.left, w.mask = w.left-uint64(n), maskAfter(w.mask, n)
+// endIfDone prepares for the next frame and returns true, if this one has ended.
+func (w *frame) endIfDone() bool {
+	if !w.Complete() || w.Left > 0 {
+		return false
 	}
-	if w.begun == 2 && w.lengthLeft == 0 && w.maskLeft == 0 && w.left == 0 {
-		*w = frame{fragmented: w.fragmented}
+	if !w.IsControl() {
+		w.fragmented = !w.Final()
 	}
-	return n, data, mask
+	w.Header = wsframe.Header{}
+	return true
 }
 
 // scanFrames implements Scan for a WebSocket. MQTT packets need not be aligned with frames, so a
@@ -72,16 +36,23 @@ func (w *frame) next(b []byte) (n int, data []byte, mask uint32) {
 func (f *Framing) scanFrames(s Side, b []byte) (end int) {
 	w := &f.Partial[s].frame
 	for i := 0; i < len(b); {
-		n, data, mask := w.next(b[i:])
-		switch {
-		case len(data) > 0:
-			f.scanPackets(s, data, mask)
-		case w.first&extended != 0:
-			f.stopParsingPackets(s)
-		case w.first&opcode == opClose && s == Node:
-			f.flags |= dismissed
+		if w.Complete() {
+			payload := w.Payload(b[i:])
+			if !w.IsControl() {
+				f.scanPackets(s, payload, w.Mask)
+			}
+			w.Skip(len(payload))
+			i += len(payload)
+		} else {
+			i += w.Parse(b[i:])
+			switch {
+			case w.Extended():
+				f.stopParsingPackets(s)
+			case w.Opcode() == wsframe.Close && s == Node:
+				f.flags |= dismissed
+			}
 		}
-		if i += n; w.begun == 0 && f.Between(s) {
+		if w.endIfDone() && f.Between(s) {
 			end = i
 		}
 	}
@@ -89,30 +60,23 @@ func (f *Framing) scanFrames(s Side, b []byte) (end int) {
 }
 
 // unframe returns the unmasked payload of the messages in b.
-func unframe(b []byte) (payload []byte) {
-	for w := (frame{}); len(b) > 0; {
-		n, data, mask := w.next(b)
-		for i, c := range data {
-			payload = append(payload, c^byte(maskAfter(mask, i)))
+func unframe(b []byte) (messages []byte) {
+	for len(b) > 0 {
+		var h wsframe.Header
+		b = b[h.Parse(b):]
+		payload := h.Payload(b)
+		if !h.IsControl() {
+			messages = h.Unmask(messages, payload)
 		}
-		b = b[n:]
+		b = b[len(payload):]
 	}
-	return payload
+	return messages
 }
 
-func appendFrame(dst []byte, op byte, payload []byte) []byte {
-	dst = append(dst, final|op)
-	switch n := len(payload); {
-	case n < 126:
-		dst = append(dst, byte(n))
-	case n < 1<<16:
-		dst = binary.BigEndian.AppendUint16(append(dst, 126), uint16(n))
-	default:
-		dst = binary.BigEndian.AppendUint64(append(dst, 127), uint64(n))
-	}
-	return append(dst, payload...)
+func appendFrame(dst []byte, op wsframe.Opcode, payload []byte) []byte {
+	return append(wsframe.AppendHeader(dst, op, len(payload)), payload...)
 }
 
 func appendClose(dst []byte, reason string) []byte {
-	return appendFrame(dst, opClose, append(binary.BigEndian.AppendUint16(nil, serviceRestart), reason...))
+	return appendFrame(dst, wsframe.Close, append(binary.BigEndian.AppendUint16(nil, serviceRestart), reason...))
 }

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
+	"roost/internal/traffic/wsframe"
 )
 
 // Target is a node's address as seen by clients.
@@ -93,9 +94,9 @@ func (p Protocol) Close(message []byte) []byte {
 	case len(message) == 0:
 		return appendClose(nil, "")
 	case p.mqtt() || !utf8.Valid(message):
-		return appendClose(appendFrame(nil, opBinary, message), "")
+		return appendClose(appendFrame(nil, wsframe.Binary, message), "")
 	}
-	return appendClose(appendFrame(nil, opText, message), "")
+	return appendClose(appendFrame(nil, wsframe.Text, message), "")
 }
 
 // fill expands the placeholders in text. It leaves other braces unchanged, so that the text can be
