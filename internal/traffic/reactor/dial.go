@@ -38,6 +38,7 @@ type dialing struct {
 	tunnel   *tunnel   // tunnel that needs the connection, or nil
 	client   *conn
 	node     **conn // points to exchange.node or tunnel.node
+	phase    *phase // points to exchange.phase or tcpSession.phase
 	settings *core.PoolSettings
 	attempt  *core.Attempt
 	conns    *idleConns // the node's connection pool; nil for a tunnel
@@ -51,10 +52,8 @@ type dialing struct {
 	fault    core.Fault
 	err      error // error from the first address that failed
 
-	waits     waitReason
-	parkedAt  int64 // start of the wait for the key's owner; 0 if not waiting
-	resolving bool
-	id        int32 // identifies this dial, so that late results of earlier dials are ignored
+	parkedAt int64 // start of the wait for the key's owner; 0 if not waiting
+	id       int32 // identifies this dial, so that late results of earlier dials are ignored
 
 	backlog     *backlog // throttle backlog in which the dial is waiting, or nil
 	place       int      // position in the backlog
@@ -134,7 +133,7 @@ func (l *loop) continueDial(d *dialing) {
 	case d.deadline != 0 && l.mono >= d.deadline:
 		l.dialFailed(d, core.FaultConnect, errConnectTimeout)
 	case d.http2 && conns.dial != nil && conns.dial != d:
-		l.wait(d, waitsSession)
+		l.wait(d, phaseSharedDial)
 	default:
 		if d.http2 {
 			conns.dial = d
@@ -168,7 +167,7 @@ func (l *loop) dialAddress(d *dialing, addr string) {
 
 // resolve looks up the addresses of host and dials them.
 func (l *loop) resolve(d *dialing, host, port string) {
-	d.resolving = true
+	*d.phase = phaseResolving
 	if d.deadline != 0 {
 		l.arm(d.client, time.Duration(d.deadline-l.mono))
 	}
@@ -178,7 +177,7 @@ func (l *loop) resolve(d *dialing, host, port string) {
 			return
 		}
 		defer l.recoverPanic(c)
-		d.resolving = false
+		*d.phase = phaseConnecting
 		l.arm(c, 0)
 		if err != nil {
 			l.dialFailed(d, core.FaultResolve, err)
@@ -330,7 +329,7 @@ func (l *loop) dialDone(d *dialing) {
 
 func (l *loop) dialFailed(d *dialing, f core.Fault, err error) {
 	for i := 0; d.http2 && d.conns.dial == d && i < len(l.waiters); i++ {
-		if w := l.waiters[i]; !w.isOver() && w.dialing.waits == waitsSession && w.dialing.conns == d.conns {
+		if w := l.waiters[i]; !w.isOver() && *w.dialing.phase == phaseSharedDial && w.dialing.conns == d.conns {
 			w.dialing.addError(f, err)
 		}
 	}
@@ -343,16 +342,22 @@ func (l *loop) dialFailed(d *dialing, f core.Fault, err error) {
 
 // endDial stops all further work on a dial. It is safe to call when no dial is in progress.
 func (l *loop) endDial(d *dialing) {
-	if d.backlog != nil {
+	switch *d.phase {
+	case phaseThrottled:
 		l.throttle.leave(d, l.mono)
-	} else if d.waits == waitsOwner {
+		*d.phase = phaseStarting
+	case phaseParked:
 		l.countParked(d, -1)
+		*d.phase = phaseStarting
+	case phaseSharedDial, phaseRelayLimit, phaseResolving:
+		*d.phase = phaseConnecting
 	}
 	if d.conns != nil && d.conns.dial == d {
 		d.conns.dial, l.waitersDue = nil, true
 	}
 	d.id++
-	d.conns, d.waits, d.resolving, d.throttledAt = nil, notWaiting, false, 0
+	d.conns = nil
+	d.throttledAt = 0
 }
 
 // dialingOf returns the dial that c belongs to, either as the client or as the node connection.

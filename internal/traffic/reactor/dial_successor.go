@@ -24,7 +24,7 @@ func (l *loop) redialFromDeadOwners(snapshot *core.Snapshot) {
 		return pool != nil && !a.Ended && pool.Table.Owner(pool.Liveness, a.Key) != core.NoNode
 	}
 	for _, p := range l.ownerDials {
-		if !p.isOver() && !p.dialing.resolving && hasSuccessor(p.dialing.attempt) {
+		if !p.isOver() && *p.dialing.phase != phaseResolving && hasSuccessor(p.dialing.attempt) {
 			l.redial(p.dialing)
 		}
 	}
@@ -60,7 +60,7 @@ func (l *loop) redial(d *dialing) {
 
 func (l *loop) resendUpgrade(ex *exchange) {
 	defer l.recoverPanic(ex.client)
-	if ex.upload.sent && !ex.inResponseBody && !ex.client.writeBlocked() {
+	if ex.upload.sent && ex.phase != phaseResponseBody && !ex.client.writeBlocked() {
 		l.failAttempt(ex, core.StageHead, core.FaultConnect, errNodeUnhealthy)
 	}
 }

@@ -15,20 +15,6 @@ import (
 //	              is established or released
 //	park          wait for the key's owner, in a separate list
 
-// waitReason is the reason that a dial is waiting.
-type waitReason uint8
-
-const (
-	notWaiting waitReason = iota
-	// waitsOwner: the balancers have yet to agree on the health of the key's owner or to find a
-	// path to it, or the dial is in a throttle backlog. No attempt is active.
-	waitsOwner
-	// waitsSession: another request is dialing the node and will share the connection.
-	waitsSession
-	// waitsRelay: a relayed connection must be released, or a new one allowed (relay.go).
-	waitsRelay
-)
-
 const (
 	// maxParked is the maximum number of requests per loop that wait for an owner. Further requests
 	// fail immediately, as they would without parking.
@@ -46,8 +32,8 @@ type pendingDial struct {
 
 func (p pendingDial) isOver() bool { return p.dialing.id != p.id }
 
-func (l *loop) wait(d *dialing, why waitReason) {
-	d.waits = why
+func (l *loop) wait(d *dialing, why phase) {
+	*d.phase = why
 	l.waiters = append(l.waiters, pendingDial{d, d.id})
 }
 
@@ -84,8 +70,8 @@ func (l *loop) runParked() {
 
 func (l *loop) runWaiter(d *dialing) {
 	defer l.recoverPanic(d.client)
-	if d.waits != waitsOwner {
-		d.waits = notWaiting
+	if !d.phase.awaitsNode() {
+		*d.phase = phaseConnecting
 		l.continueDial(d)
 		return
 	}
@@ -115,7 +101,7 @@ func (l *loop) park(d *dialing, pool *core.PoolView) bool {
 		return false
 	}
 	l.countParked(d, 1)
-	d.waits = waitsOwner
+	*d.phase = phaseParked
 	l.parkedDials = append(l.parkedDials, pendingDial{d, d.id})
 	return true
 }

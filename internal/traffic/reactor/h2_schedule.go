@@ -81,7 +81,7 @@ func (st *stream) wroteBefore(other *stream) bool { return st.lastWrite-other.la
 // refillStream forwards more of a client's response immediately. By the next turn, less urgent
 // streams would have taken the room.
 func (l *loop) refillStream(client *conn) {
-	if ex := client.exchange; ex != nil && ex.node != nil && ex.inResponseBody {
+	if ex := client.exchange; ex != nil && ex.node != nil && ex.phase == phaseResponseBody {
 		l.runOne(ex.node)
 	}
 }

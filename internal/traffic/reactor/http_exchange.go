@@ -26,6 +26,8 @@ import (
 //	endAttempt       retry, reply with an error, or finish
 //	endAfterFlush    wait until the response has been flushed to the client
 //	endExchange      record the exchange and wait for the next request
+//
+// The exchange's phase (http_phase.go) records where it has stopped.
 
 // exchange holds the per-request state. Idle connections have no exchange.
 type exchange struct {
@@ -63,12 +65,9 @@ type exchange struct {
 	index   int // position in loop.exchanges
 
 	// Small fields are kept together. Padding would put an exchange into a larger size class.
-	keyWait        keyWait
-	inResponseBody bool  // the response head has been forwarded
-	ending         bool  // the response is complete but not yet flushed to the client
-	linger         bool  // the client may still be sending after the response
-	queued         bool  // in the pool's queue because all nodes are full
-	resends        uint8 // see resendRefused
+	phase   phase
+	linger  bool  // the client may still be sending after the response
+	resends uint8 // see resendRefused
 }
 
 // clientLimits is a copy of the listener's limits. It is copied because an exchange may outlive its
@@ -98,6 +97,7 @@ func (l *loop) newExchange(client *conn) *exchange {
 	} else {
 		ex = &exchange{}
 		ex.Env, ex.Rates = &l.env, &l.rates
+		ex.dialing.phase = &ex.phase
 	}
 	ex.client, client.exchange = client, ex
 	ex.snapshot, ex.start = l.engine.opts.Snapshot.Load(), l.now
@@ -195,6 +195,7 @@ func (l *loop) chooseNode(ex *exchange) core.Refusal {
 
 // connectNode takes an idle connection to the chosen node, or dials a new one.
 func (l *loop) connectNode(ex *exchange, input []byte) {
+	ex.phase = phaseConnecting
 	if l.redirectExchange(ex, input) || l.throttleExchange(ex, input) {
 		return
 	}
@@ -221,7 +222,7 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 	node.state = responding
 	ex.parser.Limits = h1.Limits{Head: maxNodeHead, Fields: maxNodeFields}
 	ex.parser.Reset(h1.Response)
-	ex.inResponseBody = false
+	ex.phase = phaseResponseHead
 
 	out := l.writeBuf[:0]
 	if node.tls == nil { // with TLS, the PROXY header was sent before the handshake
@@ -269,7 +270,7 @@ func (l *loop) setRequestTimeouts(ex *exchange) {
 		l.arm(node, ex.Settings().BodyTimeout)
 	case u.complete:
 		u.sent = true
-		if !ex.inResponseBody {
+		if ex.phase != phaseResponseBody {
 			l.awaitHead(ex)
 		}
 		if u.upgrading {
@@ -279,7 +280,7 @@ func (l *loop) setRequestTimeouts(ex *exchange) {
 			l.requeue(client) // for probeClient
 		}
 	default:
-		if !ex.inResponseBody {
+		if ex.phase != phaseResponseBody {
 			l.awaitHead(ex)
 		}
 		ex.uploadPace.Wait(l.mono)
@@ -364,7 +365,7 @@ func (ex *exchange) explainReset(err error, now int64) (core.Fault, error) {
 	} else if node.tls != nil && node.tls.err != nil {
 		err = node.tls.err
 	}
-	if isAlert(err) && !ex.inResponseBody {
+	if isAlert(err) && ex.phase != phaseResponseBody {
 		return core.FaultTLS, pki.Explain(err)
 	}
 	return fault, err
@@ -372,7 +373,7 @@ func (ex *exchange) explainReset(err error, now int64) (core.Fault, error) {
 
 // restartRequest prepares the request to be sent again.
 func (l *loop) restartRequest(ex *exchange) {
-	ex.inResponseBody = false
+	ex.phase = phaseStarting
 	ex.uploadPace.Moved(0, l.mono) // this delay is not the client's fault
 	if !ex.client.writeBlocked() {
 		l.arm(ex.client, 0)
@@ -421,7 +422,8 @@ func (l *loop) writeLocalReply(ex *exchange, reply proxy.LocalReply) {
 // flushed to the client's socket. linger is true if the client may still be sending this request's
 // body or the next request.
 func (l *loop) endAfterFlush(ex *exchange, linger bool) {
-	ex.ending, ex.linger = true, linger
+	ex.phase = phaseFlushing
+	ex.linger = linger
 	if ex.client.writeBlocked() {
 		ex.downloadPace.Wait(l.mono)
 		l.arm(ex.client, ex.limits.send)
@@ -485,10 +487,14 @@ func (l *loop) record(ex *exchange) {
 func (l *loop) freeExchange(ex *exchange) {
 	l.untrackExchange(ex)
 	ex.client.exchange = nil
-	ex.client, ex.node, ex.snapshot, ex.inResponseBody, ex.ending, ex.linger, ex.queued = nil, nil, nil, false, false, false, false
+	ex.client = nil
+	ex.node = nil
+	ex.snapshot = nil
+	ex.linger = false
+	ex.resends = 0
 	l.endDial(&ex.dialing)
-	ex.dialing.parkedAt, ex.resends = 0, 0
-	ex.keyWait = keyKnown
+	ex.dialing.parkedAt = 0
+	ex.phase = phaseStarting
 	l.freeMessage(ex)
 	l.freeHeld(ex)
 	ex.head = emptied(ex.head)
@@ -502,7 +508,7 @@ func (l *loop) freeExchange(ex *exchange) {
 // gRPC calls may stay open for days.
 func (l *loop) shrinkExchanges(begunBefore int64) {
 	for _, ex := range l.exchanges {
-		if u := &ex.upload; ex.Answered && ex.res.Fields != nil && ex.inResponseBody && ex.start < begunBefore {
+		if u := &ex.upload; ex.Answered && ex.res.Fields != nil && ex.phase >= phaseResponseBody && ex.start < begunBefore {
 			ex.Shrink()
 			u.freeReplay(l)
 			ex.req.Fields, ex.res.Fields, u.replayBuf = nil, nil, nil

@@ -24,7 +24,7 @@ const clientPause = time.Second
 func (l *loop) causedByClient(ex *exchange, fault core.Fault, err error) bool {
 	node, u := ex.node, &ex.upload
 	switch {
-	case ex.inResponseBody: // the response status decides
+	case ex.phase == phaseResponseBody: // the response status decides
 		return false
 	// Nodes use these codes to reject oversized heads.
 	case err == peerReset(h2.FrameSizeError), err == peerReset(h2.EnhanceYourCalm):

@@ -26,7 +26,9 @@ func (l *loop) enqueue(ex *exchange) bool {
 		pool.Waiting.Add(-1)
 		return false
 	}
-	ex.queued, ex.queue, ex.queuedAt = true, pool, l.mono
+	ex.phase = phaseQueued
+	ex.queue = pool
+	ex.queuedAt = l.mono
 	l.queues[pool] = append(l.queues[pool], ex)
 	l.arm(ex.client, settings.QueueTimeout)
 	l.wakeBy(l.mono + int64(queueCheckEvery))
@@ -45,7 +47,8 @@ func (l *loop) dequeue(ex *exchange) {
 	if len(l.queues[pool]) == 0 {
 		delete(l.queues, pool)
 	}
-	ex.queued, ex.queue = false, nil
+	ex.phase = phaseStarting
+	ex.queue = nil
 	ex.Record.Queued = l.mono - ex.queuedAt
 	pool.Waiting.Add(-1)
 	l.arm(ex.client, 0)

@@ -39,14 +39,14 @@ func (l *loop) readResponse(node *conn) {
 		if ex.client.writeBlocked() && node.prefetched == 0 {
 			return // continues in flushed
 		}
-		if ex.inResponseBody && l.spliceResponse(ex) {
+		if ex.phase == phaseResponseBody && l.spliceResponse(ex) {
 			return
 		}
 		b, errno := l.readInputUpTo(node, maxNodeHead, ex.client.readSize())
 		if errno == syscall.EAGAIN {
 			return
 		}
-		if ex.inResponseBody {
+		if ex.phase == phaseResponseBody {
 			if errno != 0 && errno != errEnd {
 				l.failAttempt(ex, core.StageBody, core.FaultReset, errno)
 				return
@@ -131,7 +131,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			}
 			out := ex.AppendResponse(l.writeBuf[:0], &ex.res, view, l.now)
 			node.keepAlive = uint16(proxy.NodeIdle(&ex.res, view) / time.Second)
-			ex.inResponseBody = true
+			ex.phase = phaseResponseBody
 			l.followResponse(ex, view)
 			return l.forwardResponse(ex, out, rest, errno == errEnd)
 		}

@@ -130,16 +130,16 @@ func (l *loop) upload(client *conn, gone bool) {
 		l.clientGone(ex)
 		return
 	}
-	switch ex.keyWait {
-	case awaitsBody:
+	switch ex.phase {
+	case phaseKeyInBody:
 		l.readBody(ex)
 		return
-	case awaitsMessage:
+	case phaseKeyInMessage:
 		l.readMessage(ex)
 		return
 	}
 	u := &ex.upload
-	if ex.ending || u.complete || ex.node == nil || ex.node.state != responding {
+	if ex.phase == phaseFlushing || u.complete || ex.node == nil || ex.node.state != responding {
 		return // the input belongs to the next request, or there is no node yet
 	}
 	for range readBudget {
@@ -206,7 +206,7 @@ func (l *loop) consumeBody(ex *exchange, b []byte, n int, held bool) {
 // attempt and returns true. Once the node has started to respond, the client may pause, because the
 // exchange may be interactive.
 func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
-	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.mono) || ex.inResponseBody {
+	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.mono) || ex.phase == phaseResponseBody {
 		return false
 	}
 	l.failAttempt(ex, core.StageSend, core.FaultClientSlow, proxy.ErrTooSlow)
@@ -239,7 +239,7 @@ func (l *loop) stopUpload(ex *exchange) {
 	ex.upload.stopped = true
 	ex.upload.sent = true // start the response timeout
 	l.freeOutput(node)
-	if ex.inResponseBody {
+	if ex.phase == phaseResponseBody {
 		l.arm(node, ex.Settings().BodyTimeout)
 	} else {
 		l.awaitHead(ex)
@@ -254,30 +254,10 @@ func (l *loop) stopUpload(ex *exchange) {
 func (l *loop) probeClient(c *conn) {
 	ex := c.exchange
 	// Unsent output already acts as a probe.
-	if c.isStream() || !ex.upload.sent || ex.ending || c.writeBlocked() {
+	if c.isStream() || !ex.upload.sent || ex.phase == phaseFlushing || c.writeBlocked() {
 		return
 	}
 	if probe := ex.AppendProbe(l.writeBuf[:0]); len(probe) > 0 && l.write(c, probe, nil) != 0 {
 		l.clientGone(ex)
-	}
-}
-
-var errClientGone = errors.New("the client closed or reset the connection")
-
-// clientGone ends an exchange whose client's connection broke.
-func (l *loop) clientGone(ex *exchange) {
-	switch {
-	case ex.ending:
-		l.abortResponse(ex)
-	case ex.keyWait != keyKnown:
-		l.endKeyWait(ex, proxy.LocalReply{})
-	case ex.queued:
-		l.dequeue(ex)
-		l.sendLocalReply(ex, proxy.LocalReply{})
-	case ex.dialing.waits == waitsOwner:
-		l.endDial(&ex.dialing)
-		l.sendLocalReply(ex, proxy.LocalReply{})
-	default:
-		l.failAttempt(ex, core.StageHead, core.FaultClientGone, errClientGone)
 	}
 }

@@ -30,7 +30,8 @@ const ownBodyBytes = 64 << 10
 
 func (l *loop) awaitBody(ex *exchange, input []byte) {
 	client, h := ex.client, &ex.ownSearch().body
-	h.scanned, ex.keyWait = 0, awaitsBody
+	h.scanned = 0
+	ex.phase = phaseKeyInBody
 	if out := ex.StartBodyPeek(&h.peek, l.writeBuf[:0]); len(out) > 0 && l.write(client, out, nil) != 0 {
 		l.clientGone(ex)
 		return
@@ -57,7 +58,7 @@ func (l *loop) readBody(ex *exchange) {
 			l.clientGone(ex)
 			return
 		case ex.uploadPace.Moved(int64(len(b)-before)+client.receivedMeanwhile(), l.mono):
-			l.endKeyWait(ex, ex.MessageLate(true))
+			l.endWait(ex, ex.MessageLate(true))
 			return
 		case !l.peekBody(ex, b, errno == errEnd) || !client.canRead:
 			return
@@ -79,7 +80,7 @@ func (l *loop) peekBody(ex *exchange, input []byte, end bool) bool {
 		l.arm(client, ex.limits.body)
 	case proxy.Reject:
 		l.saveInput(client, input)
-		l.endKeyWait(ex, reply)
+		l.endWait(ex, reply)
 	default:
 		if len(h.blocks) > 0 && h.scanned > 0 { // upload forwards input only after it has read more
 			l.saveInput(client, input)
@@ -87,7 +88,7 @@ func (l *loop) peekBody(ex *exchange, input []byte, end bool) bool {
 			l.saveInput(client, rest)
 			input = l.input(client)
 		}
-		ex.keyWait = keyKnown
+		ex.phase = phaseStarting
 		l.arm(client, 0)
 		ex.Refresh(l.engine.opts.Snapshot.Load())
 		l.useKey(ex, input)

@@ -82,11 +82,11 @@ func (l *loop) lookUpExchange(ex *exchange, input []byte) {
 		return
 	}
 	l.saveInput(ex.client, input)
-	ex.keyWait = awaitsLookup
+	ex.phase = phaseKeyLookup
 	l.startGroupLookup(ex.client, ex.Lookup, ex.Key.Bytes, func(c *conn, a lookup.Answer) {
 		// If the exchange ended early, the connection has accepted no further request.
-		if ex := c.exchange; ex != nil && ex.keyWait == awaitsLookup {
-			ex.keyWait = keyKnown
+		if ex := c.exchange; ex != nil && ex.phase == phaseKeyLookup {
+			ex.phase = phaseStarting
 			ex.Refresh(l.engine.opts.Snapshot.Load())
 			l.exchangeLookedUp(ex, l.input(c), a)
 		}

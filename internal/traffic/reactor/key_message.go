@@ -14,17 +14,7 @@ import (
 //	awaitMessage    the head is complete
 //	readMessage     more data has arrived
 //	peekMessage     search for the key, and continue in useKey (http_exchange.go)
-//	endKeyWait      give up without a key
-
-// keyWait is the reason, if any, that an exchange is waiting for its key.
-type keyWait uint8
-
-const (
-	keyKnown keyWait = iota
-	awaitsMessage
-	awaitsBody   // see key_body.go
-	awaitsLookup // see key_lookup.go
-)
+//	endWait         give up without a key (http_phase.go)
 
 // keySearch is the state of the search for a key after the request head. It is separate from the
 // exchange, because most requests need none.
@@ -44,7 +34,7 @@ func (ex *exchange) ownSearch() *keySearch {
 func (l *loop) awaitMessage(ex *exchange, input []byte) {
 	client := ex.client
 	ex.StartPeek(&ex.ownSearch().peek)
-	ex.keyWait = awaitsMessage
+	ex.phase = phaseKeyInMessage
 	l.saveInput(client, input)
 	l.arm(client, ex.limits.head) // a WebSocket cannot extend this timeout with pings
 	if l.peekMessage(ex, false) && client.canRead {
@@ -83,19 +73,14 @@ func (l *loop) peekMessage(ex *exchange, end bool) bool {
 	result, reply := ex.FindMessageKey(&s.peek, unsafeString(s.message.b), l.now)
 	switch result {
 	case proxy.Reject:
-		l.endKeyWait(ex, reply)
+		l.endWait(ex, reply)
 	case proxy.Ready:
-		ex.keyWait = keyKnown
+		ex.phase = phaseStarting
 		l.arm(client, 0)
 		ex.Refresh(l.engine.opts.Snapshot.Load())
 		l.useKey(ex, input)
 	}
 	return result == proxy.NeedMore
-}
-
-func (l *loop) endKeyWait(ex *exchange, reply proxy.LocalReply) {
-	ex.keyWait = keyKnown
-	l.sendLocalReply(ex, reply)
 }
 
 func (l *loop) freeMessage(ex *exchange) {

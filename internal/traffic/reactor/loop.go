@@ -297,7 +297,7 @@ func (l *loop) onEvent(c *conn, events uint32) {
 			return
 		}
 		if ex := c.exchange; ex != nil && !c.toNode && ex.downloadPace.Moved(int64(before-c.unsent()), l.mono) {
-			l.clientTooSlow(ex)
+			l.clientTooSlow(ex, proxy.ErrTooSlow)
 			return
 		}
 		if c.writeBlocked() {

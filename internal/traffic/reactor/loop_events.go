@@ -3,7 +3,6 @@ package reactor
 import (
 	"errors"
 	"syscall"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/traffic/proxy"
@@ -14,7 +13,6 @@ import (
 //
 //	flushed          all unsent output has been written
 //	partialWrite     some unsent output has been written
-//	clientTooSlow    the client reads the response below the listener's minimum rate
 //	writeFailed      the connection broke
 //	timedOut         the deadline set by arm has expired
 //	forceAbort       abort the connection, whatever its state
@@ -58,16 +56,16 @@ func (l *loop) flushed(c *conn) bool {
 		}
 	case exchanging:
 		ex := c.exchange
-		if ex.ending {
+		if ex.phase == phaseFlushing {
 			l.endExchange(ex)
 			return false
 		}
-		if ex.keyWait == awaitsMessage || ex.keyWait == awaitsBody {
+		if ex.phase.readsKey() {
 			break // keep the current deadline
 		}
 		l.arm(c, 0)
 		if node := ex.node; node != nil && node.state == responding {
-			if ex.inResponseBody {
+			if ex.phase == phaseResponseBody {
 				l.arm(node, ex.Settings().BodyTimeout)
 			} else {
 				l.awaitHead(ex)
@@ -87,7 +85,7 @@ func (l *loop) partialWrite(c *conn) {
 	case tunneling:
 		l.setTunnelTimeout(c.tunnel, c)
 	case exchanging:
-		if c.exchange.keyWait != keyKnown {
+		if p := c.exchange.phase; p.readsKey() || p == phaseKeyLookup {
 			break
 		}
 		c.exchange.downloadPace.Wait(l.mono)
@@ -98,14 +96,6 @@ func (l *loop) partialWrite(c *conn) {
 	case responding:
 		l.arm(c, c.exchange.Settings().BodyTimeout)
 	}
-}
-
-func (l *loop) clientTooSlow(ex *exchange) {
-	if ex.ending || ex.queued || ex.keyWait != keyKnown || ex.dialing.waits == waitsOwner {
-		l.clientGone(ex)
-		return
-	}
-	l.failAttempt(ex, core.StageBody, core.FaultClientSlow, proxy.ErrTooSlow)
 }
 
 func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
@@ -137,7 +127,6 @@ var (
 	errHeadTimeout         = errors.New("timed out waiting for the response head")
 	errUnacked             = errors.New("the node's host does not acknowledge TCP data")
 	errResponseBodyTimeout = errors.New("timed out reading the response body")
-	errClientWriteTimeout  = errors.New("timed out writing the response to the client")
 )
 
 func (l *loop) timedOut(c *conn) {
@@ -165,34 +154,6 @@ func (l *loop) timedOut(c *conn) {
 	}
 }
 
-// clientTimeout handles the expiry of the client's deadline. That deadline also covers waits during
-// which the exchange has no node connection.
-func (l *loop) clientTimeout(ex *exchange) {
-	silence := time.Duration(l.mono - ex.lastProgress) // time since the node last made progress
-	switch {
-	case ex.keyWait == awaitsBody && l.extendForOtherStreams(ex):
-	case ex.keyWait != keyKnown:
-		l.endKeyWait(ex, ex.MessageLate(false))
-	case ex.queued:
-		l.dequeue(ex)
-		l.sendLocalReply(ex, ex.Refused(core.RefusedFull))
-	case ex.dialing.resolving:
-		l.dialFailed(&ex.dialing, core.FaultResolve, errConnectTimeout)
-	case ex.client.writeBlocked() && l.blockedByOtherStreams(ex.client, ex.limits.send):
-		l.arm(ex.client, ex.limits.send)
-	case ex.client.writeBlocked():
-		if ex.ending || ex.dialing.waits == waitsOwner {
-			l.clientGone(ex)
-			return
-		}
-		l.failAttempt(ex, core.StageBody, core.FaultClientSlow, errClientWriteTimeout)
-	case ex.inResponseBody && silence < ex.limits.body:
-		l.arm(ex.client, ex.limits.body-silence) // in bidirectional streaming, one side may be idle
-	case !ex.upload.complete:
-		l.uploadTimeout(ex)
-	}
-}
-
 func (l *loop) nodeTimeout(ex *exchange) {
 	u := &ex.upload
 	uploads := !u.complete && l.mono-u.lastProgress < int64(ex.Settings().BodyTimeout)
@@ -204,9 +165,9 @@ func (l *loop) nodeTimeout(ex *exchange) {
 			ex.downloadPace.Wait(l.mono)
 			l.arm(ex.client, ex.limits.send)
 		}
-	case ex.inResponseBody && uploads: // in bidirectional streaming, one side may be idle
+	case ex.phase == phaseResponseBody && uploads: // in bidirectional streaming, one side may be idle
 		l.arm(ex.node, ex.Settings().BodyTimeout)
-	case ex.inResponseBody:
+	case ex.phase == phaseResponseBody:
 		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errResponseBodyTimeout)
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
@@ -232,7 +193,7 @@ func (l *loop) forceAbort(c *conn) {
 		return
 	}
 	if ex := c.exchange; ex != nil {
-		if ex.queued {
+		if ex.phase == phaseQueued {
 			l.dequeue(ex)
 		}
 		if node := ex.node; node != nil {

@@ -69,7 +69,7 @@ func (l *loop) sendOutbox() {
 	ops := l.outboxOps[:0]
 	for _, t := range l.outbox {
 		if c := l.slab.find(t); c != nil && c.inOutbox {
-			ops = append(ops, ioOp{fd: c.fd, b: c.output.bytes(), conn: t, last: c.closesAfterResponse() && c.exchange.ending})
+			ops = append(ops, ioOp{fd: c.fd, b: c.output.bytes(), conn: t, last: c.closesAfterResponse() && c.exchange.phase == phaseFlushing})
 		}
 	}
 	l.outbox = l.outbox[:0]

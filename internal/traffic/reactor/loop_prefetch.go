@@ -49,7 +49,7 @@ func (c *conn) awaitsMessage() bool {
 	case c.state == awaitingRequest, c.state == multiplexing:
 		return true
 	case c.state == responding:
-		return !c.exchange.inResponseBody && !c.exchange.client.writeBlocked()
+		return c.exchange.phase != phaseResponseBody && !c.exchange.client.writeBlocked()
 	}
 	return false
 }

@@ -100,7 +100,9 @@ func (th *throttle) join(d *dialing, rate int, now int64) {
 		th.lastJoin = max(now, th.lastJoin+1) // keep timestamps unique
 		d.throttledAt = th.lastJoin
 	}
-	d.waits, d.backlog, d.parkedAt = waitsOwner, b, 0
+	*d.phase = phaseThrottled
+	d.backlog = b
+	d.parkedAt = 0
 	if heap.Push(b, d); d.place == 0 {
 		th.due = 0
 	}
@@ -214,7 +216,7 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 // Otherwise clients that have already left could use up the whole rate.
 func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	d := dialingOf(c)
-	if d == nil || d.backlog == nil || !gone && !l.closedWithoutData(d) {
+	if d == nil || *d.phase != phaseThrottled || !gone && !l.closedWithoutData(d) {
 		return false
 	}
 	l.closeThrottled(d)

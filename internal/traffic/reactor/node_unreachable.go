@@ -126,7 +126,7 @@ func (l *loop) retryUnreachable(snapshot *core.Snapshot) {
 	}
 	for i := len(l.exchanges) - 1; i >= 0; i-- {
 		if i < len(l.exchanges) { // ending one exchange may have ended others
-			if ex := l.exchanges[i]; (ex.node != nil || ex.dialing.waits == waitsSession) && nodes[ex.Attempt.Live] {
+			if ex := l.exchanges[i]; (ex.node != nil || ex.phase == phaseSharedDial) && nodes[ex.Attempt.Live] {
 				l.retryOne(ex)
 			}
 		}
@@ -142,7 +142,7 @@ func (l *loop) retryOne(ex *exchange) {
 			l.retryElsewhere(ex)
 		}
 	case ex.node.state == responding:
-		if ex.upload.sent && !ex.inResponseBody && !ex.node.writeBlocked() && !ex.client.writeBlocked() {
+		if ex.upload.sent && ex.phase != phaseResponseBody && !ex.node.writeBlocked() && !ex.client.writeBlocked() {
 			l.retryIfUnacked(ex, true)
 		}
 	}

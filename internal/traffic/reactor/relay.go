@@ -65,7 +65,7 @@ func (l *loop) dialRelayed(d *dialing) {
 	busy := p.dials >= max(1, maxRelayDials/loops)
 	full := l.mono < min(p.fullUntil, p.nextProbe)
 	if busy || full || reused && l.mono < max(p.nextGrowth, d.began+int64(relayRetry)) {
-		l.wait(d, waitsRelay)
+		l.wait(d, phaseRelayLimit)
 		return
 	}
 	p.dials++
@@ -156,7 +156,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 			}
 		}
 	}
-	l.wait(d, waitsRelay)
+	l.wait(d, phaseRelayLimit)
 }
 
 // makeRoom closes an idle connection through member, taken from the node that has the most, and

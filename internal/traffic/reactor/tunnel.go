@@ -320,7 +320,7 @@ func (l *loop) tunnelTimeout(c *conn) {
 	case t.is(awaitsFirst):
 		l.redirectAfterFirstMessage(t)
 	// The client has not read the TLS layer's output.
-	case t.session != nil && !t.session.dialing.resolving:
+	case t.session != nil && t.session.phase != phaseResolving:
 		l.tcpFailed(t, core.StageConnect, core.FaultClientSlow, errClientWriteTimeout)
 	case t.session != nil:
 		l.tcpFailed(t, core.StageConnect, core.FaultResolve, errConnectTimeout)

@@ -23,6 +23,7 @@ type tcpSession struct {
 	proxy.TCPSession
 	peer     proxy.Peer
 	dialing  dialing
+	phase    phase
 	settings core.PoolSettings // a copy, for the current attempt
 }
 
@@ -38,6 +39,7 @@ func (l *loop) newTCPSession(c *conn) *tcpSession {
 	} else {
 		tcp = &tcpSession{}
 		tcp.Rates = &l.rates
+		tcp.dialing.phase = &tcp.phase
 	}
 	tcp.peer = c.peer()
 	return tcp
@@ -47,6 +49,7 @@ func (l *loop) freeTCPSession(tcp *tcpSession) {
 	tcp.Reset()
 	l.endDial(&tcp.dialing)
 	tcp.dialing.parkedAt = 0
+	tcp.phase = phaseStarting
 	tcp.peer, tcp.dialing.tunnel, tcp.dialing.client, tcp.dialing.node = proxy.Peer{}, nil, nil, nil
 	if len(l.freeTCPSessions) < maxFreeTCPSessions {
 		l.freeTCPSessions = append(l.freeTCPSessions, tcp)
@@ -106,6 +109,7 @@ func (l *loop) connectTCP(t *tunnel) {
 		l.rejectTCP(t.client, tcp, tcp.Refused(refusal))
 		return
 	}
+	tcp.phase = phaseConnecting
 	tcp.settings = tcp.Pool.Settings
 	t.halfClosedTimeout = coarsely(int64(tcp.settings.BodyTimeout))
 	if !l.redirectTCP(t) && !l.throttleTCP(t) {
@@ -146,7 +150,7 @@ func (l *loop) tcpConnected(t *tunnel) {
 
 func (l *loop) tcpFailed(t *tunnel, stage core.Stage, fault core.Fault, err error) {
 	tcp := t.session
-	if tcp.dialing.waits == waitsOwner || tcp.Attempt.Live == nil { // the client has left, and there is no attempt
+	if tcp.phase.awaitsNode() || tcp.Attempt.Live == nil { // the client has left, and there is no attempt
 		l.rejectTCP(t.client, tcp, proxy.LocalReply{})
 		return
 	}
