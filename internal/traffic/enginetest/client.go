@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 )
 
 // Get sends a GET request, and returns the response and its whole body.
@@ -33,22 +32,20 @@ func Client(t testing.TB) *http.Client {
 	return &http.Client{Transport: tr}
 }
 
-// Dial connects to the proxy. The connection has a deadline of 20 s, and is closed when the test
-// ends.
-func (p *Proxy) Dial() *net.TCPConn {
+// Dial connects to the proxy. The connection is closed when the test ends.
+func (p *Proxy) Dial() *Conn {
 	p.T.Helper()
 	c, err := net.Dial("tcp", p.Addr)
 	if err != nil {
 		p.T.Fatal(err)
 	}
-	c.SetDeadline(time.Now().Add(20 * time.Second))
 	p.T.Cleanup(func() { c.Close() })
-	return c.(*net.TCPConn)
+	return Guard(c)
 }
 
 // Send writes raw bytes to a new connection, and returns the connection and a reader for its
 // responses.
-func (p *Proxy) Send(raw string) (*net.TCPConn, *bufio.Reader) {
+func (p *Proxy) Send(raw string) (*Conn, *bufio.Reader) {
 	p.T.Helper()
 	c := p.Dial()
 	if _, err := io.WriteString(c, raw); err != nil {

@@ -26,8 +26,14 @@ type Engine interface {
 	Connections(id core.ListenerID) int64
 	Census() []core.Census
 
-	// Housekeeping runs the engine's periodic work immediately, with now as the current time.
-	Housekeeping(now time.Time)
+	// Housekeeping runs the engine's periodic work immediately.
+	Housekeeping()
+	// Advance moves the engine's clock forward, and returns when expired timers have run. A test of
+	// a timeout sets a long one, waits until it has started, and then calls Advance.
+	Advance(d time.Duration)
+	// StopClock stops the engine's clock until resume is called, so that a grace time cannot end
+	// while the test is stalled.
+	StopClock() (resume func())
 	// OnDial registers f to be called before each attempt to connect to a node. The attempt waits
 	// for f to return.
 	OnDial(f func())

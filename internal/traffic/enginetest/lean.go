@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"net"
 	"testing"
-	"time"
 )
 
 // Lean sets up a client and a node that do not allocate, with an engine between them that has no
@@ -27,20 +26,13 @@ func Lean(t testing.TB, open Open, secure bool) (ask func()) {
 	}
 }
 
-// Allocations returns the number of allocations per call of ask, after a warm-up. It takes the
-// minimum of several rounds, to exclude unrelated allocations in the process and those caused by
-// the garbage collector emptying a pool.
+// Allocations returns the number of allocations per call of ask, after a warm-up. It counts those
+// of the whole process, so the test must begin with budgettest.Delegate.
 func Allocations(runs int, ask func()) float64 {
 	for range 100 {
 		ask()
 	}
-	least := testing.AllocsPerRun(runs, ask)
-	for range 4 {
-		if least > 0 {
-			least = min(least, testing.AllocsPerRun(runs, ask))
-		}
-	}
-	return least
+	return testing.AllocsPerRun(runs, ask)
 }
 
 // leanProxy starts an engine in front of a node that does not allocate, and returns the engine's
@@ -83,7 +75,7 @@ func leanClient(t testing.TB, addr string, secure bool, protocol string) net.Con
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetDeadline(time.Now().Add(time.Minute))
+	c = Guard(c)
 	t.Cleanup(func() { c.Close() })
 	if secure {
 		return tls.Client(c, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/traffic/route"
 )
 
@@ -32,18 +32,17 @@ type Proxy struct {
 
 	mu      sync.Mutex // guards records
 	records []core.Record
-	seen    *sync.Cond
 }
 
 // Settings returns generous limits, so that tests do not hit a limit by accident.
 func Settings() (core.ListenerSettings, core.PoolSettings) {
 	return core.ListenerSettings{
-			MaxConns: 1000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-			BodyTimeout: 10 * time.Second, SendTimeout: 10 * time.Second, Via: "roost", HTTP2: true,
+			MaxConns: 1000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: Ample, IdleTimeout: Ample,
+			BodyTimeout: Ample, SendTimeout: Ample, Via: "roost", HTTP2: true,
 			Upgrades: []string{"websocket"},
 		}, core.PoolSettings{
-			ConnectTimeout: 5 * time.Second, HeadTimeout: 10 * time.Second, BodyTimeout: 10 * time.Second, MaxTries: 3,
-			QueueLen: 10, QueueTimeout: 5 * time.Second, IdleConns: 32, IdleTimeout: time.Minute, ReplayBody: 64 << 10,
+			ConnectTimeout: Ample, HeadTimeout: Ample, BodyTimeout: Ample, MaxTries: 3,
+			QueueLen: 10, QueueTimeout: Ample, IdleConns: 32, IdleTimeout: Ample, ReplayBody: 64 << 10,
 		}
 }
 
@@ -118,7 +117,6 @@ func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy
 		change(set)
 	}
 	p := &Proxy{T: t, Snap: &atomic.Pointer[core.Snapshot]{}}
-	p.seen = sync.NewCond(&p.mu)
 	p.First = Snapshot(set, nodes...)
 	if set.Edit != nil {
 		set.Edit(p.First)
@@ -181,7 +179,6 @@ func (p *Proxy) record(r *core.Record) {
 	p.mu.Lock()
 	p.records = append(p.records, c)
 	p.mu.Unlock()
-	p.seen.Broadcast()
 }
 
 func clone(s string) string { return string([]byte(s)) }
@@ -189,11 +186,16 @@ func clone(s string) string { return string([]byte(s)) }
 // Wait waits for the nth record, counting from 1, and returns it.
 func (p *Proxy) Wait(n int) core.Record {
 	p.T.Helper()
+	waittest.Until(p.T, func() string {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if len(p.records) < n {
+			return fmt.Sprintf("%d of %d records", len(p.records), n)
+		}
+		return ""
+	})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for len(p.records) < n {
-		p.seen.Wait()
-	}
 	return p.records[n-1]
 }
 

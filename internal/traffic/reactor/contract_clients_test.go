@@ -8,13 +8,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -263,8 +263,6 @@ func (engine subject) TestASlowReaderSlowsTheNodeDown(t *testing.T) {
 func (engine subject) TestEachLimitHasItsOwnErrorReply(t *testing.T) {
 	t.Parallel()
 	echo := Node(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
-	stuck := RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) })
-	short := 30 * time.Millisecond
 	for _, c := range []struct {
 		name   string
 		change func(*Setup)
@@ -273,12 +271,9 @@ func (engine subject) TestEachLimitHasItsOwnErrorReply(t *testing.T) {
 		status int
 		code   string
 	}{
-		{"a head that does not come", func(s *Setup) { s.Listener.HeadTimeout = short }, echo, "GET / HTTP/1.1\r\nHos", 408, "head_timeout"},
 		{"TLS on a clear-text listener", nil, echo, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 400, "tls_on_clear_text"},
-		{"a body that does not come", func(s *Setup) { s.Listener.BodyTimeout = short }, echo, CRLF("PUT / HTTP/1.1", "Host: h", "Content-Length: 3") + "a", 408, "body_timeout"},
 		{"a body over the limit", func(s *Setup) { s.Listener.MaxBody = 10 }, echo, CRLF("PUT / HTTP/1.1", "Host: h", "Content-Length: 11") + "01234567890", 413, "body_too_large"},
 		{"chunks over the limit", func(s *Setup) { s.Listener.MaxBody = 10 }, echo, CRLF("PUT / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked") + "b\r\n01234567890\r\n0\r\n\r\n", 413, "body_too_large"},
-		{"a node that does not answer", func(s *Setup) { s.Pool.HeadTimeout = short; s.Pool.MaxTries = 1 }, stuck, CRLF("GET / HTTP/1.1", "Host: h"), 504, "node_timeout"},
 		{"a node that refuses", nil, refusing(t), CRLF("GET / HTTP/1.1", "Host: h"), 502, "node_refused"},
 		{"a node that does not exist", nil, "unix:" + socketPath(t), CRLF("GET / HTTP/1.1", "Host: h"), 502, "node_refused"},
 		{"half a head, then the end", nil, echo, "GET / HTTP/1.1\r\nHos\x00END", 400, "truncated"},
@@ -303,55 +298,6 @@ func (engine subject) TestEachLimitHasItsOwnErrorReply(t *testing.T) {
 			}
 		})
 	}
-}
-
-func (engine subject) TestNodeStallInMidBodyAbortsResponse(t *testing.T) {
-	n := RawNode(t, func(c net.Conn, _ int) {
-		http.ReadRequest(bufio.NewReader(c))
-		io.WriteString(c, CRLF("HTTP/1.1 200 OK", "Content-Length: 10")+"01234")
-		io.Copy(io.Discard, c)
-	})
-	p := engine.start(t, func(s *Setup) { s.Pool.BodyTimeout = 30 * time.Millisecond }, n)
-	_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
-	res, err := http.ReadResponse(br, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if b, err := io.ReadAll(res.Body); err == nil || string(b) != "01234" {
-		t.Errorf("%q, %v", b, err)
-	}
-	if r := p.Wait(1); r.Fault != core.FaultTimeout || !r.Aborted {
-		t.Errorf("record %+v", r)
-	}
-}
-
-func (engine subject) TestClientThatStopsReadingIsDisconnected(t *testing.T) {
-	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
-		b := make([]byte, 1<<20)
-		for range 200 {
-			if _, err := w.Write(b); err != nil {
-				return
-			}
-		}
-	})
-	p := engine.start(t, func(s *Setup) { s.Listener.SendTimeout = 50 * time.Millisecond }, n)
-	c := p.Dial()
-	c.SetReadBuffer(4 << 10)
-	io.WriteString(c, CRLF("GET / HTTP/1.1", "Host: h"))
-	if r := p.Wait(1); r.Fault != core.FaultClientSlow || !r.Aborted {
-		t.Errorf("record %+v", r)
-	}
-}
-
-func (engine subject) TestIdleConnectionIsClosedWithoutReply(t *testing.T) {
-	t.Parallel()
-	n := Node(t, func(w http.ResponseWriter, r *http.Request) {})
-	p := engine.start(t, func(s *Setup) { s.Listener.IdleTimeout = 20 * time.Millisecond }, n)
-	_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
-	ReadAnswer(t, br, "GET")
-	Ended(t, br)
-	_, br = p.Send("") // and one that never asks
-	Ended(t, br)
 }
 
 func (engine subject) TestConnectionOverLimitGetsErrorReply(t *testing.T) {
@@ -456,9 +402,7 @@ func (engine subject) TestRequestIsRetriedOnAnotherNodeInMidBody(t *testing.T) {
 			} else {
 				io.WriteString(c, CRLF("PUT / HTTP/1.1", "Host: h", "Content-Length: 11")+"hello")
 			}
-			for p.Snap.Load().Pools[0].Live.Retries.Load() == 0 { // until the upload to the first node was called off
-				runtime.Gosched()
-			}
+			waittest.For(t, "the upload to the first node is abandoned", func() bool { return p.Snap.Load().Pools[0].Live.Retries.Load() > 0 })
 			if chunked {
 				io.WriteString(c, "6\r\n world\r\n0\r\n\r\n")
 			} else {

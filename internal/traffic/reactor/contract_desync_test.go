@@ -9,10 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/net/http2"
-	"golang.org/x/net/http2/hpack"
 
 	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
@@ -113,66 +111,6 @@ func (engine subject) TestUnbufferedBodyIsNotRetriedAfterRefusedStream(t *testin
 		if res.StatusCode != 502 {
 			t.Errorf("answer %d", res.StatusCode)
 		}
-	}
-}
-
-func (engine subject) TestANodeThatStopsReadingTheBodyAndNeverAnswersTimesOut(t *testing.T) {
-	t.Parallel()
-	done := make(chan struct{})
-	n := RawNode(t, func(c net.Conn, _ int) { <-done })
-	p := engine.start(t, func(s *Setup) {
-		s.Pool.BodyTimeout, s.Pool.HeadTimeout, s.Pool.MaxTries = 100*time.Millisecond, 100*time.Millisecond, 1
-	}, n)
-	defer close(done)
-	c := p.Dial()
-	go func() {
-		io.WriteString(c, CRLF("POST / HTTP/1.1", "Host: h", "Content-Length: 1000000000"))
-		for b := make([]byte, 1<<20); ; {
-			if _, err := c.Write(b); err != nil {
-				return
-			}
-		}
-	}()
-	if res, _ := ReadAnswer(t, bufio.NewReader(c), "POST"); res.StatusCode != 504 {
-		t.Errorf("%d", res.StatusCode)
-	}
-}
-
-// h2raw begins a session and asks for / on stream 1.
-func (p *proxy) h2raw(settings ...http2.Setting) (*net.TCPConn, *http2.Framer) {
-	p.T.Helper()
-	c, _ := p.Send(http2.ClientPreface)
-	f := http2.NewFramer(c, c)
-	f.WriteSettings(settings...)
-	var head strings.Builder
-	enc := hpack.NewEncoder(&head)
-	for _, h := range [][2]string{{":method", "GET"}, {":scheme", "http"}, {":authority", "h"}, {":path", "/"}} {
-		enc.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]})
-	}
-	f.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(head.String()), EndHeaders: true, EndStream: true})
-	return c, f
-}
-
-func (engine subject) TestAnHTTP2ClientThatGivesNoWindowLosesItsStream(t *testing.T) {
-	t.Parallel()
-	for size, fault := range map[int]core.Fault{100: core.NoFault, 1 << 20: core.FaultClientSlow} {
-		n := Node(t, func(w http.ResponseWriter, r *http.Request) { w.Write(make([]byte, size)) })
-		p := engine.start(t, func(s *Setup) { s.Listener.SendTimeout = 100 * time.Millisecond }, n)
-		c, f := p.h2raw(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
-		for {
-			frame, err := f.ReadFrame()
-			if err != nil {
-				t.Errorf("%d bytes: %v", size, err)
-				break
-			}
-			if _, ok := frame.(*http2.RSTStreamFrame); ok {
-				break
-			}
-		}
-		if r := p.Wait(1); r.Fault != fault || r.Status != 200 {
-			t.Errorf("%d bytes: record %+v", size, r)
-		}
-		c.Close()
 	}
 }
 

@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestListenerDrainUnderLoadFailsNoAcceptedRequest(t *testing.T) {
 	for name, leave := range map[string]func(p *proxy) error{
-		"drain": func(p *proxy) error { return p.Engine.Drain(Deadline(t, 10*time.Second)) },
+		"drain": func(p *proxy) error { return p.Engine.Drain(Deadline(t, waittest.Patience)) },
 		"retire": func(p *proxy) error {
 			p.Engine.Retire(0)
 			err := <-p.Served
@@ -35,11 +36,17 @@ func (engine subject) leaveUnderLoad(t *testing.T, leave func(p *proxy) error) {
 		w.Write(b)
 	})
 	p := engine.start(t, nil, n)
-	var clients sync.WaitGroup
+	// Each client must get a response that closes its connection, however long it stalls between
+	// two requests. Only then may the grace time for idle connections run.
+	resume := p.Engine.StopClock()
+	var clients, keptAlive sync.WaitGroup
 	var served atomic.Int64
 	warm := make(chan bool, 1000)
 	for i := range 20 {
+		keptAlive.Add(1)
+		closed := sync.OnceFunc(keptAlive.Done)
 		clients.Go(func() {
+			defer closed()
 			for { // a connection after the other, until none is accepted any more
 				c, err := net.Dial("tcp", p.Addr)
 				if err != nil {
@@ -69,6 +76,7 @@ func (engine subject) leaveUnderLoad(t *testing.T, leave func(p *proxy) error) {
 					default:
 					}
 					if res.Close {
+						closed()
 						break
 					}
 				}
@@ -79,6 +87,7 @@ func (engine subject) leaveUnderLoad(t *testing.T, leave func(p *proxy) error) {
 	for range cap(warm) {
 		<-warm
 	}
+	p.Go(func() { keptAlive.Wait(); resume() })
 	if err := leave(p); err != nil {
 		t.Error(err)
 	}
@@ -106,7 +115,7 @@ func (engine subject) TestADrainClosesIdleConnectionsAndWaitsForBusyOnes(t *test
 	_, busy := p.Send(CRLF("GET /slow HTTP/1.1", "Host: h"))
 	<-began
 	drained := make(chan error)
-	go func() { drained <- p.Engine.Drain(Deadline(t, 10*time.Second)) }()
+	go func() { drained <- p.Engine.Drain(Deadline(t, waittest.Patience)) }()
 	Ended(t, idle)
 	Ended(t, silent)
 	select {

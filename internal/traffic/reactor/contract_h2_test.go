@@ -12,9 +12,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -339,7 +339,7 @@ func (engine subject) TestStreamsOfADrainingBalancerAreAnswered(t *testing.T) {
 	}()
 	<-began
 	drained := make(chan error)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), waittest.Patience)
 	defer cancel()
 	go func() { drained <- p.Engine.Drain(ctx) }()
 	close(finish)

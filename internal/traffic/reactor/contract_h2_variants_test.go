@@ -27,7 +27,6 @@ func (engine subject) TestOverHTTP2(t *testing.T) {
 		subject.TestEventStreamsAreNotBuffered,
 		subject.TestBodiesWaitingForOneDialAreNotMixedUp,
 		subject.TestRequestsOverHardLimitAreQueued,
-		subject.TestQueueTimeoutGetsErrorReply,
 		subject.TestReloadAdmitsQueuedRequests,
 		subject.TestRelayFailureIsNotANodeFault,
 		subject.TestRequestWaitsWhileItsOwnerIsSuspect,
@@ -41,8 +40,6 @@ func (engine subject) TestOverHTTP2(t *testing.T) {
 	}
 	clients := []func(subject, *testing.T){
 		subject.TestASlowReaderSlowsTheNodeDown,
-		subject.TestNodeStallInMidBodyAbortsResponse,
-		subject.TestClientThatStopsReadingIsDisconnected,
 		subject.TestClientResetIsDetectedWhileNodeIsSilent,
 		subject.TestUnbufferedBodyIsNotRetriedAfterBusyResponse,
 		subject.TestUnbufferedBodyIsNotRetriedAfterRefusedStream,

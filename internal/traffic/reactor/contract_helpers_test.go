@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
-	"time"
 
 	. "roost/internal/traffic/enginetest"
 )
@@ -56,13 +55,13 @@ func record(t testing.TB, answer string) *recorder {
 	return r
 }
 
-// Drip writes s in single bytes, one in each pause, until that fails.
-func Drip(to io.Writer, s string, pause time.Duration) {
+// drip writes s in single bytes, and gives the engine a turn to read each one.
+func (p *proxy) drip(to io.Writer, s string) {
 	for i := range len(s) {
-		<-time.After(pause)
 		if _, err := io.WriteString(to, s[i:i+1]); err != nil {
 			return
 		}
+		p.Engine.Advance(0)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -84,7 +85,7 @@ func (engine subject) TestOnlyTunnelsToCutNodeCloseGracefully(t *testing.T) {
 		}
 		t.Logf("ended after %v", time.Since(since))
 		for range 3 { // rounds that follow leave the other one alone
-			p.Engine.Housekeeping(time.Now().Add(time.Minute))
+			p.Engine.Housekeeping()
 		}
 		io.WriteString(other, "still")
 		other.Close()
@@ -139,7 +140,7 @@ func (engine subject) TestTunnelOpenedAfterNodeIsCutIsClosed(t *testing.T) {
 	_, br := p.Send(Upgrade)
 	<-asked
 	p.CutNodes(0)
-	p.Engine.Housekeeping(time.Now()) // sees nothing to end yet
+	p.Engine.Housekeeping() // sees nothing to end yet
 	close(agree)
 	if res, err := http.ReadResponse(br, nil); err != nil || res.StatusCode != 101 {
 		t.Fatalf("%v, %v", res, err)
@@ -174,6 +175,8 @@ func (engine subject) TestRequestsAtACutNodeFinishAndItsIdleConnectionsClose(t *
 			ReadAnswer(t, idle, "GET")
 			p.Wait(1)
 			p.CutNodes(0)
+			const sweepEvery = 5 * time.Second
+			p.Engine.Advance(sweepEvery)
 			if protocol == core.ProtocolHTTP1 {
 				<-closed
 			} // in HTTP/2 both are on the same connection
@@ -181,6 +184,8 @@ func (engine subject) TestRequestsAtACutNodeFinishAndItsIdleConnectionsClose(t *
 			if _, body := ReadAnswer(t, busy, "GET"); body != "waited" {
 				t.Errorf("got %q", body)
 			}
+			p.Wait(2)
+			p.Engine.Advance(sweepEvery)
 			<-closed
 		})
 	}
@@ -191,15 +196,15 @@ func (engine subject) TestANodeThatLeavesTheConfigurationKeepsItsTunnels(t *test
 	p := engine.start(t, nil, Node(t, n.ServeHTTP))
 	c, br := p.Send(CRLF("GET /tunnel HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))
 	http.ReadResponse(br, nil)
-	for i, pools := range [][]core.PoolView{Snapshot(&Setup{}, refusing(t)).Pools, nil} { // the node is gone, then the pool
+	for _, pools := range [][]core.PoolView{Snapshot(&Setup{}, refusing(t)).Pools, nil} { // the node is gone, then the pool
 		next := Successor(p.First)
 		next.Pools = pools
 		if pools == nil {
 			next.Listeners[0].Routes = nil
 		}
 		p.Snap.Store(next)
-		for round := range 3 {
-			p.Engine.Housekeeping(time.Now().Add(time.Duration(i*3+round+1) * time.Minute)) // each sweeps, too
+		for range 3 {
+			p.Engine.Housekeeping() // each sweeps, too
 		}
 		io.WriteString(c, "!")
 		if b, err := br.ReadByte(); b != '!' {
@@ -216,10 +221,14 @@ func (engine subject) TestHousekeepingContinuesDuringDrain(t *testing.T) {
 	_, br := p.Send(Upgrade)
 	ReadUntil(t, br, "hello")
 	handed := make(chan error)
-	go func() { handed <- p.Engine.HandOver(Deadline(t, 20*time.Second)) }()
-	for c, err := net.Dial("tcp", p.Addr); err == nil; c, err = net.Dial("tcp", p.Addr) {
-		c.Close() // until the listener is
-	}
+	go func() { handed <- p.Engine.HandOver(Deadline(t, waittest.Patience)) }()
+	waittest.For(t, "the listener closes", func() bool {
+		c, err := net.Dial("tcp", p.Addr)
+		if err == nil {
+			c.Close()
+		}
+		return err != nil
+	})
 	p.CutNodes(0)
 	Ended(t, br)
 	if err := <-over; err != nil {

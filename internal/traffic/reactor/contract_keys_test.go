@@ -55,7 +55,7 @@ func mirrorsBodies(t *testing.T) string {
 	})
 }
 
-func wantMirrored(t *testing.T, c *net.TCPConn, sent string) {
+func wantMirrored(t *testing.T, c *Conn, sent string) {
 	t.Helper()
 	c.CloseWrite()
 	if b, err := io.ReadAll(c); string(b) != sent || err != nil {
@@ -75,7 +75,7 @@ func (engine subject) TestKeysInTheFirstMessageOfARawConnection(t *testing.T) {
 	} {
 		p := engine.startForAcme(t, c[0], func(s *Setup) { s.Listener.Protocol = core.ServesTCP }, mirrorsBytes(t))
 		conn := p.Dial()
-		Drip(conn, c[1][:20], time.Millisecond)
+		p.drip(conn, c[1][:20])
 		io.WriteString(conn, c[1][20:])
 		wantMirrored(t, conn, c[1])
 		p.wantAcme(1)
@@ -118,7 +118,7 @@ func (engine subject) TestKeysInBodies(t *testing.T) {
 func (engine subject) TestKeysInPipelinedBodiesAreNotMixedUp(t *testing.T) {
 	p := engine.startForAcme(t, "json:org", nil, mirrorsBodies(t))
 	c, br := p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked"))
-	Drip(c, "9\r\n{\"org\":\"a\r\n5\r\ncme\"}\r\n", time.Millisecond)
+	p.drip(c, "9\r\n{\"org\":\"a\r\n5\r\ncme\"}\r\n")
 	io.WriteString(c, "0\r\n\r\n"+postOf(`{"org":"ac`)+postOf(`{"org":"acme"}`)+postOf(""))
 	for _, want := range []string{`{"org":"acme"}`, "key_missing", `{"org":"acme"}`, "key_missing"} {
 		if _, got := ReadAnswer(t, br, "POST"); !strings.Contains(got, want) {
@@ -127,7 +127,7 @@ func (engine subject) TestKeysInPipelinedBodiesAreNotMixedUp(t *testing.T) {
 	}
 }
 
-func (engine subject) TestKeysInInvalidOrLateBodiesAreRejected(t *testing.T) {
+func (engine subject) TestKeysInInvalidBodiesAreRejected(t *testing.T) {
 	chunked := CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked")
 	for name, c := range map[string]struct {
 		send   string
@@ -139,7 +139,6 @@ func (engine subject) TestKeysInInvalidOrLateBodiesAreRejected(t *testing.T) {
 		"bad chunk":              {chunked + "1\r\n{\r\nz\r\n", nil, 400},
 		"truncated":              {chunked + "1\r\n{", nil, 400},
 		"too large":              {chunked + "5\r\n{    \r\n", func(s *Setup) { s.Listener.MaxBody = 4 }, 413},
-		"late":                   {chunked, func(s *Setup) { s.Listener.BodyTimeout = 20 * time.Millisecond }, 408},
 	} {
 		p := engine.startForAcme(t, "json:org", c.change, refusing(t))
 		conn, br := p.Send(c.send)
@@ -187,7 +186,7 @@ func (d *directory) use(s *Setup) { s.Routes[0].Keys[0].Lookup = &d.Lookup }
 func (engine subject) TestKeysOfRawConnectionsAreLookedUpOnce(t *testing.T) {
 	d := newDirectory(t)
 	p := engine.startForAcme(t, `bytes_until:\n`, func(s *Setup) { d.use(s); s.Listener.Protocol = core.ServesTCP }, mirrorsBytes(t))
-	var conns []*net.TCPConn
+	var conns []*Conn
 	for range 20 {
 		c, _ := p.Send("m1\r\n")
 		conns = append(conns, c)

@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -50,7 +51,7 @@ func shortFrame(first byte, payload string) string {
 }
 
 // openForKey returns a WebSocket whose upgrade was answered.
-func (p *proxy) openForKey() (*net.TCPConn, *bufio.Reader) {
+func (p *proxy) openForKey() (*Conn, *bufio.Reader) {
 	p.T.Helper()
 	c, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13",
 		"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==", "Sec-WebSocket-Protocol: v2, v1"))
@@ -127,9 +128,7 @@ func (engine subject) TestKeysInFragmentsWaitForSuspectOwner(t *testing.T) {
 	io.WriteString(c, shortFrame(0x01, acmeMessage[:9])+shortFrame(0x89, "hi"))
 	want("\x8a\x02hi")
 	io.WriteString(c, shortFrame(0x80, acmeMessage[9:]))
-	for ctx := Deadline(t, time.Minute); p.First.Pools[0].Nodes[0].Live.HoldUntil.Load() == 0 && ctx.Err() == nil; { // until it was dialled
-		time.Sleep(time.Millisecond)
-	}
+	waittest.For(t, "the dial to the owner fails", func() bool { return p.First.Pools[0].Nodes[0].Live.HoldUntil.Load() != 0 })
 	io.WriteString(c, shortFrame(0x81, "next"))
 	p.AgreeDead(0)
 	want("\x8a\x02hi\x81\x0e" + acmeMessage + "\x81\x04next")
@@ -157,13 +156,12 @@ func (engine subject) TestKeysInWebSocketsReportErrorsInCloseFrames(t *testing.T
 	} {
 		t.Run(c.reason, func(t *testing.T) {
 			t.Parallel()
-			p := engine.startForAcme(t, "json:org", func(s *Setup) {
-				if c.send == "" {
-					s.Listener.HeadTimeout = 2 * time.Second
-				}
-			}, c.node)
+			p := engine.startForAcme(t, "json:org", nil, c.node)
 			conn, br := p.openForKey()
 			io.WriteString(conn, c.send)
+			if c.send == "" {
+				p.Engine.Advance(Ample + time.Second)
+			}
 			b, err := io.ReadAll(br)
 			if err != nil || len(b) < 4 || b[0] != 0x88 || int(b[1]) != len(b)-2 || binary.BigEndian.Uint16(b[2:]) != c.code || !strings.HasPrefix(string(b[4:]), c.reason) {
 				t.Errorf("%q, %v; want %d", b, err, c.code)

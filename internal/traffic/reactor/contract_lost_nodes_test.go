@@ -95,7 +95,7 @@ func (engine subject) TestConnectionsToLostNodeAreClosed(t *testing.T) {
 				t.Errorf("record %+v", r)
 			}
 			for range 3 {
-				p.Engine.Housekeeping(time.Now())
+				p.Engine.Housekeeping()
 			}
 			if records := p.Records(); len(records) > 1 {
 				t.Errorf("the connection to the other node ended: %+v", records[1])
@@ -112,7 +112,7 @@ func (engine subject) TestUnhealthyNodeThatStillSendsKeepsItsConnections(t *test
 	br.ReadByte()
 	p.Lose(0, time.Now().Add(-time.Minute)) // and it was heard since
 	for range 3 {
-		p.Engine.Housekeeping(time.Now())
+		p.Engine.Housekeeping()
 	}
 	io.WriteString(c, "y")
 	if b, err := br.ReadByte(); b != 'y' {
@@ -195,37 +195,4 @@ func (engine subject) TestSplicedResponseFromLostNodeIsAborted(t *testing.T) {
 	if _, err := io.ReadAll(res.Body); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the answer ended with %v", err)
 	}
-}
-
-// A node is not read while its client takes nothing, so that it cannot be heard.
-func (engine subject) TestSlowClientStillGetsResponseOfUnhealthyNode(t *testing.T) {
-	t.Parallel()
-	const size = 32 << 20 // more than all buffers on the way
-	stalled := make(chan struct{})
-	n := RawNode(t, func(c net.Conn, _ int) {
-		rest := make([]byte, size)
-		for wrote := 1; wrote > 0; rest = rest[wrote:] { // until nothing moves any more
-			c.SetWriteDeadline(time.Now().Add(500 * time.Millisecond))
-			wrote, _ = c.Write(rest)
-		}
-		close(stalled)
-		c.SetWriteDeadline(time.Time{})
-		c.Write(rest)
-		io.Copy(io.Discard, c)
-	})
-	p := engine.startRaw(t, "client_ip", "", nil, n)
-	c, br := p.Send("x")
-	br.ReadByte()
-	<-stalled
-	live := p.First.Pools[0].Nodes[0].Live
-	live.LastData.Store(time.Now().Add(-time.Minute).UnixNano())
-	p.Lose(0, time.Now())
-	for range 3 {
-		p.Engine.Housekeeping(time.Now())
-	}
-	time.Sleep(300 * time.Millisecond)
-	if got, err := io.CopyN(io.Discard, br, size-1); err != nil {
-		t.Errorf("%d bytes, %v", got, err)
-	}
-	c.Close()
 }

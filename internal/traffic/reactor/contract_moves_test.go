@@ -15,6 +15,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -93,7 +94,7 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 // groupMember is a client of a fleet.
 type groupMember struct {
 	t         testing.TB
-	conn      *net.TCPConn
+	conn      *Conn
 	br        *bufio.Reader
 	upgrading bool
 }
@@ -131,15 +132,6 @@ func (m *groupMember) ends() {
 	m.conn.Close()
 }
 
-func (f fleet) await(what string, holds func() bool) {
-	f.T.Helper()
-	for limit := time.Now().Add(20 * time.Second); !holds(); <-time.After(2 * time.Millisecond) {
-		if time.Now().After(limit) {
-			f.T.Fatalf("never: %s", what)
-		}
-	}
-}
-
 func (engine subject) TestGroupsMoveOnTableChangeAndNodeFailure(t *testing.T) {
 	engine.inFleets(t, nil, func(t *testing.T, f fleet) {
 		one, two, other := f.join("/a").isAt("A"), f.join("/a").isAt("A"), f.join("/b").isAt("A")
@@ -162,7 +154,7 @@ func (engine subject) TestGroupsLeaveOnlyUnhealthyNodesWhilePaused(t *testing.T)
 		f.SetOwner(1, "/a")
 		f.AgreeDead(2)
 		orphan.ends()
-		f.await("the stray is counted", func() bool {
+		waittest.For(t, "the stray is counted", func() bool {
 			key := f.First.Pools[0].Table.Hash.Sum([]byte("/a"))
 			return slices.ContainsFunc(f.Engine.Census(), func(c core.Census) bool { return slices.Contains(c.Split, key) })
 		})
@@ -179,7 +171,8 @@ func (engine subject) TestGroupsDoNotMoveWithoutMoveRate(t *testing.T) {
 		old := f.join("/a").isAt("A")
 		f.SetOwner(1, "/a")
 		f.join("/a").isAt("B")
-		for began := time.Now(); time.Since(began) < 600*time.Millisecond; <-time.After(50 * time.Millisecond) {
+		for range 12 {
+			f.Engine.Advance(50 * time.Millisecond)
 			old.isAt("A")
 		}
 		if f.First.Pools[0].Live.Moved.Load() > 0 {
@@ -192,7 +185,7 @@ func (engine subject) TestGroupsThatWaitedForAnOwnerMoveToo(t *testing.T) {
 	nowhere := refusing(t)
 	engine.inFleets(t, func(s *Setup) { s.Ports[0].Addrs["devices"] = nowhere }, func(t *testing.T, f fleet) {
 		m := f.join("/a")
-		f.await("the owner fails", func() bool { return f.First.Pools[0].Live.Retries.Load() > 0 })
+		waittest.For(t, "the owner fails", func() bool { return f.First.Pools[0].Live.Retries.Load() > 0 })
 		f.AgreeDead(0)
 		m.isAt("B")
 		f.SetOwner(2, "/a")
@@ -205,12 +198,12 @@ func (engine subject) TestGroupsLeaveAnOwnerThatHangs(t *testing.T) {
 	engine.inFleets(t, func(s *Setup) { s.Ports[0].Addrs["devices"] = hung }, func(t *testing.T, f fleet) {
 		m, pool := f.join("/a"), &f.First.Pools[0]
 		if f.raw && pool.Settings.TLS == nil { // its bytes were sent, and are never repeated
-			f.await("it is connected", func() bool { return pool.Nodes[0].Live.Conns.Load() > 0 })
+			waittest.For(t, "it is connected", func() bool { return pool.Nodes[0].Live.Conns.Load() > 0 })
 			f.AgreeDead(0)
 			m.ends()
 			return
 		}
-		f.await("it waits", func() bool { return pool.Live.InFlight.Load() > 0 })
+		waittest.For(t, "it waits", func() bool { return pool.Live.InFlight.Load() > 0 })
 		f.AgreeDead(0)
 		m.isAt("B")
 	})

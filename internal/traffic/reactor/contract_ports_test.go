@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"roost/internal/core"
 	. "roost/internal/traffic/enginetest"
@@ -28,7 +27,7 @@ func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 			return body
 		}
 		web, own := ask("web"), ask("own")
-		p.Engine.Housekeeping(time.Now())
+		p.Engine.Housekeeping()
 		if !strings.HasPrefix(web, "web ") || !strings.HasPrefix(own, "own ") || ask("web") != web || ask("own") != own {
 			t.Errorf("%s: %q and %q are not used again", name, web, own)
 		}

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -44,9 +44,9 @@ func (engine subject) TestRequestsOverHardLimitAreQueued(t *testing.T) {
 	}
 	// 2 run, 5 wait, 3 are too many; or 4, if some came while one was about to leave the line again.
 	// Waiting briefly counts a request that is being refused, so it does not tell how many will run.
-	for full.Load() < 3 || full.Load()+at.Load()+pool.Live.Waiting.Load() < 10 {
-		<-time.After(time.Millisecond)
-	}
+	waittest.For(t, "each request runs, waits or is refused", func() bool {
+		return full.Load() >= 3 && full.Load()+at.Load()+pool.Live.Waiting.Load() >= 10
+	})
 	close(release)
 	all.Wait()
 	if full.Load() < 3 || full.Load() > 4 || ok.Load() != 10-full.Load() || most.Load() > 2 || pool.Live.Waiting.Load() != 0 {
@@ -63,25 +63,6 @@ func (engine subject) TestRequestsOverHardLimitAreQueued(t *testing.T) {
 	}
 }
 
-func (engine subject) TestQueueTimeoutGetsErrorReply(t *testing.T) {
-	release, began := make(chan bool), make(chan bool)
-	n := Node(t, func(w http.ResponseWriter, r *http.Request) { began <- true; <-release })
-	p := engine.start(t, func(s *Setup) { s.Pool.MaxInFlight = 1; s.Pool.QueueTimeout = 30 * time.Millisecond }, n)
-	first := make(chan string)
-	go func() {
-		res, _ := Get(t, Client(t), "http://"+p.Addr+"/")
-		first <- fmt.Sprint(res.StatusCode)
-	}()
-	<-began
-	if res, body := Get(t, Client(t), "http://"+p.Addr+"/"); res.StatusCode != 503 || !strings.Contains(body, "pool_full") {
-		t.Errorf("got %d %q", res.StatusCode, body)
-	}
-	close(release)
-	if s := <-first; s != "200" {
-		t.Errorf("the first got %s", s)
-	}
-}
-
 func (engine subject) TestReloadAdmitsQueuedRequests(t *testing.T) {
 	release, began := make(chan bool), make(chan bool, 2)
 	slow := Node(t, func(w http.ResponseWriter, r *http.Request) { began <- true; <-release })
@@ -91,19 +72,18 @@ func (engine subject) TestReloadAdmitsQueuedRequests(t *testing.T) {
 	c := p.Dial()
 	fmt.Fprint(c, CRLF("GET / HTTP/1.1", "Host: h"))
 	<-began
-	answered := make(chan int)
+	answered := make(chan int, 1)
 	go func() {
 		res, _ := Get(t, Client(t), "http://"+p.Addr+"/")
 		answered <- res.StatusCode
 	}()
 	pool := p.Snap.Load().Pools[0]
-	for pool.Live.Waiting.Load() == 0 {
-		select {
-		case s := <-answered:
-			t.Fatalf("answered %d, without waiting", s)
-		case <-time.After(time.Millisecond):
+	waittest.For(t, "the second request is queued", func() bool {
+		if len(answered) > 0 {
+			t.Fatalf("got status %d without waiting", <-answered)
 		}
-	}
+		return pool.Live.Waiting.Load() > 0
+	})
 	free := Node(t, func(w http.ResponseWriter, r *http.Request) {})
 	next := Snapshot(set, slow, free)
 	next.Pools[0].Live = pool.Live
@@ -123,17 +103,10 @@ func (engine subject) TestQueuedRequestOfDisconnectedClientIsDropped(t *testing.
 	_, first := p.Send(CRLF("GET /first HTTP/1.1", "Host: h"))
 	<-began
 	c, _ := p.Send(CRLF("GET /gone HTTP/1.1", "Host: h"))
-	for pool.Live.Waiting.Load() == 0 {
-		<-time.After(time.Millisecond)
-	}
+	waittest.For(t, "the request is queued", func() bool { return pool.Live.Waiting.Load() > 0 })
 	c.SetLinger(0)
 	c.Close()
-	for end := time.Now().Add(time.Minute); pool.Live.Waiting.Load() != 0; <-time.After(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Error("the closed request still waits")
-			break
-		}
-	}
+	waittest.For(t, "the request leaves the queue", func() bool { return pool.Live.Waiting.Load() == 0 })
 	close(release)
 	ReadAnswer(t, first, "GET")
 	_, last := p.Send(CRLF("GET /last HTTP/1.1", "Host: h"))

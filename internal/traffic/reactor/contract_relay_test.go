@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -223,19 +224,20 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", node)
 			}
 		}, refusing(t), node)
-		hold := 10 * time.Second
-		if follows == nil {
-			hold = 100 * time.Millisecond
-		}
-		p.turn(func(v *core.PoolView) { v.Table.Policy.Owner, v.Table.Policy.HoldFor = core.Available, hold })
+		p.turn(func(v *core.PoolView) {
+			v.Table.Policy.Owner = core.Available
+			v.Table.Policy.HoldFor = 5 * time.Second
+		})
+		p.Engine.StopClock()
 		body := strings.Repeat("b", 1000)
 		_, br := p.Send(CRLF("POST /x HTTP/1.1", "Host: h", "Content-Length: 1000") + body)
 		live := p.First.Pools[0].Nodes[0].Live
-		for live.HoldUntil.Load() == 0 { // it was dialled
-			time.Sleep(time.Millisecond)
-		}
+		waittest.For(t, "the dial to the owner fails", func() bool { return live.HoldUntil.Load() != 0 })
 		if follows != nil {
 			p.turn(follows)
+			p.Engine.Advance(time.Second / 10)
+		} else {
+			p.Engine.Advance(6 * time.Second)
 		}
 		res, got := ReadAnswer(t, br, "POST")
 		if follows != nil && (res.StatusCode != 200 || got != "POST 1000") || follows == nil && res.StatusCode < 500 {
@@ -267,7 +269,6 @@ func (engine subject) TestRawConnectionIsRelayed(t *testing.T) {
 func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 	for _, side := range []string{"client", "node"} {
 		near, node := Pair(t)
-		node.SetDeadline(time.Now().Add(20 * time.Second))
 		closed := make(chan struct{})
 		p := engine.startRaw(t, "client_ip", "", func(s *Setup) {
 			s.Relay = func(context.Context, *core.RelayPath) (net.Conn, error) {
@@ -275,7 +276,7 @@ func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 			}
 		}, refusing(t))
 		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
-		breaks, other := p.Dial(), node
+		breaks, other := p.Dial(), Guard(node)
 		if side == "node" {
 			breaks, other = other, breaks
 		}
@@ -288,7 +289,7 @@ func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 		}
 		select {
 		case <-closed:
-		case <-Deadline(t, 20*time.Second).Done():
+		case <-Deadline(t, waittest.Patience).Done():
 			t.Errorf("after a reset of the %s the connection is not closed", side)
 		}
 	}
@@ -296,7 +297,6 @@ func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 
 func (engine subject) TestRelayedConnectionOpenedAfterClientLeftIsClosed(t *testing.T) {
 	near, node := Pair(t)
-	node.SetDeadline(time.Now().Add(20 * time.Second))
 	step := make(chan bool)
 	p := engine.start(t, func(s *Setup) {
 		s.Relay = func(context.Context, *core.RelayPath) (net.Conn, error) { step <- true; <-step; return near, nil }
@@ -308,5 +308,5 @@ func (engine subject) TestRelayedConnectionOpenedAfterClientLeftIsClosed(t *test
 	c.Close()
 	p.Wait(1)
 	close(step)
-	Ended(t, bufio.NewReader(node))
+	Ended(t, bufio.NewReader(Guard(node)))
 }

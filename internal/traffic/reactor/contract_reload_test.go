@@ -4,17 +4,16 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 	"weak"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -78,25 +77,23 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 	steps := []struct {
 		name  string
 		setup func(*Setup)
-		run   func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string)
+		run   func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string)
 		want  string
 		close bool // the connection cannot carry another request
 	}{
-		{"waiting in line", func(s *Setup) { s.Pool.MaxInFlight = 1 }, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"waiting in line", func(s *Setup) { s.Pool.MaxInFlight = 1 }, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			p.Send(get("/wait"))
 			<-n.At
 			p.Send(get("/wait")) // at the other node
 			<-n.At
 			c, br := p.Send(get("/ok"))
-			for p.First.Pools[0].Live.Waiting.Load() == 0 {
-				runtime.Gosched()
-			}
+			waittest.For(t, "the request is queued", func() bool { return p.First.Pools[0].Live.Waiting.Load() > 0 })
 			reload()
 			close(n.On)
 			_, body := ReadAnswer(t, br, "GET")
 			return c, br, body
 		}, "", false},
-		{"dialling", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"dialling", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			p.Engine.OnDial(func() {
 				select {
 				case n.At <- true:
@@ -111,7 +108,7 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "GET")
 			return c, br, body
 		}, "", false},
-		{"inside the request's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"inside the request's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			c, br := p.Send(CRLF("POST /echo HTTP/1.1", "Host: h", "Content-Length: 200005") + "first")
 			<-n.At
 			reload()
@@ -119,7 +116,7 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "POST")
 			return c, br, strings.TrimRight(body, "x") + fmt.Sprint(len(body))
 		}, "first200005", false},
-		{"inside a chunked request's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"inside a chunked request's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			c, br := p.Send(CRLF("POST /echo HTTP/1.1", "Host: h", "Transfer-Encoding: chunked") + "5\r\nfirst\r\n")
 			<-n.At
 			reload()
@@ -127,7 +124,7 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "POST")
 			return c, br, body
 		}, "first last", false},
-		{"before the answer", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"before the answer", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			c, br := p.Send(get("/wait"))
 			<-n.At
 			reload()
@@ -135,7 +132,7 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "GET")
 			return c, br, body
 		}, "waited", false},
-		{"inside the answer's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"inside the answer's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			c, br := p.Send(get("/stream"))
 			res, err := http.ReadResponse(br, nil)
 			if err != nil {
@@ -151,7 +148,7 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 			}
 			return c, br, string(first) + string(rest)
 		}, "first last", false},
-		{"before a retry", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"before a retry", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			c, br := p.Send(get("/break"))
 			<-n.At
 			reload()
@@ -161,11 +158,11 @@ func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 			res, body := ReadAnswer(t, br, "GET")
 			return c, br, fmt.Sprint(res.StatusCode, " ", strings.Contains(body, "node_reset"), " ", p.Wait(1).Tries)
 		}, "502 true 2", false},
-		{"while a tunnel is open", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"while a tunnel is open", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*Conn, *bufio.Reader, string) {
 			c, br := p.Send(CRLF("GET /tunnel HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))
 			http.ReadResponse(br, nil)
 			reload()
-			p.Engine.Housekeeping(time.Now())
+			p.Engine.Housekeeping()
 			io.WriteString(c, "both ways")
 			c.CloseWrite()
 			b, err := io.ReadAll(br)
@@ -222,7 +219,7 @@ func (engine subject) TestStreamSurvivesReload(t *testing.T) {
 					}
 					began := make(chan bool)
 					all.Go(func() {
-						req, _ := http.NewRequestWithContext(Deadline(t, 20*time.Second), method, "http://"+p.Addr+path, body)
+						req, _ := http.NewRequestWithContext(Deadline(t, waittest.Patience), method, "http://"+p.Addr+path, body)
 						res, err := c.Do(req)
 						if path == "/stream" {
 							began <- true
@@ -316,7 +313,7 @@ func (engine subject) TestKeepAliveClientIsUnaffectedByReloads(t *testing.T) {
 		table.Hash.Key[i%16] = byte(i)
 		next.Pools[at].Table = &table
 		p.Snap.Store(next)
-		p.Engine.Housekeeping(time.Now())
+		p.Engine.Housekeeping()
 		seen += 20
 		p.Wait(seen) // some requests under each
 	}
@@ -337,7 +334,7 @@ func (engine subject) TestLongConnectionsDoNotRetainOldSnapshots(t *testing.T) {
 	}
 	var old [rounds]held
 	var tunnels, streams []*bufio.Reader
-	var conns []*net.TCPConn
+	var conns []*Conn
 	for i := range rounds {
 		next := Successor(p.First)
 		table := *next.Pools[0].Table
@@ -356,23 +353,16 @@ func (engine subject) TestLongConnectionsDoNotRetainOldSnapshots(t *testing.T) {
 		ReadAnswer(t, br, "GET")
 	}
 	p.Snap.Store(p.First)
-	p.Engine.Housekeeping(time.Now())
-	free := func() bool {
-		for _, h := range old {
+	p.Engine.Housekeeping()
+	waittest.Until(t, func() string {
+		runtime.GC()
+		for i, h := range old {
 			if h.snap.Value() != nil || h.table.Value() != nil || h.pool.Value() != nil {
-				return false
+				return fmt.Sprintf("round %d: snapshot %v, table %v, pools %v are still held", i, h.snap.Value() != nil, h.table.Value() != nil, h.pool.Value() != nil)
 			}
 		}
-		return true
-	}
-	for limit := Deadline(t, 10*time.Second); !free() && limit.Err() == nil; {
-		runtime.GC()
-	}
-	for i, h := range old {
-		if h.snap.Value() != nil || h.table.Value() != nil || h.pool.Value() != nil {
-			t.Errorf("round %d: snapshot %v, table %v, pools %v are still held", i, h.snap.Value() != nil, h.table.Value() != nil, h.pool.Value() != nil)
-		}
-	}
+		return ""
+	})
 	close(n.On)
 	for i := range rounds { // all of them lived
 		io.WriteString(conns[i], "y")

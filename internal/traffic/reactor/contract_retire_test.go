@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -64,7 +65,11 @@ func (engine subject) TestRetiredListenerFinishesItsRequestsAndAffectsNoOther(t 
 					t.Fatal(err)
 				}
 				t.Cleanup(func() { c.Close() })
-				c.SetDeadline(time.Now().Add(20 * time.Second))
+				if kind.network == "tcp" {
+					c = Guard(c)
+				} else {
+					c.SetDeadline(time.Now().Add(Ample))
+				}
 				if kind.secure {
 					c = tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 				}
@@ -84,11 +89,13 @@ func (engine subject) TestRetiredListenerFinishesItsRequestsAndAffectsNoOther(t 
 			late, crossing := open(ln, CRLF("GET /ok HTTP/1.1", "Host: h"))
 			ReadAnswer(t, crossing, "GET")
 
+			resume := p.Engine.StopClock()
 			p.Engine.Retire(id)
 			p.Engine.Retire(id) // again says nothing new
 			if got := Ask(t, late, crossing); got != "200 close" {
 				t.Errorf("a request that crossed the close got %q", got)
 			}
+			resume()
 			Ended(t, idle)
 			late.Close() // or we would wait for it to end its side
 			ic.Close()
@@ -107,12 +114,7 @@ func (engine subject) TestRetiredListenerFinishesItsRequestsAndAffectsNoOther(t 
 			returned := p.Serve(again, id, conf)
 			nc, next := open(again, CRLF("GET /ok HTTP/1.1", "Host: h"))
 			ReadAnswer(t, next, "GET")
-			for limit := Deadline(t, 10*time.Second); p.Engine.Connections(id) != 2 && limit.Err() == nil; {
-				<-time.After(time.Millisecond)
-			}
-			if got := p.Engine.Connections(id); got != 2 {
-				t.Errorf("%d connections, want the tunnel and the new one", got)
-			}
+			waittest.For(t, "only the tunnel and the new connection are left", func() bool { return p.Engine.Connections(id) == 2 })
 			if got := Ask(t, nc, next); got != "200" {
 				t.Errorf("the listener that returned answers %q", got)
 			}
@@ -203,7 +205,7 @@ func (engine subject) TestServeOnClosedListenerReturnsError(t *testing.T) {
 
 func (engine subject) TestAnEngineThatDrainsServesNothingNew(t *testing.T) {
 	p := engine.start(t, nil)
-	p.Engine.Drain(Deadline(t, 10*time.Second))
+	p.Engine.Drain(Deadline(t, waittest.Patience))
 	ln := ListenOn(t, "tcp")
 	if err := <-p.Serve(ln, 0, nil); err != nil {
 		t.Error(err)
@@ -325,12 +327,15 @@ func (engine subject) TestHandOverUnderLoadFailsNoRequest(t *testing.T) {
 		}
 	}
 	some()
+	resume := old.Engine.StopClock() // a stalled client must not count as idle
 	handed := make(chan error)
-	go func() { handed <- old.Engine.HandOver(Deadline(t, 20*time.Second)) }()
+	go func() { handed <- old.Engine.HandOver(Deadline(t, waittest.Patience)) }()
 	some()
-	for limit := Deadline(t, 10*time.Second); old.Engine.Connections(0) > 1 && limit.Err() == nil; {
+	waittest.For(t, "the clients leave the old engine", func() bool {
 		some()
-	}
+		return old.Engine.Connections(0) <= 1
+	})
+	resume()
 	if got := old.Engine.Connections(0); got != 1 {
 		t.Errorf("%d connections are left, want the tunnel", got)
 	}
@@ -362,7 +367,7 @@ func (engine subject) TestHandOverLeavesAcceptQueueToTheOtherProcess(t *testing.
 	}
 	defer file.Close()
 	p.Serve(ln, p.Second(), nil)
-	if err := p.Engine.HandOver(Deadline(t, 10*time.Second)); err != nil {
+	if err := p.Engine.HandOver(Deadline(t, waittest.Patience)); err != nil {
 		t.Fatal(err)
 	}
 	c, err := net.Dial("tcp", ln.Addr().String()) // nobody accepts now
@@ -418,7 +423,7 @@ func (engine subject) TestAListenerWithoutASocketIsServedAndDrains(t *testing.T)
 	if status, body := p.ask(); status != 200 || body != "127.0.0.1" {
 		t.Errorf("%d %q", status, body)
 	}
-	if err := p.Engine.Drain(Deadline(t, 20*time.Second)); err != nil {
+	if err := p.Engine.Drain(Deadline(t, waittest.Patience)); err != nil {
 		t.Error(err)
 	}
 }

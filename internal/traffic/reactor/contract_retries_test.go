@@ -42,24 +42,6 @@ func toNodes() map[string]core.NodeProtocol {
 	return map[string]core.NodeProtocol{"HTTP/1.1": core.ProtocolHTTP1, "HTTP/2": core.ProtocolH2C}
 }
 
-func (engine subject) TestTimedOutRequestIsNotRetried(t *testing.T) {
-	t.Parallel()
-	for name, protocol := range toNodes() {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			nodes, runs := working(t, make(chan bool, 10), func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-			p := engine.start(t, func(s *Setup) { s.Pool.Protocol, s.Pool.HeadTimeout = protocol, 300*time.Millisecond }, nodes...)
-			_, br := p.Send(CRLF("GET /report HTTP/1.1", "Host: h"))
-			if res, _ := ReadAnswer(t, br, "GET"); res.StatusCode != 504 || runs.Load() != 1 {
-				t.Errorf("answered %d after %d attempts", res.StatusCode, runs.Load())
-			}
-			if res, _ := Get(t, h2client(t), "http://"+p.Addr+"/report"); res.StatusCode != 504 || runs.Load() != 2 {
-				t.Errorf("to HTTP/2 answered %d after %d attempts", res.StatusCode, runs.Load()-1)
-			}
-		})
-	}
-}
-
 // Programs close their connections when they have waited for long enough. Nobody hears what is done for them after that.
 func (engine subject) TestNoRetryAfterClientDisconnects(t *testing.T) {
 	t.Parallel()
@@ -89,7 +71,9 @@ func (engine subject) TestNoRetryAfterClientDisconnects(t *testing.T) {
 					began, left := make(chan bool, 10), make(chan bool)
 					nodes, runs := working(t, began, then(left))
 					p := engine.start(t, func(s *Setup) {
-						s.Pool.Protocol, s.Pool.HeadTimeout, s.Pool.RetryOnTimeout = protocol, 300*time.Millisecond, true
+						s.Pool.Protocol = protocol
+						s.Pool.HeadTimeout = time.Minute
+						s.Pool.RetryOnTimeout = true
 						if client == "TLS" {
 							s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 						}
@@ -121,6 +105,9 @@ func (engine subject) TestNoRetryAfterClientDisconnects(t *testing.T) {
 						c.Close()
 					}
 					close(left)
+					if how == "late" && client != "HTTP/2" { // the reset of a stream ends the attempt at once
+						p.Engine.Advance(time.Minute + time.Second)
+					}
 					p.Wait(1)
 					if n := runs.Load(); n != 1 {
 						t.Errorf("it was begun %d times", n)

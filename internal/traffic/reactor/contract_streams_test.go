@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -48,7 +49,7 @@ func (engine subject) TestEventStreamsFollowTheirOwner(t *testing.T) {
 			first := watch()
 			f.SetOwner(1, "/room")
 			key := f.First.Pools[0].Table.Hash.Sum([]byte("/room"))
-			f.await("the stream is counted as a stray", func() bool {
+			waittest.For(t, "the stream is counted as a stray", func() bool {
 				return slices.ContainsFunc(f.Engine.Census(), func(c core.Census) bool { return c.Strays == 1 && c.Keys[key] == 1 && c.Nodes["n1"] == 1 })
 			})
 			f.turn(func(v *core.PoolView) { v.Pace.Paused = false })

@@ -12,7 +12,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
@@ -44,15 +43,15 @@ func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setu
 // have begun.
 func (p *proxy) turnedAway(send string, half bool) {
 	p.T.Helper()
-	c, err := net.Dial("tcp", p.Addr)
+	raw, err := net.Dial("tcp", p.Addr)
 	if err != nil {
 		return
 	}
+	c := Guard(raw)
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(20 * time.Second))
 	io.WriteString(c, send)
 	if half {
-		c.(*net.TCPConn).CloseWrite()
+		c.CloseWrite()
 	}
 	if b, err := io.ReadAll(c); len(b) > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 		p.T.Errorf("after %q: %q, %v", send, b, err)
@@ -176,7 +175,6 @@ func (engine subject) TestKeysFromFirstBytesIgnoreSegmentation(t *testing.T) {
 
 func (engine subject) TestUnroutableConnectionIsClosedWithAReason(t *testing.T) {
 	t.Parallel()
-	short := func(s *Setup) { s.Listener.HeadTimeout = 50 * time.Millisecond }
 	for _, c := range []struct {
 		key, host, send string
 		half            bool
@@ -185,8 +183,6 @@ func (engine subject) TestUnroutableConnectionIsClosedWithAReason(t *testing.T) 
 		reason          string
 	}{
 		{"bytes[0:8]", "", "short", true, nil, "", "key_missing"},
-		{"bytes[0:8]", "", "short", false, short, "", "peek_timeout"},
-		{"bytes[0:8]", "", "", false, short, "", "peek_timeout"},
 		{`bytes_until:\n`, "", strings.Repeat("x", core.MaxFirst), false, nil, "", "key_missing"},
 		{"sni", "", "\x16\x03\x01\x00\x05\x02\x00\x00\x01\x00", false, nil, "", "tls_hello_invalid"},
 		{"sni", "", "\x16\x03\x01\x00\x05\x01", true, nil, "", "tls_hello_invalid"},

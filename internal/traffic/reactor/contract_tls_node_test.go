@@ -73,7 +73,7 @@ func (engine subject) TestNodesUnderTLSAreVerifiedAndSessionsResume(t *testing.T
 		}
 		want := fmt.Sprintf(c.want, true)
 		for i := time.Duration(1); ; i++ {
-			p.Engine.Housekeeping(time.Now().Add(i * time.Minute)) // ends what is idle; an answer comes a moment before its stream is over
+			p.Engine.Housekeeping() // ends what is idle; an answer comes a moment before its stream is over
 			if status, body := p.ask(); status == 200 && body == want {
 				break
 			} else if i == 100 {
@@ -119,6 +119,13 @@ func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 	mutual := shows(ca.Issue(t, nil, "127.0.0.1"))
 	mutual.ClientAuth, mutual.MaxVersion = tls.RequireAnyClientCert, tls.VersionTLS12 // where the handshake waits for it
 	good := secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), hello)
+	const timeout = "exceeded the connect timeout"
+	greeted := make(chan bool, 10)
+	silent := RawNode(t, func(c net.Conn, _ int) {
+		c.Read(make([]byte, 1))
+		greeted <- true
+		io.Copy(io.Discard, c)
+	})
 	for want, bad := range map[string]string{
 		"its certificate is for app.internal, not for 127.0.0.1":          secureNode(t, shows(ca.Issue(t, nil, "app.internal")), hello),
 		"the certificate of 127.0.0.1 is valid only from":                 secureNode(t, shows(ca.Issue(t, old, "127.0.0.1")), hello),
@@ -126,17 +133,25 @@ func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 		"the response is not TLS":                                         Node(t, hello),
 		"node closed the connection during the TLS handshake":             RawNode(t, func(c net.Conn, _ int) { c.Read(make([]byte, 10_000)) }),
 		"node rejected the TLS handshake: ":                               secureNode(t, mutual, hello),
-		"exceeded the connect timeout":                                    RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) }),
+		timeout:                                                           silent,
 	} {
 		under := func(s *Setup) {
 			s.Pool.TLS = trust(ca, 1)
-			if strings.Contains(want, "timeout") {
-				s.Pool.ConnectTimeout = 100 * time.Millisecond
+			s.Pool.ConnectTimeout = Ample / 2
+		}
+		// ask sends a request, and lets the connect timeout expire if the node is the silent one.
+		ask := func(p *proxy) (int, string) {
+			_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
+			if want == timeout {
+				<-greeted
+				p.Engine.Advance(Ample/2 + time.Second)
 			}
+			res, body := ReadAnswer(t, br, "GET")
+			return res.StatusCode, body
 		}
 		for _, h2 := range []core.NodeProtocol{core.ProtocolAuto, core.ProtocolH2C} {
 			alone := engine.start(t, func(s *Setup) { under(s); s.Pool.Protocol = h2 }, bad)
-			if status, body := alone.ask(); status != 502 || !strings.Contains(body, "node_tls") {
+			if status, body := ask(alone); status != 502 || !strings.Contains(body, "node_tls") {
 				t.Errorf("%s: %d %s", want, status, body)
 			}
 			if r := alone.Wait(1); r.Fault != core.FaultTLS || r.Reason != "node_tls" || !strings.Contains(r.Cause, want) {
@@ -147,11 +162,8 @@ func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 			}
 			alone.Close()
 		}
-		p := engine.start(t, func(s *Setup) {
-			under(s)
-			s.Pool.ConnectTimeout = max(s.Pool.ConnectTimeout, 2*time.Second) // it also applies to the good node
-		}, bad, good)
-		if status, body := p.ask(); status != 200 || body != "hello" || p.Wait(1).Tries != 2 {
+		p := engine.start(t, under, bad, good)
+		if status, body := ask(p); status != 200 || body != "hello" || p.Wait(1).Tries != 2 {
 			t.Errorf("%s, with another node: %d %s", want, status, body)
 		}
 		p.Close()

@@ -7,13 +7,12 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -47,7 +46,7 @@ func (engine subject) TestWebSocketsPassThrough(t *testing.T) {
 			url = "wss://" + p.Addr + "/chat"
 			hc.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), waittest.Patience)
 		defer cancel()
 		c, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{Subprotocols: []string{"chat"}, HTTPClient: hc})
 		if err != nil {
@@ -115,22 +114,6 @@ func (engine subject) TestTunnelPropagatesHalfClose(t *testing.T) {
 	}
 }
 
-func (engine subject) TestHalfClosedTunnelTimesOut(t *testing.T) {
-	n := RawNode(t, func(c net.Conn, _ int) {
-		http.ReadRequest(bufio.NewReader(c))
-		io.WriteString(c, CRLF("HTTP/1.1 101 Switching Protocols", "Connection: upgrade", "Upgrade: websocket"))
-		c.(*net.TCPConn).CloseWrite()
-		io.Copy(io.Discard, c)
-	})
-	p := engine.start(t, func(s *Setup) { s.Pool.BodyTimeout = 30 * time.Millisecond }, n)
-	_, br := p.Send(Upgrade)
-	http.ReadResponse(br, nil)
-	io.Copy(io.Discard, br) // and then says nothing, without ending its side
-	if r := p.Wait(1); !r.Upgraded {
-		t.Errorf("record %+v", r)
-	}
-}
-
 // Docker's exec and attach are a POST with a body that asks for an upgrade. The body may end long after the node has answered:
 // what is behind it is the tunnel's, and not a byte sooner.
 func (engine subject) TestUpgradeTakesEffectAfterRequestBody(t *testing.T) {
@@ -157,9 +140,7 @@ func (engine subject) TestUpgradeTakesEffectAfterRequestBody(t *testing.T) {
 			p := engine.start(t, func(s *Setup) { s.Listener.Upgrades = []string{"websocket", "tcp"} }, n)
 			conn, br := p.Send(CRLF("POST /exec/a/start HTTP/1.1", "Host: h", c.framing, "Connection: Upgrade", "Upgrade: tcp") + c.body)
 			if c.late != "" {
-				for p.Snap.Load().Pools[0].Nodes[0].Live.InFlight.Load() == 0 { // until the request is on its way
-					runtime.Gosched()
-				}
+				waittest.For(t, "the attempt begins", func() bool { return p.Snap.Load().Pools[0].Nodes[0].Live.InFlight.Load() > 0 })
 			}
 			io.WriteString(conn, c.late+"ls\n")
 			res, err := http.ReadResponse(br, nil)

@@ -4,13 +4,13 @@ package reactor
 
 import (
 	"encoding/binary"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 	"roost/internal/traffic/h2"
 )
@@ -31,6 +31,9 @@ func (k thriftyKernel) wait(events []event, _ time.Duration, _ bool) (n int, _ s
 
 func TestStreamsOnBothSidesAllocateNothing(t *testing.T) {
 	skipIfRaced(t)
+	if budgettest.Delegate(t) {
+		return
+	}
 	const streams = 16
 	for _, size := range []int{10, 16 << 10} {
 		s, body := newSessionLoop(t, h2Nodes), numbered(size)
@@ -74,6 +77,9 @@ func TestStreamsOnBothSidesAllocateNothing(t *testing.T) {
 // Each session has served a page: many requests at once, with the fields of a browser.
 func TestAnIdleSessionHoldsAtMost2KiB(t *testing.T) {
 	skipIfRaced(t)
+	if budgettest.Delegate(t) {
+		return
+	}
 	const sessions = 2 * slabChunk
 	s := newSessionLoop(t, func(set *setup) { set.listener.IdleTimeout = time.Hour })
 	s.loop.engine.opts.Record = func(*core.Record) {}
@@ -93,11 +99,7 @@ func TestAnIdleSessionHoldsAtMost2KiB(t *testing.T) {
 			fd.out = nil
 		}
 		s.pass(2 * time.Second)
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.GC() // empties pools that other tests have filled
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
+		return heapInUse()
 	}
 	before := heapWith(fds[:10])
 	each := (heapWith(fds[10:]) - before) / sessions

@@ -7,17 +7,20 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 	"unsafe"
 
 	"golang.org/x/net/http2"
 
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 	"roost/internal/traffic/h2"
 )
 
 // A silent call of gRPC is two streams, and the exchange between them. Client and node keep nothing for it.
 func TestMemoryOfIdleGRPCCall(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	const sessions, calls = 16, 16 * defaultStreamLimit
 	send := func(c net.Conn, s h2.Sender, head string) {
 		var out h2.Output
@@ -56,7 +59,6 @@ func TestMemoryOfIdleGRPCCall(t *testing.T) {
 	heapAfterCalls := func() int {
 		for range sessions {
 			c := p.Dial()
-			c.SetDeadline(time.Now().Add(time.Minute))
 			c.Write(h2.AppendSettings([]byte(h2.Preface)))
 			frames := http2.NewFramer(nil, c)
 			for i := range uint32(defaultStreamLimit) {
@@ -66,11 +68,7 @@ func TestMemoryOfIdleGRPCCall(t *testing.T) {
 				}
 			}
 		}
-		for _, l := range p.Engine.(*testEngine).loops {
-			done := make(chan struct{})
-			l.post(func(l *loop) { l.shrinkExchanges(l.now + 1); close(done) })
-			<-done
-		}
+		onLoops(p.Engine.(*testEngine).Engine, func(l *loop) { l.shrinkExchanges(l.now + 1) })
 		return heapInUse()
 	}
 	before := heapAfterCalls()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -26,6 +27,9 @@ func openYielding(t testing.TB, o enginetest.Options) enginetest.Engine {
 }
 
 func TestAKeepAliveRequestAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	for secure, most := range map[bool]float64{false: 0, true: 2} { // crypto/tls does, 24 bytes for each record that it reads: here and in the client
 		if secure && enginetest.Raced {
 			continue // crypto/tls has pools, which then forget

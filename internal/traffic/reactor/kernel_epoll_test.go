@@ -9,12 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/waittest"
 )
 
 // A loop that waits holds its place in the scheduler, and a system call is no safepoint: without the one behind an
 // interrupted wait the first collection would last as long as the wait.
 func TestWaitingLoopDoesNotBlockGC(t *testing.T) {
-	const long, patience = 30 * time.Second, 10 * time.Second
+	const long, patience = 3 * waittest.Patience, waittest.Patience
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	for _, hold := range []bool{true, false} {
 		var stop atomic.Bool
@@ -37,9 +39,7 @@ func TestWaitingLoopDoesNotBlockGC(t *testing.T) {
 				}
 			})
 		}
-		for entered.Load() < 2 {
-			runtime.Gosched()
-		}
+		waittest.For(t, "both loops wait", func() bool { return entered.Load() >= 2 })
 		collected := make(chan struct{})
 		go func() {
 			for range 20 {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"roost/internal/machine/waittest"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -63,9 +64,10 @@ func TestPollReportsEachChangeOnceAndThenWaits(t *testing.T) {
 			const pause = 10 * time.Millisecond
 			step.do(far)
 			events := make([]event, 2)
-			for limit := enginetest.Deadline(t, 20*time.Second); events[0].Events == 0 && limit.Err() == nil; {
+			waittest.For(t, "an event for "+step.name, func() bool {
 				p.wait(events, pause, false)
-			}
+				return events[0].Events != 0
+			})
 			if events[0].Events != step.want {
 				t.Fatalf("%s: events %#x, want %#x", step.name, events[0].Events, step.want)
 			}

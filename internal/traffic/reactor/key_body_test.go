@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -54,6 +55,9 @@ func TestLateKeyIsMissingWhenBodyMemoryIsUsedUp(t *testing.T) {
 }
 
 func TestKeyInLongBodyAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	answer := []byte("HTTP/1.1 204 No Content\r\n\r\n")
 	node := enginetest.RawNode(t, func(c net.Conn, _ int) {
 		for b := make([]byte, 1<<20); ; {

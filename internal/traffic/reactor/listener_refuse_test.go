@@ -10,7 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
+
+	"roost/internal/traffic/enginetest"
 )
 
 // Far more are refused, and stay, than may linger. Each asks at once, as clients do, and reads.
@@ -38,7 +39,7 @@ func TestEveryRefusedClientGetsAReply(t *testing.T) {
 					return
 				}
 				defer c.Close() // not before all have asked: who leaves makes room
-				c.SetDeadline(time.Now().Add(20 * time.Second))
+				c = enginetest.Guard(c)
 				io.WriteString(c, get) // it may be refused already
 				res, err := http.ReadResponse(bufio.NewReader(c), nil)
 				if err != nil || res.StatusCode != 503 {

@@ -8,7 +8,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
@@ -68,7 +67,7 @@ func TestPanicInAcceptDNSOrHandshakeAbortsOnlyItsConnection(t *testing.T) {
 					return err
 				}
 				defer c.Close()
-				c.SetDeadline(time.Now().Add(20 * time.Second))
+				c = enginetest.Guard(c)
 				if strings.HasSuffix(name, "handshake") {
 					c = tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 				}

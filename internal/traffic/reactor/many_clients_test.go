@@ -11,23 +11,27 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
+	"roost/internal/machine/waittest"
+	"roost/internal/traffic/enginetest"
 )
 
 // Many clients come and go, in order and not, some in the middle of what they say; nothing of them is left.
 func TestTenThousandClientsLeakNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
+	}
+	if budgettest.Delegate(t) {
+		return
 	}
 	for name, secure := range map[string]bool{"clear text": false, "TLS": true} {
 		echoes(t, "") // the runtime has its own descriptors now
@@ -45,13 +49,12 @@ func TestTenThousandClientsLeakNothing(t *testing.T) {
 					return err
 				}
 				defer c.Close()
-				c.SetDeadline(time.Now().Add(20 * time.Second))
 				if i%4 == 0 {
 					c.(*net.TCPConn).SetLinger(0)
 				}
-				s := c
+				var s net.Conn = enginetest.Guard(c)
 				if secure {
-					s = tls.Client(c, d.client())
+					s = tls.Client(s, d.client())
 				}
 				if i%4 == 1 {
 					_, err = io.WriteString(s, get[:len(get)/2])
@@ -90,11 +93,12 @@ func visitAll(t *testing.T, d *tlsProxy, visit func(i int) error) {
 			})
 		}
 		all.Wait()
-		for until := time.Now().Add(20 * time.Second); d.e.Connections(0) > 0; runtime.Gosched() {
-			if time.Now().After(until) {
-				t.Fatalf("%d connections are left", d.e.Connections(0))
+		waittest.Until(t, func() string {
+			if n := d.e.Connections(0); n > 0 {
+				return fmt.Sprintf("%d connections are left", n)
 			}
-		}
+			return ""
+		})
 		sizes[wave] = heapInUse()
 	}
 	t.Logf("bytes of heap after each thousand: %d", sizes)
@@ -106,6 +110,9 @@ func visitAll(t *testing.T, d *tlsProxy, visit func(i int) error) {
 // A tunnel that is silent costs two records and what they share; a connection between two requests, one record. What clients
 // and the node hold is none of the heap: they are bare descriptors.
 func TestAnIdleConnectionIsSmall(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	b := &rawSockets{t: t}
 	t.Cleanup(b.close)
 	relays := startProxy(t, serveTCP, b.listen())
@@ -130,9 +137,9 @@ func TestAnIdleConnectionIsSmall(t *testing.T) {
 		c := b.dial(requests.addr)
 		b.say(c, get)
 		b.hear(c, ok)
-		requests.wait(1)
+		onLoops(requests.engine, func(*loop) {}) // the record may be written after the response
 		requests.mu.Lock()
-		requests.records = requests.records[:0] // they are the test's own
+		requests.records = requests.records[:0] // the test's records do not count
 		requests.mu.Unlock()
 	})
 }
@@ -173,7 +180,7 @@ func (b *rawSockets) socket() int {
 		b.t.Fatal(err)
 	}
 	b.fds = append(b.fds, fd)
-	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 20}); err != nil {
+	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, new(unix.NsecToTimeval(int64(waittest.Patience)))); err != nil {
 		b.t.Fatal(err)
 	}
 	return fd

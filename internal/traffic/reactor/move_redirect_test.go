@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/redirect"
 )
 
@@ -220,6 +221,9 @@ func TestWebSocketOverHTTP2IsRedirected(t *testing.T) {
 }
 
 func TestIdleMovableTunnelIsSmall(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	const connect = "\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01a"
 	b := &rawSockets{t: t}
 	t.Cleanup(b.close)

@@ -15,6 +15,7 @@ import (
 // testEngine is an engine as its contract drives it.
 type testEngine struct {
 	*Engine
+	clock   testClock
 	dials   atomic.Pointer[func()]
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -34,7 +35,7 @@ func openOnPoll(t testing.TB, o enginetest.Options) enginetest.Engine {
 func openOn(t testing.TB, o enginetest.Options, system func() (kernel, error)) *testEngine {
 	t.Helper()
 	c := &testEngine{}
-	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loopsOfTests, Relay: o.Relay}, func() (kernel, error) {
+	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loopsOfTests, Relay: o.Relay, Now: c.clock.now}, func() (kernel, error) {
 		k, err := system()
 		return &dialHook{k, &c.dials}, err
 	})
@@ -48,20 +49,17 @@ func openOn(t testing.TB, o enginetest.Options, system func() (kernel, error)) *
 	return c
 }
 
-func (c *testEngine) Housekeeping(now time.Time) {
-	var done sync.WaitGroup
-	for _, l := range c.loops {
-		done.Add(1)
-		if !l.post(func(l *loop) {
-			defer done.Done()
-			l.lastHousekeeping, l.lastSweep = -never/2, -never/2
-			l.housekeeping()
-		}) {
-			done.Done()
-		}
-	}
-	done.Wait()
+func (c *testEngine) Housekeeping() {
+	onLoops(c.Engine, func(l *loop) {
+		l.lastHousekeeping = -never / 2
+		l.lastSweep = -never / 2
+		l.housekeeping()
+	})
 }
+
+func (c *testEngine) Advance(d time.Duration) { c.clock.advance(c.Engine, d) }
+
+func (c *testEngine) StopClock() (resume func()) { return c.clock.stop() }
 
 func (c *testEngine) OnDial(f func()) { c.dials.Store(&f) }
 

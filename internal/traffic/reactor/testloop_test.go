@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // testLoop is one loop on a deterministic kernel in memory. The test says what clients and nodes do, turn by turn. At
@@ -308,9 +308,7 @@ func TestQueuedRequestUsesReloadedNodeProtocol(t *testing.T) {
 	r.dial("GET /first HTTP/1.1\r\nHost: h\r\n\r\n")
 	<-busy
 	r.dial("POST /second HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody")
-	for r.snap.Load().Pools[0].Live.Waiting.Load() == 0 {
-		runtime.Gosched()
-	}
+	waittest.For(t, "the second request is queued", func() bool { return r.snap.Load().Pools[0].Live.Waiting.Load() > 0 })
 	next := *r.snap.Load()
 	next.Pools = slices.Clone(next.Pools)
 	next.Pools[0].Settings.Protocol = core.ProtocolH2C

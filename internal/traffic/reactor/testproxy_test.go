@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -31,7 +33,6 @@ type testProxy struct {
 	stop   func()
 
 	mu      sync.Mutex
-	seen    *sync.Cond
 	records []core.Record
 }
 
@@ -48,12 +49,11 @@ type setup struct {
 func startProxy(t testing.TB, change func(*setup), nodes ...string) *testProxy {
 	t.Helper()
 	r := &testProxy{t: t}
-	r.seen = sync.NewCond(&r.mu)
 	set := &setup{key: core.KeyOp{From: core.FromPath}}
-	set.listener = core.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-		BodyTimeout: 10 * time.Second, SendTimeout: 10 * time.Second, Upgrades: []string{"websocket"}}
-	set.pool = core.PoolSettings{ConnectTimeout: 5 * time.Second, HeadTimeout: 10 * time.Second, BodyTimeout: 10 * time.Second, MaxTries: 3,
-		IdleConns: 32, IdleTimeout: time.Minute, ReplayBody: 64 << 10}
+	set.listener = core.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: enginetest.Ample, IdleTimeout: enginetest.Ample,
+		BodyTimeout: enginetest.Ample, SendTimeout: enginetest.Ample, Upgrades: []string{"websocket"}}
+	set.pool = core.PoolSettings{ConnectTimeout: enginetest.Ample, HeadTimeout: enginetest.Ample, BodyTimeout: enginetest.Ample, MaxTries: 3,
+		IdleConns: 32, IdleTimeout: enginetest.Ample, ReplayBody: 64 << 10}
 	if change != nil {
 		change(set)
 	}
@@ -113,34 +113,39 @@ func (r *testProxy) record(rec *core.Record) {
 	r.mu.Lock()
 	r.records = append(r.records, c)
 	r.mu.Unlock()
-	r.seen.Broadcast()
 }
 
 // wait returns the nth record, from 1, as soon as it is there.
 func (r *testProxy) wait(n int) core.Record {
+	r.t.Helper()
+	waittest.Until(r.t, func() string {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if len(r.records) < n {
+			return fmt.Sprintf("%d of %d records", len(r.records), n)
+		}
+		return ""
+	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for len(r.records) < n {
-		r.seen.Wait()
-	}
 	return r.records[n-1]
 }
 
 func (r *testProxy) live() *core.Live { return r.snap.Load().Pools[0].Nodes[0].Live }
 
 // dial connects a client, and sends first.
-func (r *testProxy) dial(first string) (*net.TCPConn, *bufio.Reader) {
+func (r *testProxy) dial(first string) (*enginetest.Conn, *bufio.Reader) {
 	r.t.Helper()
 	nc, err := net.Dial("tcp", r.addr)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() { nc.Close() })
-	nc.SetDeadline(time.Now().Add(20 * time.Second))
-	if _, err := io.WriteString(nc, first); err != nil {
+	c := enginetest.Guard(nc)
+	if _, err := io.WriteString(c, first); err != nil {
 		r.t.Fatal(err)
 	}
-	return nc.(*net.TCPConn), bufio.NewReader(nc)
+	return c, bufio.NewReader(c)
 }
 
 // node is a server that calls serve for each connection.
@@ -157,9 +162,12 @@ func node(t testing.TB, serve func(c *net.TCPConn, n int)) string {
 			if err != nil {
 				return
 			}
-			nc.SetDeadline(time.Now().Add(20 * time.Second))
 			all.Go(func() {
 				defer nc.Close()
+				// A node may wait while other connections make progress, so its deadline starts
+				// when the test ends.
+				stop := context.AfterFunc(t.Context(), func() { nc.SetDeadline(time.Now().Add(waittest.Patience)) })
+				defer stop()
 				serve(nc.(*net.TCPConn), n)
 			})
 		}
@@ -186,7 +194,7 @@ func upgradingNode(t testing.TB, early string, serve func(c *net.TCPConn, br *bu
 }
 
 // tunnel connects a client and upgrades.
-func (r *testProxy) tunnel(ahead string) (*net.TCPConn, *bufio.Reader) {
+func (r *testProxy) tunnel(ahead string) (*enginetest.Conn, *bufio.Reader) {
 	r.t.Helper()
 	c, br := r.dial(upgrade + ahead)
 	if res, err := http.ReadResponse(br, nil); err != nil || res.StatusCode != 101 {

@@ -12,12 +12,16 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 )
 
 // crypto/tls keeps the buffer that the largest record needed; the rest is its state, two ciphers and our own.
 func TestAnIdleTLSConnectionIsSmall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
+	}
+	if budgettest.Delegate(t) {
+		return
 	}
 	for _, x := range []struct{ body, most int }{{100, 8 << 10}, {32 << 10, 26 << 10}} {
 		d := openTLS(t, func(w http.ResponseWriter, r *http.Request) {

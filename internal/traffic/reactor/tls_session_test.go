@@ -28,6 +28,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/traffic/enginetest"
 )
 
 // rawTLSClient is a TLS 1.3 client that has shaken hands, and then writes its records itself, so that a test says what is in which
@@ -45,10 +46,14 @@ type rawTLSClient struct {
 // tapped keeps what is read.
 type tapped struct {
 	net.Conn
-	in bytes.Buffer
+	in    bytes.Buffer
+	limit int // if not 0, reads fail once in is this long
 }
 
 func (c *tapped) Read(b []byte) (int, error) {
+	if c.limit > 0 && c.in.Len() >= c.limit {
+		return 0, os.ErrDeadlineExceeded // crypto/tls can continue after a timeout
+	}
 	n, err := c.Conn.Read(b)
 	c.in.Write(b[:n])
 	return n, err
@@ -153,19 +158,17 @@ func TestAKeyUpdateIsAnsweredAtOnce(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	f := d.forge()
 	const keyUpdate = "\x18\x00\x00\x01"
+	const keyUpdateSize = 5 + 5 + 1 + 16 // of its record
 	for range 3 {
 		before := f.raw.in.Len()
 		f.send(f.record(handshakeRecord, keyUpdate+"\x01")) // and you
 		f.rekey(expand(t, f.secret, "traffic upd", 32))
-		done := make(chan struct{})
-		go func() { // it has nothing to give out, but reads the answer
-			f.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
-			f.Read(make([]byte, 1))
-			close(done)
-		}()
-		<-done
-		f.SetReadDeadline(time.Now().Add(20 * time.Second))
-		if n := f.raw.in.Len() - before; n != 5+5+1+16 {
+		f.raw.limit = before + keyUpdateSize
+		if _, err := f.Read(make([]byte, 1)); err != os.ErrDeadlineExceeded { // the response has no data to return
+			t.Fatal(err)
+		}
+		f.raw.limit = 0
+		if n := f.raw.in.Len() - before; n != keyUpdateSize {
 			t.Errorf("%d bytes came, not a KeyUpdate", n)
 		}
 		f.send(f.record(dataRecord, get))
@@ -353,7 +356,7 @@ func TestKeyUpdateFloodGetsBackpressure(t *testing.T) {
 		d.wrap = func(k kernel) kernel { return &narrow{k} }
 	})
 	f := d.forge()
-	raw := f.raw.Conn.(*net.TCPConn)
+	raw := f.raw.Conn.(*enginetest.Conn).TCPConn
 	raw.SetReadBuffer(4 << 10)
 	raw.SetWriteBuffer(16 << 10)
 	for sent := 0; ; {

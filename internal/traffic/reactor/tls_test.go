@@ -30,20 +30,23 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
+	"roost/internal/traffic/enginetest"
 )
 
 // tlsProxy is a reactor, of one loop unless told otherwise, that ends TLS in front of one node.
 type tlsProxy struct {
-	t    testing.TB
-	e    *Engine
-	addr string
-	conf *tls.Config
-	ca   *x509.CertPool
-	set  *core.ListenerSettings
-	gone chan struct{} // closed when Serve has returned
-	stop context.CancelFunc
-	keys chan string // of the exchanges, as far as anybody asks
-	wrap func(kernel) kernel
+	clock testClock
+	t     testing.TB
+	e     *Engine
+	addr  string
+	conf  *tls.Config
+	ca    *x509.CertPool
+	set   *core.ListenerSettings
+	gone  chan struct{} // closed when Serve has returned
+	stop  context.CancelFunc
+	keys  chan string // of the exchanges, as far as anybody asks
+	wrap  func(kernel) kernel
 
 	loops   int // 0: one
 	permits chan struct{}
@@ -97,7 +100,7 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *core.S
 		}
 	}
 	var err error
-	d.e, err = newEngine(Options{Snapshot: snap, Log: log, Loops: d.loops, Permits: d.permits, Record: record}, func() (kernel, error) {
+	d.e, err = newEngine(Options{Snapshot: snap, Log: log, Loops: d.loops, Permits: d.permits, Record: record, Now: d.clock.now}, func() (kernel, error) {
 		s, err := openEpoll()
 		if d.wrap == nil || err != nil {
 			return s, err
@@ -145,10 +148,10 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *core.S
 
 // snapshotOf has one listener and one pool of one node; each request's key is its path.
 func snapshotOf(node string) *core.Snapshot {
-	const long = 10 * time.Second
-	return snapshot(core.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: long, IdleTimeout: time.Minute,
+	const long = enginetest.Ample
+	return snapshot(core.ListenerSettings{MaxConns: 20000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: long, IdleTimeout: long,
 		BodyTimeout: long, SendTimeout: long, HTTP2: true, Upgrades: []string{"websocket"}},
-		core.PoolSettings{ConnectTimeout: long, HeadTimeout: long, BodyTimeout: long, MaxTries: 1, IdleConns: 1000, IdleTimeout: time.Minute},
+		core.PoolSettings{ConnectTimeout: long, HeadTimeout: long, BodyTimeout: long, MaxTries: 1, IdleConns: 1000, IdleTimeout: long},
 		[]string{node})
 }
 
@@ -164,8 +167,7 @@ func (d *tlsProxy) dial() net.Conn {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(20 * time.Second))
-	return c
+	return enginetest.Guard(c)
 }
 
 // handshake is a client that has shaken hands over c.
@@ -358,7 +360,7 @@ func TestLargeBodiesArriveIntactOverTLS(t *testing.T) {
 		conf := d.client()
 		conf.MaxVersion = v
 		c := d.dial()
-		c.(*net.TCPConn).SetReadBuffer(64 << 10) // so that the loop is blocked again and again
+		c.(*enginetest.Conn).SetReadBuffer(64 << 10) // so that the loop is blocked again and again
 		s := d.handshake(c, conf)
 		br := bufio.NewReader(s)
 		sent := make(chan error, 1)
@@ -408,7 +410,7 @@ func TestInvalidClientHelloIsRefused(t *testing.T) {
 }
 
 func TestHandshakeTimesOut(t *testing.T) {
-	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) { d.set.HeadTimeout = 50 * time.Millisecond })
+	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) { d.set.HeadTimeout = enginetest.Ample / 2 })
 	half := d.dial() // half a ClientHello
 	stall := d.dial()
 	server, client := net.Pipe()
@@ -417,7 +419,11 @@ func TestHandshakeTimesOut(t *testing.T) {
 	n, _ := server.Read(hello)
 	client.Close()
 	send(t, half, string(hello[:n/2]))
-	send(t, stall, string(hello[:n])) // and nothing more
+	send(t, stall, string(hello[:n]))            // and nothing more
+	if _, err := stall.Read(hello); err != nil { // the ServerHello; half was accepted before
+		t.Fatal(err)
+	}
+	d.clock.advance(d.e, d.set.HeadTimeout+time.Second)
 	for _, c := range []net.Conn{half, stall} {
 		if _, err := io.Copy(io.Discard, c); err != nil {
 			t.Error(err)
@@ -437,9 +443,10 @@ func TestHandshakesOverLimitAreQueued(t *testing.T) {
 	first := make(chan error, 1)
 	c := tls.Client(d.dial(), d.client())
 	go func() { first <- c.Handshake() }()
-	for waiting := false; !waiting; {
+	waittest.For(t, "the handshake is queued", func() (waiting bool) {
 		on(func(l *loop) { waiting = len(l.handshakeQueue) == 1 })
-	}
+		return waiting
+	})
 	on(func(l *loop) { l.handshakeQueue = append(l.handshakeQueue, make([]token, maxHandshakeQueue-1)...) }) // of clients that are gone
 	if err := tls.Client(d.dial(), d.client()).Handshake(); err == nil {
 		t.Error("the line has no end")

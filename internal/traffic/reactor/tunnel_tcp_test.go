@@ -14,7 +14,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"os"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,6 +22,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 func serveTCP(s *setup) {
@@ -147,9 +147,6 @@ func TestRejectedRawClientIsReset(t *testing.T) {
 		change func(*setup)
 		says   string
 	}{
-		{"peek_timeout", func(s *setup) {
-			s.key, s.listener.HeadTimeout = core.KeyOp{From: core.FromBytes, Name: "\n"}, 50*time.Millisecond
-		}, "no end of line"},
 		{"tls_hello_invalid", func(s *setup) { s.hello = true }, "\x16\x03\x01\x00\x05\x02\x00\x00\x01\x00"},
 		{"proxy_untrusted", func(s *setup) { s.listener.ProxyProtocol = true }, ""},
 		{"proxy_invalid", func(s *setup) { s.listener.ProxyProtocol, s.listener.Trust = true, everywhere }, "GET / HTTP/1.1\r\n"},
@@ -220,16 +217,7 @@ func silence(t testing.TB) string {
 	}
 }
 
-func TestRawConnectionTriesNextNodeAfterDialFailure(t *testing.T) {
-	p := startProxy(t, func(s *setup) { serveTCP(s); s.pool.ConnectTimeout = 100 * time.Millisecond }, porttest.Free(t), silence(t), echoes(t, ""))
-	c, br := p.dial("once")
-	c.CloseWrite()
-	if b, err := io.ReadAll(br); string(b) != "once" || err != nil {
-		t.Fatalf("%q, %v", b, err)
-	}
-	if r := p.wait(1); r.Node != "n3" || r.Why != core.WhyRetry || r.Aborted {
-		t.Errorf("%+v", r)
-	}
+func TestRawClientIsResetIfAllNodesRefuse(t *testing.T) {
 	q := startProxy(t, serveTCP, porttest.Free(t), porttest.Free(t))
 	q.refused("once")
 	if r := q.wait(1); r.Reason != "node_refused" || r.Tries != 2 || !r.Aborted {
@@ -250,18 +238,15 @@ func TestANodesNameIsResolved(t *testing.T) {
 func TestClientDisconnectDuringDialLeaksNothing(t *testing.T) {
 	p := startProxy(t, serveTCP, silence(t))
 	c, _ := p.dial("x")
-	for p.live().InFlight.Load() == 0 { // the attempt has begun
-		runtime.Gosched()
-	}
+	dialing := func() bool { return p.live().InFlight.Load() > 0 }
+	waittest.For(t, "the first dial begins", dialing)
 	c.SetLinger(0)
 	c.Close()
 	if r := p.wait(1); r.Reason != "client_gone" || !r.Aborted {
 		t.Errorf("%+v", r)
 	}
 	_, br := p.dial("y")
-	for p.live().InFlight.Load() == 0 {
-		runtime.Gosched()
-	}
+	waittest.For(t, "the second dial begins", dialing)
 	p.stop() // cuts it off
 	if _, err := br.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
 		t.Error(err)

@@ -15,9 +15,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -109,28 +109,6 @@ func TestResetAfterHalfCloseIsDetected(t *testing.T) {
 	p.wait(1)
 }
 
-func TestHalfClosedTunnelTimesOut(t *testing.T) {
-	p := startProxy(t, func(s *setup) { s.pool.BodyTimeout = 30 * time.Millisecond },
-		upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) {
-			c.CloseWrite()
-			io.Copy(io.Discard, br)
-		}))
-	_, br := p.tunnel("")
-	io.Copy(io.Discard, br) // and then says nothing, without ending its side
-	if r := p.wait(1); !r.Aborted || r.Cause != causeHalfClosedTimeout {
-		t.Errorf("%+v", r)
-	}
-}
-
-func TestTunnelEndsWhenASideStopsReading(t *testing.T) {
-	p := startProxy(t, func(s *setup) { s.listener.SendTimeout = 100 * time.Millisecond },
-		upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) { io.Copy(c, zeros{}) }))
-	p.tunnel("")
-	if r := p.wait(1); !r.Aborted || r.Cause != causeWriteTimeout || r.BytesOut == 0 {
-		t.Errorf("%+v", r)
-	}
-}
-
 type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
@@ -207,6 +185,9 @@ func TestTunnelForwardsBytesUnchanged(t *testing.T) {
 }
 
 func TestATunnelAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	p := startProxy(t, serveTCP, echoes(t, ""))
 	c, br := p.dial("")
 	b := make([]byte, 100)
@@ -228,6 +209,9 @@ func TestATunnelAllocatesNothing(t *testing.T) {
 
 // Many connections come and go, ended by either side, in order and not; nothing of them is left.
 func TestTenThousandTunnelsLeakNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	echoes(t, "") // the runtime has its own descriptors now
 	before := descriptors(t)
 	t.Run("10000", comeAndGo)

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/budgettest"
 )
 
 const (
@@ -31,6 +33,9 @@ func after(p Protocol, client, node string) Protocol {
 }
 
 func TestFramingFindsMessageBoundaries(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
 	x := func(n int) string { return strings.Repeat("\n", n) }
 	for i, c := range []struct {
 		start    Protocol

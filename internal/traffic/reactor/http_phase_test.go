@@ -1,0 +1,159 @@
+//go:build linux
+
+package reactor
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+// phaseCase brings an exchange into a phase, and describes how it times out there.
+type phaseCase struct {
+	request string         // getRequest if empty
+	prepare func(waitLoop) // sets shortTimeout for the phase, and sends any requests that come first
+	respond string         // sent by the node
+	after   time.Duration  // shortTimeout if 0
+	reason  string
+	fault   core.Fault
+	status  uint16
+}
+
+// waitLoop gives the cases access to the settings, which they may change before the first request.
+type waitLoop struct {
+	*sessionLoop
+	view *core.ListenerView
+	pool *core.PoolView
+}
+
+func phaseCases() map[phase]phaseCase {
+	const partialPost = "POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n{"
+	keyInJSON := func(s waitLoop) {
+		s.view.Routes[0].Keys[0].Ops[0] = core.KeyOp{From: core.FromJSON, Name: "org"}
+	}
+	connectTimeout := func(s waitLoop) {
+		s.pool.Settings.ConnectTimeout = shortTimeout
+		s.dialsHang = true
+	}
+	return map[phase]phaseCase{
+		phaseStarting: {request: getRequest[:20], status: 408, reason: "head_timeout",
+			prepare: func(s waitLoop) { s.view.Settings.HeadTimeout = shortTimeout }},
+		phaseKeyInMessage: {status: 408, reason: "peek_timeout",
+			request: "GET /k HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
+				"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n",
+			prepare: func(s waitLoop) {
+				keyInJSON(s)
+				s.view.Settings.HeadTimeout = shortTimeout
+			}},
+		phaseKeyInBody: {request: partialPost, status: 408, reason: "body_timeout", prepare: func(s waitLoop) {
+			keyInJSON(s)
+			s.view.Settings.BodyTimeout = shortTimeout
+		}},
+		phaseQueued: {status: 503, reason: "pool_full", prepare: func(s waitLoop) {
+			s.pool.Settings.MaxInFlight = 1
+			s.pool.Settings.QueueLen = 1
+			s.pool.Settings.QueueTimeout = shortTimeout
+			s.send(1<<20, getRequest)
+		}},
+		phaseParked: {status: 503, reason: "owner_unreachable", prepare: func(s waitLoop) {
+			s.pool.Table.Policy.Owner = core.Available
+			s.pool.Table.Policy.HoldFor = shortTimeout
+			s.live().HoldUntil.Store(never)
+		}},
+		phaseThrottled: {request: deviceHello, after: maxThrottleWait, reason: "rate_limited", prepare: func(s waitLoop) {
+			s.pool.Settings.Moves = core.MoveSettings{Rate: 1, LimitsNew: true}
+			s.pool.Pace.Rate = 1
+			s.live().NextConn.Store(int64(time.Hour))
+		}},
+		phaseConnecting: {status: 502, reason: "node_unreachable", fault: core.FaultConnect, prepare: connectTimeout},
+		phaseSharedDial: {status: 502, reason: "node_unreachable", fault: core.FaultConnect, prepare: func(s waitLoop) {
+			connectTimeout(s)
+			s.pool.Settings.Protocol = core.ProtocolH2C
+			s.send(1<<20, getRequest)
+		}},
+		phaseRelayLimit: {status: 502, reason: "relay_unreachable", fault: core.FaultRelay, prepare: func(s waitLoop) {
+			connectTimeout(s)
+			s.pool.Nodes[0].Via = &core.RelayPath{Member: "lb2"}
+			s.loop.relayPeers["lb2"] = &relayPeer{dials: maxRelayDials}
+		}},
+		phaseResolving: {status: 502, reason: "node_unresolved", fault: core.FaultResolve, prepare: func(s waitLoop) {
+			connectTimeout(s)
+			s.pool.Nodes[0].Addr = "slow.test:80"
+			s.loop.dnsCache["slow.test"] = &dnsEntry{} // a lookup that never ends
+		}},
+		phaseResponseHead: {status: 504, reason: "node_timeout", fault: core.FaultTimeout,
+			prepare: func(s waitLoop) { s.pool.Settings.HeadTimeout = shortTimeout }},
+		phaseResponseBody: {request: partialPost, respond: "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n01234", status: 200, fault: core.FaultClientSlow,
+			prepare: func(s waitLoop) { s.view.Settings.BodyTimeout = shortTimeout }},
+		phaseFlushing: {respond: "HTTP/1.1 200 OK\r\nContent-Length: 2000\r\n\r\n" + strings.Repeat("a", 2000), status: 200,
+			prepare: func(s waitLoop) { s.view.Settings.SendTimeout = shortTimeout }},
+		// The lookup has its own deadline, which the tests of package lookup cover.
+		phaseKeyLookup: {after: noTimeout, prepare: func(s waitLoop) {
+			s.view.Routes[0].Keys[0].Lookup = &core.Lookup{URL: s.silentService(), Timeout: time.Hour}
+		}},
+	}
+}
+
+const noTimeout = -1
+
+// inEachPhase calls f with a client whose exchange waits in the phase of the case.
+func inEachPhase(t *testing.T, f func(t *testing.T, s waitLoop, client *fakeFD, c phaseCase)) {
+	cases := phaseCases()
+	for p := range phaseFlushing + 1 {
+		t.Run(strconv.Itoa(int(p)), func(t *testing.T) {
+			c, ok := cases[p]
+			if !ok {
+				t.Fatal("add a case for this phase")
+			}
+			s := waitLoop{sessionLoop: newSessionLoop(t, func(set *setup) { set.pool.MaxTries = 1 })}
+			s.view = &s.snap.Load().Listeners[0]
+			s.pool = &s.snap.Load().Pools[0]
+			c.prepare(s)
+			client := s.send(1000, cmp.Or(c.request, getRequest))
+			if c.respond != "" {
+				s.node(0).receive([]byte(c.respond))
+				s.settle()
+			}
+			if conn := s.conn(client); conn == nil || conn.exchange == nil || conn.exchange.phase != p {
+				t.Fatalf("the exchange is not in this phase; records %+v", s.records)
+			}
+			f(t, s, client, c)
+		})
+	}
+}
+
+func TestTimeoutInEachPhase(t *testing.T) {
+	inEachPhase(t, func(t *testing.T, s waitLoop, client *fakeFD, c phaseCase) {
+		if c.after == noTimeout {
+			s.pass(time.Minute)
+			if len(s.records) > 0 || client.closed {
+				t.Errorf("the wait ended: %+v", s.records)
+			}
+			return
+		}
+		r := s.expire(cmp.Or(c.after, shortTimeout))
+		if r.Status != c.status || r.Reason != c.reason || r.Fault != c.fault {
+			t.Errorf("got status %d, reason %q and fault %v; want %d, %q and %v", r.Status, r.Reason, r.Fault, c.status, c.reason, c.fault)
+		}
+		if conn := s.conn(client); conn != nil && conn.exchange != nil {
+			t.Errorf("the exchange continues in phase %d", conn.exchange.phase)
+		}
+	})
+}
+
+func TestClientResetInEachPhase(t *testing.T) {
+	inEachPhase(t, func(t *testing.T, s waitLoop, client *fakeFD, _ phaseCase) {
+		client.receiveReset()
+		s.settle()
+		if !client.closed || s.pool.Live.Waiting.Load() != 0 || s.loop.parked != 0 || s.loop.throttle.waiting != 0 {
+			t.Errorf("closed %v; %d queued, %d parked, %d throttled", client.closed, s.pool.Live.Waiting.Load(), s.loop.parked, s.loop.throttle.waiting)
+		}
+		if s.live().Broken.Load() != 0 || s.live().ConnectFail.Load() != 0 {
+			t.Error("the reset counts against the node")
+		}
+	})
+}
