@@ -46,44 +46,6 @@ func notSettings() []exemption {
 	}
 }
 
-// notCompared is common to the reload diff and the cluster digest, which are made from the same list.
-func notCompared() []exemption {
-	return append(notSettings(), []exemption{
-		{reason: "a reload that changes it is refused, and it is each balancer's own", paths: "State Store"},
-		{reason: "compiled from the routes", paths: "Listeners.ByHost Listeners.FieldNames Routes.Match.Fields.Slot"},
-		{reason: "compiled from PoolID", paths: "Routes.Pool"},
-		{reason: "compiled from the pattern's Text", paths: "Routes.Match.Paths.Segments Routes.Match.Paths.Segments.*"},
-		{reason: "compiled from the template's Text", paths: under(headerValues+" "+targets, "Ops Ops.*")},
-		{reason: "compiled from the key's Text", paths: under("Routes.Keys.Ops", "Index End Name Token.From")},
-		{reason: "compiled from the key's Text; only a JWT adds details", paths: "Routes.Keys.Ops.From", partly: true},
-		{reason: "covered by the TLS settings' ID", paths: under(bothPools, "Settings.TLS.CA Settings.TLS.Cert Settings.TLS.Key")},
-		{reason: "only agents and the API set it", paths: "Pools.Intent.Nodes.Holds.Kind"},
-		{reason: "a rule cannot set it", paths: under("Announced.Pool", "ID Announced UsedPorts Sources Sources.* Intent.Rev Intent.Nodes Intent.Nodes.*")},
-	}...)
-}
-
-func notInDiff() []exemption {
-	return append(notCompared(), []exemption{
-		{reason: "derived from Listeners.Service", paths: "Services.Listeners"},
-		{reason: "parsed from the seed's Text", paths: under("Gossip.Seeds", "File SRV Command Bucket Bucket.*")},
-		{reason: "the directory of the configuration file", paths: "Gossip.Seeds.Dir"},
-	}...)
-}
-
-func notInDigest() []exemption {
-	return append(notCompared(), []exemption{
-		{reason: "each balancer has its own", paths: `Listeners Listeners.* Services Services.* Render Render.* Admin.* Log.* Tracing.* Gossip.*
-			Engine Loops Announced.Listeners Routes.Keys.Lookup.File Routes.Redirect.Balancer ` + under(bothPools, "Settings.Source")},
-		{reason: "says which of each balancer's own listeners the route is on", paths: "Routes.NamesListener"},
-		{reason: "balancers merge their nodes", paths: "Pools.Intent.Nodes Pools.Intent.Nodes.* Pools.Sources Pools.Sources.*"},
-
-		// Balancers can differ in the following without a report. A fix would change the digest of files that releases accept.
-		{reason: "releases cover only whether a JWT is verified, not the keys", paths: "Routes.Keys.Ops.Verify", partly: true},
-		{reason: "releases have one digest for idempotent and true", paths: under(bothPools, "Settings.RetryOn503"), partly: true},
-		{reason: "releases leave it out", paths: "Announced.Pool.Intent.Pins Announced.Pool.Intent.Pins.*"},
-	}...)
-}
-
 // notPerRequest is common to render and explain, which describe how requests are handled.
 func notPerRequest() []exemption {
 	return append(notSettings(), []exemption{

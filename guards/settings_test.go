@@ -2,7 +2,7 @@
 
 package guards
 
-// These tests guard against settings that one consumer of the configuration forgets. Each changes every field of core.Config in turn and
+// These tests guard against settings that render or explain overlooks. Each changes every field of core.Config in turn and
 // expects a different output. Fields that a consumer ignores on purpose are listed in settings_exempt_test.go, with the reason.
 
 import (
@@ -21,36 +21,11 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
 	"roost/internal/config"
-	"roost/internal/config/changes"
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/plan/control"
 	"roost/internal/render"
 )
-
-func TestSettingsAreInReloadDiff(t *testing.T) {
-	t.Parallel()
-	consumer{
-		name:   "the reload diff",
-		fix:    "add it to parts in internal/config/changes",
-		exempt: notInDiff(),
-		exact:  true,
-		output: func(before, cfg *core.Config) (string, error) {
-			return strings.Join(changes.Between(before, cfg), "\n"), nil
-		},
-	}.check(t)
-}
-
-func TestSettingsAreInClusterDigest(t *testing.T) {
-	t.Parallel()
-	consumer{
-		name:   "the cluster digest",
-		fix:    "add it to parts in internal/config/changes, and its default to newer",
-		exempt: notInDigest(),
-		exact:  true,
-		output: func(_, cfg *core.Config) (string, error) { return changes.ClusterDigest(cfg).String(), nil },
-	}.check(t)
-}
 
 func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 	t.Parallel()
@@ -61,7 +36,7 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		name:   "the file for nginx",
 		fix:    fix,
 		exempt: notInNginx(),
-		output: func(_, cfg *core.Config) (string, error) {
+		output: func(cfg *core.Config) (string, error) {
 			return renderedOrRefused(render.Nginx(cfg, machine)), nil
 		},
 	}.check(t)
@@ -69,7 +44,7 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		name:   "the file for HAProxy",
 		fix:    fix,
 		exempt: notInHAProxy(),
-		output: func(_, cfg *core.Config) (string, error) {
+		output: func(cfg *core.Config) (string, error) {
 			return renderedOrRefused(render.HAProxy(cfg, machine)), nil
 		},
 	}.check(t)
@@ -92,7 +67,7 @@ func TestSettingsAreExplainedOrDeclined(t *testing.T) {
 		fix:    "use it or add a note in internal/admin/explain, with a request in explainRequests that shows it",
 		exempt: notInExplain(),
 		extend: addRates,
-		output: func(_, cfg *core.Config) (string, error) { return explainRequests(cfg) },
+		output: explainRequests,
 	}.check(t)
 }
 
@@ -109,25 +84,15 @@ func addRates(cfg *core.Config) {
 type consumer struct {
 	name, fix string
 	exempt    []exemption
-	exact     bool               // every value of a field needs an output of its own; otherwise one difference is enough
 	extend    func(*core.Config) // if set, changes the configuration that the variants are made from
-	output    func(before, cfg *core.Config) (string, error)
+	output    func(*core.Config) (string, error)
 }
 
 // An exemption lists fields that have no effect on a consumer.
 type exemption struct {
 	reason string
 	paths  string // separated by spaces; "A.*" is every field below A
-	partly bool   // the fields have an effect, but some of their values share an output
 }
-
-type effect string
-
-const (
-	noEffect   effect = "has no effect on"
-	someEffect effect = "has different values with the same effect on"
-	fullEffect effect = "changes"
-)
 
 func (c consumer) check(t *testing.T) {
 	t.Helper()
@@ -135,8 +100,8 @@ func (c consumer) check(t *testing.T) {
 	if c.extend != nil {
 		c.extend(base)
 	}
-	first, err := c.output(base, base)
-	if again, _ := c.output(base, copyConfig(base)); err != nil || again != first || strings.HasPrefix(first, refusedPrefix) {
+	first, err := c.output(base)
+	if again, _ := c.output(copyConfig(base)); err != nil || again != first || strings.HasPrefix(first, refusedPrefix) {
 		t.Fatalf("%s must exist, and be the same for equal configurations: error %v, outputs\n%s\nand\n%s", c.name, err, first, again)
 	}
 	exempt, unused := map[string]exemption{}, map[string]bool{}
@@ -158,16 +123,19 @@ func (c consumer) check(t *testing.T) {
 		output := first
 		if before != base {
 			var ok bool
-			if output, ok = c.try(before, before); !ok {
+			if output, ok = c.try(before); !ok {
 				after = nil
 			}
 		}
-		got := c.effectOf(f, before, output, after)
-		switch e := exempt[entry]; {
-		case entry == "" && got != fullEffect:
-			t.Errorf("Config.%s %s %s: %s, or exempt it in settings_exempt_test.go", f.path, got, c.name, c.fix)
-		case entry != "" && (got == fullEffect || e.partly != (got == someEffect)):
-			t.Errorf("Config.%s %s %s, which contradicts the exemption of %s: %q", f.path, got, c.name, entry, e.reason)
+		hasEffect := slices.ContainsFunc(after, func(cfg *core.Config) bool {
+			text, ok := c.try(cfg)
+			return ok && text != output
+		})
+		switch {
+		case entry == "" && !hasEffect:
+			t.Errorf("Config.%s has no effect on %s: %s, or exempt it in settings_exempt_test.go", f.path, c.name, c.fix)
+		case entry != "" && hasEffect:
+			t.Errorf("Config.%s changes %s, which contradicts the exemption of %s: %q", f.path, c.name, entry, exempt[entry].reason)
 		}
 	}
 	for path := range unused {
@@ -188,36 +156,11 @@ func exemptionFor(path string, exempt map[string]exemption) string {
 	return ""
 }
 
-// effectOf compares the outputs for the variants of one field with the output for the configuration that they were made from.
-func (c consumer) effectOf(f configField, before *core.Config, output string, after []*core.Config) effect {
-	_, nested := ownStruct(f.typ) // then only presence is varied, and nil means the same as empty
-	exact := c.exact && !nested
-	seen, collides := map[string]bool{output: true}, false
-	for _, cfg := range after {
-		text, ok := c.try(before, cfg)
-		if !ok {
-			continue
-		}
-		if !exact && text != output {
-			return fullEffect
-		}
-		collides = collides || seen[text]
-		seen[text] = true
-	}
-	switch {
-	case len(seen) == 1:
-		return noEffect
-	case collides:
-		return someEffect
-	}
-	return fullEffect
-}
-
 // try reports whether the consumer accepts cfg. A mutation can give a value that the parser would refuse, such as an index out of range,
 // so neither an error nor a panic counts as an effect.
-func (c consumer) try(before, cfg *core.Config) (text string, ok bool) {
+func (c consumer) try(cfg *core.Config) (text string, ok bool) {
 	defer func() { recover() }()
-	text, err := c.output(before, cfg)
+	text, err := c.output(cfg)
 	return text, err == nil
 }
 

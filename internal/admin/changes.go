@@ -194,7 +194,7 @@ func (s *Server) newNode(n api.Node) (core.Node, error) {
 	return made, nil
 }
 
-// thousandths converts a weight to the fixed-point form of package roost. The schema checks its
+// thousandths converts a weight to the fixed-point form of package core. The schema checks its
 // range.
 func thousandths(weight float64) uint32 { return uint32(weight*core.WeightOne + 0.5) }
 

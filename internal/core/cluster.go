@@ -39,12 +39,12 @@ type Member struct {
 // SeedSource is a place where a member looks up the addresses of other members. Exactly one of
 // File, SRV, Command and Bucket is set.
 type SeedSource struct {
-	Text    string // as written in the configuration
-	File    string
-	SRV     string
-	Command []string
-	Dir     string // working directory of Command
-	Bucket  *BucketObject
+	Text    string        `setting:",custom"` // as written in the configuration
+	File    string        `setting:"-"`
+	SRV     string        `setting:"-"`
+	Command []string      `setting:"-"`
+	Dir     string        `setting:"-"` // working directory of Command
+	Bucket  *BucketObject `setting:"-"`
 }
 
 // BucketObject names an object in S3 or in an S3-compatible store.

@@ -10,69 +10,70 @@ import (
 )
 
 // Config is the effective configuration, validated and with defaults filled in. Package config
-// builds it and documents the reason for each default.
+// builds it and documents the reason for each default. Every field below it has a "setting" tag,
+// from which package changes derives the reload diff and the cluster digest.
 type Config struct {
-	Cluster   string // cluster name, from which the default hash key is derived
-	Listeners []Listener
-	Routes    []*Route  // all routes in order, each as bound to the first listener that uses it
-	Pools     []Pool    // indexed by Route.Pool
-	Services  []Service // local services, sorted by name
-	Announced []AnnounceRule
-	Render    []Render // files generated for other programs
-	Admin     Admin
-	Log       Log
-	Tracing   Tracing
-	Gossip    Gossip
+	Cluster   string         `setting:"-"` // cluster name, from which the default hash key is derived
+	Listeners []Listener     `setting:"-"`
+	Routes    []*Route       `setting:"-"` // all routes in order, each as bound to the first listener that uses it
+	Pools     []Pool         `setting:"-"` // indexed by Route.Pool
+	Services  []Service      `setting:"-"` // local services, sorted by name
+	Announced []AnnounceRule `setting:"-"`
+	Render    []Render       `setting:"-"` // files generated for other programs
+	Admin     Admin          `setting:"-"`
+	Log       Log            `setting:"-"`
+	Tracing   Tracing        `setting:"-"`
+	Gossip    Gossip         `setting:"-"`
 	// State is the directory for the database, the token and the socket. If it is empty, Store is
 	// "memory".
-	State string
+	State string `setting:"-"`
 	// Store is "memory", the path of a SQLite database, or the URL of a shared database. It may
 	// contain a password.
-	Store  string
-	Engine string // "reactor", "std" or "auto"; has no effect, as there is only one engine
-	Loops  int    // number of event loops, fixed at startup; 0 for one per available CPU
+	Store  string `setting:"-"`
+	Engine string `setting:"engine"` // "reactor", "std" or "auto"; has no effect, as there is only one engine
+	Loops  int    `setting:"loops"`  // number of event loops, fixed at startup; 0 for one per available CPU
 	// Digest covers all inputs: the text, and the environment variables and token keys that it
 	// uses.
-	Digest Digest
+	Digest Digest `setting:"-"`
 	// ClusterDigest covers only the cluster name, routes and pools, which should match on all
 	// balancers of a cluster. The code that serves the configuration sets it.
-	ClusterDigest Digest
+	ClusterDigest Digest `setting:"-"`
 	// Effective is the whole configuration as YAML, with defaults and without secrets.
-	Effective []byte
+	Effective []byte `setting:"-"`
 	// Files lists the files that were read, starting with the configuration file. A change to any
 	// of them calls for a reload. Certificates are not included, because listeners watch their own.
-	Files []string
+	Files []string `setting:"-"`
 }
 
 // Gossip configures how a balancer finds and communicates with the other members of its cluster.
 type Gossip struct {
-	Member    MemberID // this balancer's name in the cluster
-	Listen    string   // host:port; "" to run alone
-	Advertise string   // IP address and optional port for peers to use; "" to detect it
-	Join      []string // host:port of some peers; a name may resolve to several
+	Member    MemberID `setting:"member"`      // this balancer's name in the cluster
+	Listen    string   `setting:"listen"`      // host:port; "" to run alone
+	Advertise string   `setting:"advertise"`   // IP address and optional port for peers to use; "" to detect it
+	Join      []string `setting:"join,custom"` // host:port of some peers; a name may resolve to several
 	// Keys are 32 bytes each. The first encrypts, and all decrypt. If there are none, the keys come
 	// from the shared store or the bucket.
-	Keys []Secret
+	Keys []Secret `setting:"key"`
 
-	Seeds []SeedSource // sources of further addresses to join
+	Seeds []SeedSource `setting:"join,custom"` // sources of further addresses to join
 }
 
 // Listener is an address that accepts traffic.
 type Listener struct {
-	ID      ListenerID // index in snapshots, stable across reloads; assigned by the serving code
-	Name    string
-	Address string // host:port, :port or unix:/path
+	ID      ListenerID `setting:"-"` // index in snapshots, stable across reloads; assigned by the serving code
+	Name    string     `setting:"name"`
+	Address string     `setting:"-"` // host:port, :port or unix:/path
 	// Service is the local service whose program accepts on this address directly. The engine
 	// accepts only while that program cannot start. Service is empty for an ordinary listener.
-	Service    ServiceID
-	Retry      *atomic.Int32 // Retry-After seconds for a local service; updated by the serving code
-	ServedBy   string        // name of the Render whose program listens here instead of Roost, or ""
-	TLS        *TLS
-	Settings   ListenerSettings
-	FieldNames []string   // lower-case names of the header fields that its routes use, by slot
-	NeedsSNI   bool       // its routes use the TLS server name (with ServesTCP)
-	Routes     []*Route   // its routes in order, bound to FieldNames
-	ByHost     *HostIndex // index of Routes; nil if there are few
+	Service    ServiceID        `setting:"service"`
+	Retry      *atomic.Int32    `setting:"-"`         // Retry-After seconds for a local service; updated by the serving code
+	ServedBy   string           `setting:"served by"` // name of the Render whose program listens here instead of Roost, or ""
+	TLS        *TLS             `setting:"tls,words=off|on"`
+	Settings   ListenerSettings `setting:""`
+	FieldNames []string         `setting:"-"` // lower-case names of the header fields that its routes use, by slot
+	NeedsSNI   bool             `setting:"-"` // its routes use the TLS server name (with ServesTCP)
+	Routes     []*Route         `setting:"-"` // its routes in order, bound to FieldNames
+	ByHost     *HostIndex       `setting:"-"` // index of Routes; nil if there are few
 }
 
 // ListenProtocol is the protocol that a listener serves.
@@ -85,46 +86,46 @@ const (
 
 // ListenerSettings holds the limits and rules for a listener's clients. A reload replaces them.
 type ListenerSettings struct {
-	Protocol ListenProtocol
+	Protocol ListenProtocol `setting:"protocol,words=http|tcp"`
 	// ProxyProtocol requires each connection to begin with a PROXY header. Connections from
 	// networks outside Trust are rejected.
-	ProxyProtocol bool
+	ProxyProtocol bool `setting:"proxy_protocol"`
 	// MaxConns limits concurrent connections. Further ones get a 503 and are closed. If it is 0,
 	// the limit is derived from the process's limits.
-	MaxConns     int
-	MaxStreams   int           // concurrent HTTP/2 streams per connection; 0 means 128
-	MaxHead      int           // maximum size of a request head in bytes
-	MaxFields    int           // maximum number of fields in a head
-	MaxBody      int64         // maximum size of a request body in bytes; 0 for no limit
-	HeadTimeout  time.Duration // total time from the first byte of a head to its end
-	IdleTimeout  time.Duration // maximum time between requests
-	BodyTimeout  time.Duration // maximum time between two reads of a body
-	SendTimeout  time.Duration // maximum time without progress in a write to the client
-	MinBodyRate  int           // bytes per second, for request and response bodies; 0 for no minimum
-	MaxRecord    int           // data bytes per TLS record to the client; 0 means 16 KiB
-	KeepAlive    time.Duration // idle time before TCP keepalive probes; 0 means 15 s, negative disables
-	RedirectPort uint16        // HTTPS port to redirect cleartext requests to; 0 to serve them
+	MaxConns     int           `setting:"limits.connections,zero=auto"`
+	MaxStreams   int           `setting:"limits.streams"`               // concurrent HTTP/2 streams per connection; 0 means 128
+	MaxHead      int           `setting:"limits.head"`                  // maximum size of a request head in bytes
+	MaxFields    int           `setting:"limits.fields"`                // maximum number of fields in a head
+	MaxBody      int64         `setting:"limits.body"`                  // maximum size of a request body in bytes; 0 for no limit
+	HeadTimeout  time.Duration `setting:"limits.head_timeout"`          // total time from the first byte of a head to its end
+	IdleTimeout  time.Duration `setting:"limits.idle_timeout"`          // maximum time between requests
+	BodyTimeout  time.Duration `setting:"limits.body_timeout"`          // maximum time between two reads of a body
+	SendTimeout  time.Duration `setting:"limits.send_timeout"`          // maximum time without progress in a write to the client
+	MinBodyRate  int           `setting:"limits.min_body_rate"`         // bytes per second, for request and response bodies; 0 for no minimum
+	MaxRecord    int           `setting:"limits.tls_record,zero=16384"` // data bytes per TLS record to the client; 0 means 16 KiB
+	KeepAlive    time.Duration `setting:"tcp_keepalive,custom"`         // idle time before TCP keepalive probes; 0 means 15 s, negative disables
+	RedirectPort uint16        `setting:"redirect"`                     // HTTPS port to redirect cleartext requests to; 0 to serve them
 	// Trust lists the networks whose forwarding headers are trusted and appended to. Forwarding
 	// headers from other networks are replaced.
-	Trust     []netip.Prefix
-	Forwarded Forwarding
-	Via       string // pseudonym for the Via header; "" omits the header
-	HTTP2     bool   // accept HTTP/2, by ALPN on TLS or by preface on cleartext
-	HTTP2Only bool   // accept only HTTP/2
+	Trust     []netip.Prefix `setting:"trusted_proxies"`
+	Forwarded Forwarding     `setting:"forwarded,words=x|rfc7239|both|off"`
+	Via       string         `setting:"via"`          // pseudonym for the Via header; "" omits the header
+	HTTP2     bool           `setting:"http2,custom"` // accept HTTP/2, by ALPN on TLS or by preface on cleartext
+	HTTP2Only bool           `setting:"http2,custom"` // accept only HTTP/2
 	// Upgrades lists the protocols that a client may switch to, in lower case.
-	Upgrades    []string
-	DebugHeader bool    // add Roost-Why and Roost-Node to responses
-	Trace       bool    // tracing is enabled in Config.Tracing
-	TraceSample float64 // copy of Config.Tracing.Sample
+	Upgrades    []string `setting:"upgrades"`
+	DebugHeader bool     `setting:"debug_header"` // add Roost-Why and Roost-Node to responses
+	Trace       bool     `setting:"-"`            // tracing is enabled in Config.Tracing
+	TraceSample float64  `setting:"-"`            // copy of Config.Tracing.Sample
 
-	Headers   HeaderRules // also applied to the balancer's own responses
-	ErrorPage string      // HTML that browsers get with the balancer's own errors; "" for plain text
+	Headers   HeaderRules `setting:""`                   // also applied to the balancer's own responses
+	ErrorPage string      `setting:"error_page,content"` // HTML that browsers get with the balancer's own errors; "" for plain text
 
 	// These are derived from other settings, so that requests pay only for features that are in use.
-	Logged     bool     // the access log is on
-	RequestIDs bool     // a header rule or the error page uses the request ID
-	Restricted bool     // some route refuses some clients
-	ShowKeys   ShowKeys // copy of Config.Admin.ShowKeys, for the access log
+	Logged     bool     `setting:"-"` // the access log is on
+	RequestIDs bool     `setting:"-"` // a header rule or the error page uses the request ID
+	Restricted bool     `setting:"-"` // some route refuses some clients
+	ShowKeys   ShowKeys `setting:"-"` // copy of Config.Admin.ShowKeys, for the access log
 }
 
 // Forwarding selects which forwarding headers are written.
@@ -140,40 +141,40 @@ const (
 // TLS holds a listener's certificates and its requirements for clients. Files are reloaded when
 // they change.
 type TLS struct {
-	Certificates []CertFile
-	ACME         *ACME  // obtains certificates for the names that Certificates do not cover; nil for none
-	MinVersion   uint16 // as in crypto/tls
-	ClientAuth   ClientAuth
-	ClientCA     []string // PEM files of the CAs that sign client certificates
-	ClientCRL    []string // files with revocation lists for client certificates
-	Ciphers      []uint16 // TLS 1.2 cipher suites, as in crypto/tls; empty for its defaults
+	Certificates []CertFile `setting:"certificates,custom"`
+	ACME         *ACME      `setting:"acme,words=false|true"` // obtains certificates for the names that Certificates do not cover; nil for none
+	MinVersion   uint16     `setting:"min_version,custom"`    // as in crypto/tls
+	ClientAuth   ClientAuth `setting:"client_auth,words=off|optional|required"`
+	ClientCA     []string   `setting:"client_ca"`      // PEM files of the CAs that sign client certificates
+	ClientCRL    []string   `setting:"client_crl"`     // files with revocation lists for client certificates
+	Ciphers      []uint16   `setting:"ciphers,custom"` // TLS 1.2 cipher suites, as in crypto/tls; empty for its defaults
 	// TicketKeys lists files of session ticket keys in nginx's format. The first key encrypts, and
 	// all decrypt. If there are none, the listener generates its own and rotates them daily.
-	TicketKeys []string
+	TicketKeys []string `setting:"ticket_keys"`
 }
 
 // CertFile names the files of a certificate chain and its key (both PEM), and of an OCSP response
 // to staple (DER).
 type CertFile struct {
-	Cert, Key string
-	OCSP      string // "" for no stapling
+	Cert, Key string `setting:",custom"`
+	OCSP      string `setting:",custom"` // "" for no stapling
 }
 
 // ACME configures certificates that are obtained automatically (RFC 8555). All listeners of a
 // balancer that have it differ only in Names.
 type ACME struct {
-	Email     string   // contact address of the account; may be empty
-	Names     []string // in addition to the hosts of the listener's routes
-	Directory string   // URL of the authority
-	CA        string   // PEM certificates that sign the authority's own; "" for the system's
-	Challenge string   // http-01 or tls-alpn-01; "" to use those that the listeners allow
-	MaxOrders int      // per hour
+	Email     string   `setting:"email"`           // contact address of the account; may be empty
+	Names     []string `setting:"names"`           // in addition to the hosts of the listener's routes
+	Directory string   `setting:"directory"`       // URL of the authority
+	CA        string   `setting:"ca,content"`      // PEM certificates that sign the authority's own; "" for the system's
+	Challenge string   `setting:"challenge"`       // http-01 or tls-alpn-01; "" to use those that the listeners allow
+	MaxOrders int      `setting:"orders_per_hour"` // per hour
 
-	AccountID  string // external account binding; "" for none
-	AccountKey Secret
+	AccountID  string `setting:"account_id"` // external account binding; "" for none
+	AccountKey Secret `setting:"account_key"`
 	// BalancerKey encrypts the certificates that balancers exchange. Unlike the gossip key, agents
 	// do not have it. If it is empty, the secret of the shared store is used.
-	BalancerKey Secret
+	BalancerKey Secret `setting:"balancer_key"`
 }
 
 // ClientAuth selects whether a listener requests client certificates. There is no mode that
@@ -191,13 +192,13 @@ const (
 // of when the configuration was read. The files are listed in Config.Files, so changing one calls
 // for a reload. Package pki converts a NodeTLS to a *tls.Config.
 type NodeTLS struct {
-	ServerName string // sent as SNI and verified; "" for the host of the node's address
-	Insecure   bool   // skip certificate verification
-	MinVersion uint16 // as in crypto/tls
-	CA         []byte // CA certificates, PEM; nil for the system's
-	Cert       []byte // client certificate and its chain, PEM; nil if there is none
-	Key        Secret // private key of Cert, PEM
-	ID         Digest // digest of the fields above; equal IDs mean equal settings
+	ServerName string `setting:",custom"` // sent as SNI and verified; "" for the host of the node's address
+	Insecure   bool   `setting:",custom"` // skip certificate verification
+	MinVersion uint16 `setting:",custom"` // as in crypto/tls
+	CA         []byte `setting:"-"`       // CA certificates, PEM; nil for the system's
+	Cert       []byte `setting:"-"`       // client certificate and its chain, PEM; nil if there is none
+	Key        Secret `setting:"-"`       // private key of Cert, PEM
+	ID         Digest `setting:",custom"` // digest of the fields above; equal IDs mean equal settings
 }
 
 // Secret is redacted when printed or encoded, so values that contain one are safe to print.
@@ -220,19 +221,19 @@ func (s Secret) Fingerprint() string {
 
 // Pool is a named set of nodes sharing one table and one policy.
 type Pool struct {
-	ID       PoolID
-	Service  ServiceID // local service whose instances are the nodes (not listed in Intent), or ""
-	Intent   Intent
-	Sources  []NodeSource // sources of nodes in addition to those in Intent
-	Health   HealthSettings
-	Settings PoolSettings
+	ID       PoolID         `setting:"-"`
+	Service  ServiceID      `setting:"service"` // local service whose instances are the nodes (not listed in Intent), or ""
+	Intent   Intent         `setting:""`
+	Sources  []NodeSource   `setting:"-"` // sources of nodes in addition to those in Intent
+	Health   HealthSettings `setting:"health"`
+	Settings PoolSettings   `setting:""`
 
 	// Announced is set if the pool was created from agents' announcements. Such a pool contains
 	// only nodes that passed this balancer's rules, regardless of which nodes other balancers list.
-	Announced bool
+	Announced bool `setting:"-"`
 
-	Ports     map[string]uint16 // named ports for nodes that do not define their own
-	UsedPorts []string          // ports that routes and health checks use, sorted; nodes lacking one are left out
+	Ports     map[string]uint16 `setting:"ports"` // named ports for nodes that do not define their own
+	UsedPorts []string          `setting:"-"`     // ports that routes and health checks use, sorted; nodes lacking one are left out
 }
 
 // NodeProtocol is the protocol used for connections to nodes.
@@ -270,33 +271,33 @@ const (
 
 // PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
-	Protocol        NodeProtocol
-	SendProxy       uint8 // version of the PROXY header sent to nodes; 0 for none
-	ConnectTimeout  time.Duration
-	HeadTimeout     time.Duration // maximum time from the end of the request to the response head
-	BodyTimeout     time.Duration // maximum time between two reads of a response body
-	MaxTries        int           // attempts per exchange, at most the constant MaxTries
-	MaxInFlight     int           // hard limit for a node of weight 1; 0 for no limit
-	QueueLen        int           // maximum number of queued requests in the whole pool
-	QueueTimeout    time.Duration
-	IdleConns       int // idle connections kept per node
-	IdleTimeout     time.Duration
-	ReplayBody      int // bytes of a request body buffered for a retry
-	RetryOn503      BusyRetry
-	RetryOnTimeout  bool     // retry idempotent requests on another node after HeadTimeout
-	AllowLinkLocal  bool     // allow dialling addresses that Forbidden reports
-	TLS             *NodeTLS // nil for cleartext
-	Relay           RelayUse
-	Moves           MoveSettings
-	Source          *[]netip.Addr // local addresses to dial from; nil lets the system choose
-	RefuseUnhealthy bool          // when no node is healthy, refuse requests instead of trying unhealthy nodes
-	Fallback        PoolID        // pool that takes new requests while no node is healthy, or ""
+	Protocol        NodeProtocol  `setting:"protocol,words=auto|http1|h2c"`
+	SendProxy       uint8         `setting:"send_proxy,words=off|v1|v2"` // version of the PROXY header sent to nodes; 0 for none
+	ConnectTimeout  time.Duration `setting:"limits.connect_timeout"`
+	HeadTimeout     time.Duration `setting:"limits.head_timeout"` // maximum time from the end of the request to the response head
+	BodyTimeout     time.Duration `setting:"limits.body_timeout"` // maximum time between two reads of a response body
+	MaxTries        int           `setting:"retry.tries"`         // attempts per exchange, at most the constant MaxTries
+	MaxInFlight     int           `setting:"limits.in_flight"`    // hard limit for a node of weight 1; 0 for no limit
+	QueueLen        int           `setting:"queue.length"`        // maximum number of queued requests in the whole pool
+	QueueTimeout    time.Duration `setting:"queue.timeout"`
+	IdleConns       int           `setting:"limits.idle_connections"` // idle connections kept per node
+	IdleTimeout     time.Duration `setting:"limits.idle_timeout"`
+	ReplayBody      int           `setting:"retry.body"` // bytes of a request body buffered for a retry
+	RetryOn503      BusyRetry     `setting:"retry.on_503,words=idempotent|true|false"`
+	RetryOnTimeout  bool          `setting:"retry.on_timeout"` // retry idempotent requests on another node after HeadTimeout
+	AllowLinkLocal  bool          `setting:"allow_link_local"` // allow dialling addresses that Forbidden reports
+	TLS             *NodeTLS      `setting:"tls,custom"`       // nil for cleartext
+	Relay           RelayUse      `setting:"relay,words=auto|always|off"`
+	Moves           MoveSettings  `setting:"moves,custom"`
+	Source          *[]netip.Addr `setting:"source,local"`    // local addresses to dial from; nil lets the system choose
+	RefuseUnhealthy bool          `setting:"fallback,custom"` // when no node is healthy, refuse requests instead of trying unhealthy nodes
+	Fallback        PoolID        `setting:"fallback,custom"` // pool that takes new requests while no node is healthy, or ""
 	// NoSpread disables extra homes for hot keys, and bases limits only on this balancer's current
 	// requests.
-	NoSpread bool
+	NoSpread bool `setting:"spread,words=true|false"`
 	// Remember is how long a key stays on the node of its last request. A key that was not seen for
 	// that long takes its least busy candidate. If it is 0, keys go by the table.
-	Remember time.Duration
+	Remember time.Duration `setting:"remember"`
 }
 
 // HealthKind is the kind of health check used for a pool's nodes.
@@ -311,42 +312,43 @@ const (
 
 // HealthSettings configures the health checks and passive ejection of a pool's nodes.
 type HealthSettings struct {
-	Kind       HealthKind
-	Protocol   NodeProtocol // the pool's protocol; checks use HTTP/2 for ProtocolH2C, else HTTP/1.1
-	Path       string
-	Host       string   // Host header of the check; "" for the node's address
-	SendProxy  uint8    // version of the PROXY header that a check sends on its own behalf; 0 for none
-	Expect     [][2]int // status ranges that count as healthy
-	MinVersion string   // as in fnlb, the minimum "version" in the JSON body; "" disables
-	Interval   time.Duration
-	Timeout    time.Duration
-	Rise, Fall int
-	SlowStart  time.Duration // time to ramp from a tenth to full weight after recovery
-	Burst      int           // consecutive 5xx responses that eject a node; 0 disables
+	Kind       HealthKind    `setting:"probe,custom"`
+	Protocol   NodeProtocol  `setting:"-"` // the pool's protocol; checks use HTTP/2 for ProtocolH2C, else HTTP/1.1
+	Path       string        `setting:"probe,custom"`
+	Host       string        `setting:"host"`        // Host header of the check; "" for the node's address
+	SendProxy  uint8         `setting:"-"`           // version of the PROXY header that a check sends on its own behalf; 0 for none
+	Expect     [][2]int      `setting:"expect"`      // status ranges that count as healthy
+	MinVersion string        `setting:"min_version"` // as in fnlb, the minimum "version" in the JSON body; "" disables
+	Interval   time.Duration `setting:"interval"`
+	Timeout    time.Duration `setting:"timeout"`
+	Rise       int           `setting:"rise"`
+	Fall       int           `setting:"fall"`
+	SlowStart  time.Duration `setting:"slow_start"` // time to ramp from a tenth to full weight after recovery
+	Burst      int           `setting:"burst"`      // consecutive 5xx responses that eject a node; 0 disables
 	// Eject is how long a passive ejection lasts. After that, health checks decide, or a trial does
 	// if there are no health checks.
-	Eject time.Duration
+	Eject time.Duration `setting:"eject"`
 
-	AllowLinkLocal bool     // allow checking addresses that Forbidden reports
-	TLS            *NodeTLS // the pool's TLS settings; nil for cleartext
-	Port           string   // name of the port to check; "" for the node's main address
+	AllowLinkLocal bool     `setting:"-"`    // allow checking addresses that Forbidden reports
+	TLS            *NodeTLS `setting:"-"`    // the pool's TLS settings; nil for cleartext
+	Port           string   `setting:"port"` // name of the port to check; "" for the node's main address
 }
 
 // Admin configures the balancer's admin interface.
 type Admin struct {
-	Address string // "" disables it
-	TLS     *TLS   // nil for cleartext, which requires a loopback Address
+	Address string `setting:"listen"`           // "" disables it
+	TLS     *TLS   `setting:"tls,words=off|on"` // nil for cleartext, which requires a loopback Address
 	// Names lists the names accepted in the Host header, in addition to IP addresses, localhost and
 	// the name in Address.
-	Names       []string
-	Socket      string // path of the unix socket; "" disables it
-	Token       string // path of the bearer token file, which is created if missing
-	OpenMetrics bool   // /metrics requires no token
-	ShowKeys    ShowKeys
+	Names       []string `setting:"names"`
+	Socket      string   `setting:"socket"`       // path of the unix socket; "" disables it
+	Token       string   `setting:"token"`        // path of the bearer token file, which is created if missing
+	OpenMetrics bool     `setting:"open_metrics"` // /metrics requires no token
+	ShowKeys    ShowKeys `setting:"show_keys,words=auto|all|none"`
 
 	// MetricsAddress serves only /metrics, /healthz and /readyz, in cleartext and without
 	// authentication. It is disabled if empty.
-	MetricsAddress string
+	MetricsAddress string `setting:"metrics_listen"`
 }
 
 // ShowKeys selects which of the busiest keys are shown to operators verbatim. The others appear as
@@ -361,35 +363,36 @@ const (
 
 // Log configures logging.
 type Log struct {
-	Level  string // debug, info, warn, error
-	Format string // text, json
-	Access string // off, stdout, or a file's path
+	Level  string `setting:"level"`  // debug, info, warn, error
+	Format string `setting:"format"` // text, json
+	Access string `setting:"access"` // off, stdout, or a file's path
 }
 
 // Service is a local service: a program on this host that Roost starts on its first connection.
+// The names of its fields and of those of Readiness are part of the supervisor's protocol.
 type Service struct {
-	ID          ServiceID
-	Command     []string
-	Dir         string        // working directory; "" for the configuration file's directory
-	User        string        // name or number, with optional :group; "" for Roost's own user
-	Environment []string      // NAME=value, sorted by name; added to PATH, HOME, LANG and the like
-	Port        uint16        // port that the program binds
-	Min, Max    int           // number of instances
-	Freeze      time.Duration // idle time before freezing; 0 for never
-	Stop        time.Duration // idle time before stopping; 0 for never
-	Listeners   []string      // addresses on which the program accepts connections
-	Ready       Readiness
-	StopTimeout time.Duration // time from SIGTERM to SIGKILL; 0 means 10 s
-	DependsOn   []ServiceID   // services that stop only after this one when Roost shuts down
+	ID          ServiceID     `setting:"-"`
+	Command     []string      `setting:"command"`
+	Dir         string        `setting:"working_dir"`        // working directory; "" for the configuration file's directory
+	User        string        `setting:"user"`               // name or number, with optional :group; "" for Roost's own user
+	Environment []string      `setting:"environment,custom"` // NAME=value, sorted by name; added to PATH, HOME, LANG and the like
+	Port        uint16        `setting:"port"`               // port that the program binds
+	Min, Max    int           `setting:"instances,custom"`   // number of instances
+	Freeze      time.Duration `setting:"idle.freeze"`        // idle time before freezing; 0 for never
+	Stop        time.Duration `setting:"idle.stop"`          // idle time before stopping; 0 for never
+	Listeners   []string      `setting:"-"`                  // addresses on which the program accepts connections
+	Ready       Readiness     `setting:"ready"`
+	StopTimeout time.Duration `setting:"stop_timeout"` // time from SIGTERM to SIGKILL; 0 means 10 s
+	DependsOn   []ServiceID   `setting:"depends_on"`   // services that stop only after this one when Roost shuts down
 }
 
 // Readiness lists the checks that a program must pass after it has begun to listen. Its clients
 // wait until then.
 type Readiness struct {
-	Delay    time.Duration
-	HTTP     string   // a path that must return a status from 200 to 399
-	Protocol string   // "postgres", or ""
-	Command  []string // must exit with status 0
+	Delay    time.Duration `setting:"delay"`
+	HTTP     string        `setting:"http"`     // a path that must return a status from 200 to 399
+	Protocol string        `setting:"protocol"` // "postgres", or ""
+	Command  []string      `setting:"command"`  // must exit with status 0
 }
 
 // Node returns the node ID of an instance in the pools that use the service. Instances are numbered
@@ -404,15 +407,19 @@ const (
 
 // Render describes a file that Roost keeps up to date for another program.
 type Render struct {
-	Name         string // Nginx, HAProxy, or any other name if there is a template
-	File         string
-	Listeners    []string // listeners that the program serves
-	TemplateFile string   // "" for Roost's built-in output
-	Template     string   // contents of TemplateFile
-	Socket       string   // HAProxy's runtime API socket; "" to apply node changes by reloading
+	Name         string   `setting:"-"` // Nginx, HAProxy, or any other name if there is a template
+	File         string   `setting:"file"`
+	Listeners    []string `setting:"listeners"`       // listeners that the program serves
+	TemplateFile string   `setting:"template,custom"` // "" for Roost's built-in output
+	Template     string   `setting:"template,custom"` // contents of TemplateFile
+	Socket       string   `setting:"socket"`          // HAProxy's runtime API socket; "" to apply node changes by reloading
 
-	Test, Reload, Check []string      // commands; nil for Name's default, if there is one
-	Dir                 string        // working directory of the commands
-	Interval            time.Duration // minimum time between two reloads
-	Timeout             time.Duration // limit for each command, and for the program's response
+	// The commands are nil for Name's default, if there is one.
+	Test   []string `setting:"test"`
+	Reload []string `setting:"reload"`
+	Check  []string `setting:"check"`
+
+	Dir      string        `setting:"working_dir"` // working directory of the commands
+	Interval time.Duration `setting:"interval"`    // minimum time between two reloads
+	Timeout  time.Duration `setting:"timeout"`     // limit for each command, and for the program's response
 }

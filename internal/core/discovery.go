@@ -52,8 +52,8 @@ type Announcer struct {
 
 // AnnounceRule allows agents to announce certain domains.
 type AnnounceRule struct {
-	Domains   []string // each a host, *.host, or * for all
-	Listeners []string // listeners that serve these domains
-	Tokens    []Secret // one must sign the announcement; if empty, no signature is needed
-	Pool      Pool     // settings for each announced service's pool
+	Domains   []string `setting:"-"`               // each a host, *.host, or * for all
+	Listeners []string `setting:"listeners,local"` // listeners that serve these domains
+	Tokens    []Secret `setting:"token"`           // one must sign the announcement; if empty, no signature is needed
+	Pool      Pool     `setting:""`                // settings for each announced service's pool
 }

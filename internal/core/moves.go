@@ -11,13 +11,13 @@ import (
 type MoveSettings struct {
 	// Rate is the number of connections per second that may move to one node, summed over all
 	// balancers. If it is 0, connections are not moved.
-	Rate      int
-	LimitsNew bool          // Rate also limits all new long connections to a node
-	WhenIdle  bool          // keys in use stay put through joins and drains; requests count as use
-	Every     time.Duration // interval of periodic rebalancing; 0 for never
-	PerMinute int           // percent of connections that may move per minute, except in drains and emergencies
-	Grace     time.Duration // how long the groups of a failed node wait for it to recover
-	Remember  time.Duration // how long a group counts as present after its last connection
+	Rate      int           `setting:",custom"`
+	LimitsNew bool          `setting:",custom"` // Rate also limits all new long connections to a node
+	WhenIdle  bool          `setting:",custom"` // keys in use stay put through joins and drains; requests count as use
+	Every     time.Duration `setting:",custom"` // interval of periodic rebalancing; 0 for never
+	PerMinute int           `setting:",custom"` // percent of connections that may move per minute, except in drains and emergencies
+	Grace     time.Duration `setting:",custom"` // how long the groups of a failed node wait for it to recover
+	Remember  time.Duration `setting:",custom"` // how long a group counts as present after its last connection
 }
 
 // Pace holds the current limits, set by package control, for moving a pool's long connections on

@@ -14,17 +14,17 @@ import (
 
 // Node is a destination for traffic, as listed by an operator, a file, the API or an agent.
 type Node struct {
-	ID      NodeID   `json:"ID"`
-	Addr    string   `json:"Addr"` // host:port, [v6]:port, or unix:/path
-	Zone    string   `json:"Zone"`
-	Weight  uint32   `json:"Weight"`  // thousandths; 1000 is one share
-	Host    MemberID `json:"Host"`    // member through which the node is reached; "" if any balancer dials it
-	Sleeps  bool     `json:"Sleeps"`  // not listening until woken, so a refused connection is not a failure
-	Sources []Source `json:"Sources"` // the node exists while at least one source lists it
-	Holds   []Hold   `json:"Holds"`
+	ID      NodeID   `json:"ID" setting:"-"`
+	Addr    string   `json:"Addr" setting:"address"` // host:port, [v6]:port, or unix:/path
+	Zone    string   `json:"Zone" setting:"zone"`
+	Weight  uint32   `json:"Weight" setting:"weight,custom"` // thousandths; 1000 is one share
+	Host    MemberID `json:"Host" setting:"-"`               // member through which the node is reached; "" if any balancer dials it
+	Sleeps  bool     `json:"Sleeps" setting:"-"`             // not listening until woken, so a refused connection is not a failure
+	Sources []Source `json:"Sources" setting:"-"`            // the node exists while at least one source lists it
+	Holds   []Hold   `json:"Holds" setting:"-"`
 
-	Ports  map[string]uint16 `json:"Ports,omitempty"`  // additional named ports on the host of Addr
-	Public string            `json:"Public,omitempty"` // host for redirected clients; "" for the host of Addr
+	Ports  map[string]uint16 `json:"Ports,omitempty" setting:"ports"`   // additional named ports on the host of Addr
+	Public string            `json:"Public,omitempty" setting:"public"` // host for redirected clients; "" for the host of Addr
 }
 
 const (

@@ -155,11 +155,11 @@ func (c MoveCause) String() string {
 
 // Tracing configures the export of spans.
 type Tracing struct {
-	Endpoint    string            // OTLP/HTTP URL, which may contain a password; "" disables tracing
-	Headers     map[string]Secret // sent with each export request
-	ServiceName string
-	Resource    map[string]string // further resource attributes
-	Sample      float64           // fraction of untraced requests that start a trace, 0 to 1
+	Endpoint    string            `setting:"endpoint,custom"` // OTLP/HTTP URL, which may contain a password; "" disables tracing
+	Headers     map[string]Secret `setting:"headers,custom"`  // sent with each export request
+	ServiceName string            `setting:"service_name"`
+	Resource    map[string]string `setting:"resource attributes,custom"` // further resource attributes
+	Sample      float64           `setting:"sample,custom"`              // fraction of untraced requests that start a trace, 0 to 1
 }
 
 // TraceID and SpanID are the identifiers of W3C Trace Context. The zero value means none.

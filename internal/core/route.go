@@ -9,23 +9,23 @@ import (
 // It is data rather than code, so that a snapshot can be compared, printed and explained. Package
 // route compiles and evaluates it.
 type Route struct {
-	Name      string
-	Pool      PoolRef
-	PoolID    PoolID
-	Match     Match
-	Keys      []KeyProgram // tried in order; the first that yields a key wins
-	OnMissing OnMissing
-	Port      string    // name of the node port to use; "" for the node's main address
-	Redirect  *Redirect // if nil, a client is disconnected when its group moves
+	Name      string       `setting:"-"`
+	Pool      PoolRef      `setting:"-"`
+	PoolID    PoolID       `setting:"pool"`
+	Match     Match        `setting:"match"`
+	Keys      []KeyProgram `setting:"key,custom"` // tried in order; the first that yields a key wins
+	OnMissing OnMissing    `setting:"on_missing_key"`
+	Port      string       `setting:"port"`                    // name of the node port to use; "" for the node's main address
+	Redirect  *Redirect    `setting:"redirect_to_node,custom"` // if nil, a client is disconnected when its group moves
 
-	Allow   []netip.Prefix // networks whose clients may use the route; nil for all clients
-	Rates   []Rate         // all of them apply; nil for no limit
-	Reply   *Reply         // if set, the balancer responds itself, and the route has no pool or keys
-	Rewrite *Template      // the target that nodes get; nil for the client's
-	Headers HeaderRules    // applied after those of the listener
+	Allow   []netip.Prefix `setting:"allow"`          // networks whose clients may use the route; nil for all clients
+	Rates   []Rate         `setting:"rate,custom"`    // all of them apply; nil for no limit
+	Reply   *Reply         `setting:"respond,custom"` // if set, the balancer responds itself, and the route has no pool or keys
+	Rewrite *Template      `setting:"rewrite,custom"` // the target that nodes get; nil for the client's
+	Headers HeaderRules    `setting:""`               // applied after those of the listener
 
-	DefaultKey    bool // the route is for an announced service that specifies no key
-	NamesListener bool // the route takes precedence over its listeners' redirect to HTTPS
+	DefaultKey    bool `setting:"-"` // the route is for an announced service that specifies no key
+	NamesListener bool `setting:"-"` // the route takes precedence over its listeners' redirect to HTTPS
 }
 
 // MaxRates is the maximum number of rate limits on one route.
@@ -33,39 +33,42 @@ const MaxRates = 8
 
 // Rate limits the requests of each client or key on a route, across all balancers of a cluster.
 type Rate struct {
-	Count int // requests allowed in each period of length Per
-	Per   time.Duration
-	Burst int  // requests that may arrive at once
-	ByKey bool // count by key; requests without a key count by client
+	Count int           `setting:",custom"` // requests allowed in each period of length Per
+	Per   time.Duration `setting:",custom"`
+	Burst int           `setting:",custom"` // requests that may arrive at once
+	ByKey bool          `setting:",custom"` // count by key; requests without a key count by client
 
-	Cost time.Duration // Per divided by Count
+	Cost time.Duration `setting:"-"` // Per divided by Count
 	// ID identifies the limit's buckets across reloads and balancers. It is derived from the other
 	// fields and from the route's match.
-	ID uint64
+	ID uint64 `setting:"-"`
 }
 
 // Reply is a response that a route gives in place of a pool.
 type Reply struct {
-	Status   uint16
-	Location *Template // set for a redirect
-	Type     string    // media type of Body
-	Body     string
+	Status   uint16    `setting:",custom"`
+	Location *Template `setting:",custom"` // set for a redirect
+	Type     string    `setting:",custom"` // media type of Body
+	Body     string    `setting:",custom"`
 }
 
 // Template is a text with placeholders for parts of a request.
 type Template struct {
-	Text string // as written
-	Ops  []KeyOp
+	Text string  `setting:",custom"` // as written
+	Ops  []KeyOp `setting:"-"`
 }
 
 // HeaderRules holds the changes to the header fields of requests and responses.
-type HeaderRules struct{ Request, Response []HeaderRule }
+type HeaderRules struct {
+	Request  []HeaderRule `setting:"request_headers,custom"`
+	Response []HeaderRule `setting:"response_headers,custom"`
+}
 
 // HeaderRule sets, removes or appends one header field.
 type HeaderRule struct {
-	Name   string
-	Append bool       // keep existing fields with this name
-	Values []Template // the first whose parts are all present is used; if there is none, no field is added
+	Name   string     `setting:",custom"`
+	Append bool       `setting:",custom"` // keep existing fields with this name
+	Values []Template `setting:",custom"` // the first whose parts are all present is used; if there is none, no field is added
 }
 
 // Reads reports whether any key of the route has a part that comes from the given source.
@@ -85,26 +88,26 @@ func (r *Route) ReadsMessage() bool { return r.Reads(FromMQTT) || r.Reads(FromJS
 
 // Match selects requests. A request must satisfy every part that is set.
 type Match struct {
-	Hosts   []string  // each exact or "*.example.com"; empty for any; port and case are ignored
-	Paths   []Pattern // empty for any; captures with the same name share a slot
-	Methods []string  // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
-	Fields  []FieldMatch
-	Query   []FieldMatch // query parameters, compared after decoding; Slot is unused
+	Hosts   []string     `setting:"host,custom"` // each exact or "*.example.com"; empty for any; port and case are ignored
+	Paths   []Pattern    `setting:"path,custom"` // empty for any; captures with the same name share a slot
+	Methods []string     `setting:"methods"`     // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
+	Fields  []FieldMatch `setting:"headers,custom"`
+	Query   []FieldMatch `setting:"query,custom"` // query parameters, compared after decoding; Slot is unused
 }
 
 // Pattern is a compiled path pattern.
 type Pattern struct {
-	Segments []Segment
-	Text     string // as written
+	Segments []Segment `setting:"-"`
+	Text     string    `setting:",custom"` // as written
 }
 
 // FieldMatch requires a header field in the request.
 type FieldMatch struct {
-	Slot  int    // slot in Request.Fields
-	Name  string // lower case
-	Exact string // required value; if "", the field only has to be present
+	Slot  int    `setting:"-"`       // slot in Request.Fields
+	Name  string `setting:",custom"` // lower case
+	Exact string `setting:",custom"` // required value; if "", the field only has to be present
 	// Absent reverses the condition: the request must not have the field.
-	Absent bool
+	Absent bool `setting:",custom"`
 }
 
 // Segment is one part of a path pattern, between slashes.
@@ -158,14 +161,14 @@ const MaxMessage = 64 << 10
 // KeyProgram builds a key by concatenating the values of its parts. It yields no key if any part
 // has no value.
 type KeyProgram struct {
-	Ops []KeyOp
+	Ops []KeyOp `setting:"-"`
 	// Regexp, if not nil, is applied to the concatenated parts. The result is its first group, or
 	// the whole match if it has no groups.
-	Regexp Matcher
-	Text   string  // as written
-	Lookup *Lookup // maps the result to the key; if nil, the result is the key
-	Decode bool    // percent-decode the parts, except query parameters, which are always decoded
-	Lower  bool    // convert the result of Regexp to lower case
+	Regexp Matcher `setting:",custom"`
+	Text   string  `setting:",custom"`        // as written
+	Lookup *Lookup `setting:"look_up,custom"` // maps the result to the key; if nil, the result is the key
+	Decode bool    `setting:",custom"`        // percent-decode the parts, except query parameters, which are always decoded
+	Lower  bool    `setting:",custom"`        // convert the result of Regexp to lower case
 }
 
 // Unverified reports whether the key depends on a JWT whose signature is not checked. A client can
@@ -242,22 +245,22 @@ type Verifier interface {
 // Lookup maps a value sent by a client, such as its serial number, to its key. Either File or URL
 // is set.
 type Lookup struct {
-	File   string
-	Groups map[string]string // contents of File when the configuration was read
+	File   string            `setting:",custom"`
+	Groups map[string]string `setting:",custom"` // contents of File when the configuration was read
 
-	URL     string
-	Timeout time.Duration // timeout for one request to URL
-	Cache   time.Duration // how long a result is cached before it is refreshed
+	URL     string        `setting:",custom"`
+	Timeout time.Duration `setting:",custom"` // timeout for one request to URL
+	Cache   time.Duration `setting:",custom"` // how long a result is cached before it is refreshed
 }
 
 // Redirect configures how a route's clients are sent the address of their node. If neither Text nor
 // CallbackURL is set, their protocol's own redirect mechanism is used.
 type Redirect struct {
-	Text        string        // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
-	CallbackURL string        // URL of the user's callback
-	Timeout     time.Duration // timeout for one callback; 0 means two seconds
-	AtStart     bool          // redirect every new client at once, not only when its group moves
+	Text        string        `setting:",custom"` // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
+	CallbackURL string        `setting:",custom"` // URL of the user's callback
+	Timeout     time.Duration `setting:",custom"` // timeout for one callback; 0 means two seconds
+	AtStart     bool          `setting:",custom"` // redirect every new client at once, not only when its group moves
 	// Balancer is the host:port at which clients reach the balancers. If it is empty, the address
 	// that the client connected to is used.
-	Balancer string
+	Balancer string `setting:"balancer,local"`
 }

@@ -34,14 +34,14 @@ const (
 // Policy holds the routing rules that are stored in the table, so that balancers with different
 // configuration files still route alike.
 type Policy struct {
-	Homes uint8     `json:"Homes"` // ordered homes per slot, 1 to MaxHomes
-	Owner Ownership `json:"Owner"`
+	Homes uint8     `json:"Homes" setting:"homes"` // ordered homes per slot, 1 to MaxHomes
+	Owner Ownership `json:"Owner" setting:"owner,words=none|available|strict"`
 	// HoldFor is the longest that a request waits while balancers agree on whether its key's owner
 	// is dead. It is 0 for shared pools.
-	HoldFor time.Duration `json:"HoldFor"`
+	HoldFor time.Duration `json:"HoldFor" setting:"hold_for"`
 	// WalkFloor is the number of requests in flight that a node of weight 1 may always have,
 	// regardless of its load limit.
-	WalkFloor uint32 `json:"WalkFloor"`
+	WalkFloor uint32 `json:"WalkFloor" setting:"walk_floor"`
 }
 
 const (
@@ -376,17 +376,17 @@ func (l *Liveness) IsDead(r NodeRef) bool {
 // Intent is the desired state of one pool, from operators and node sources: its nodes, pins and
 // policy. Package control builds a table from it.
 type Intent struct {
-	Rev    uint64      `json:"Rev"`
-	Nodes  []Node      `json:"Nodes"`
-	Pins   []PinIntent `json:"Pins"`
-	Policy Policy      `json:"Policy"`
+	Rev    uint64      `json:"Rev" setting:"-"`
+	Nodes  []Node      `json:"Nodes" setting:"-"`
+	Pins   []PinIntent `json:"Pins" setting:"-"`
+	Policy Policy      `json:"Policy" setting:""`
 }
 
 // PinIntent is an operator's choice of homes for one key, or of only their number.
 type PinIntent struct {
-	Key   string   `json:"Key"`
-	Nodes []NodeID `json:"Nodes"` // explicit homes, in order of preference
-	Homes uint8    `json:"Homes"` // if Nodes is empty, the number of homes to take from the key's own order
+	Key   string   `json:"Key" setting:"-"`
+	Nodes []NodeID `json:"Nodes" setting:"nodes"` // explicit homes, in order of preference
+	Homes uint8    `json:"Homes" setting:"homes"` // if Nodes is empty, the number of homes to take from the key's own order
 }
 
 // Manifest identifies the table in effect for each pool, across the whole cluster. Balancers agree

@@ -2,7 +2,7 @@
 // package client requests them, and the command line prints them.
 //
 // Field names and meanings do not change within a version, but fields may be added. The API also
-// sends core.Status and the types it contains, which are defined in package roost.
+// sends core.Status and the types it contains, which are defined in package core.
 package api
 
 import (

@@ -4,10 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash/crc64"
-	"maps"
-	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -46,8 +43,8 @@ func publicPart(text string) string {
 	return u.Scheme + "://" + u.Host + u.Path
 }
 
-// routeGroups appends a route's settings for device groups.
-func routeGroups(s []setting, r *core.Route, known lookupTexts) []setting {
+// appendGroupSettings appends a route's settings for device groups.
+func appendGroupSettings(s []setting, r *core.Route, known lookupTexts) []setting {
 	var lookups, files, urls []string
 	for i := range r.Keys {
 		if l := r.Keys[i].Lookup; l != nil {
@@ -57,9 +54,10 @@ func routeGroups(s []setting, r *core.Route, known lookupTexts) []setting {
 			}
 		}
 	}
-	var redirect, balancer string
+	var redirect string
 	if c := r.Redirect; c != nil {
-		redirect, balancer, urls = redirectText(c), c.Balancer, append(urls, c.CallbackURL)
+		redirect = redirectText(c)
+		urls = append(urls, c.CallbackURL)
 	}
 	var secrets []string
 	for _, text := range urls {
@@ -68,8 +66,8 @@ func routeGroups(s []setting, r *core.Route, known lookupTexts) []setting {
 			secrets = append(secrets, fmt.Sprintf("%x", sum[:2])) // too short to confirm a guess
 		}
 	}
-	return appendSettings(s, "port", r.Port, "key.look_up", strings.Join(lookups, ", "), "key.look_up.file", files,
-		"redirect_to_node", redirect, "redirect_to_node.balancer", balancer, "secrets in URLs", secrets)
+	return append(s, custom("key.look_up", strings.Join(lookups, ", ")), local("key.look_up.file", files),
+		custom("redirect_to_node", redirect), local("secrets in URLs", secrets))
 }
 
 func redirectText(c *core.Redirect) string {
@@ -83,22 +81,6 @@ func redirectText(c *core.Redirect) string {
 		text += " at the start"
 	}
 	return text
-}
-
-// poolGroups lists a pool's settings for device groups.
-func poolGroups(p *core.Pool) []setting {
-	var source []netip.Addr
-	if p.Settings.Source != nil {
-		source = *p.Settings.Source
-	}
-	return settings("ports", portList(p.Ports), "health.port", p.Health.Port, "moves", movesText(p), "source", source)
-}
-
-func portList(ports map[string]uint16) (list []string) {
-	for _, name := range slices.Sorted(maps.Keys(ports)) {
-		list = append(list, fmt.Sprintf("%s=%d", name, ports[name]))
-	}
-	return list
 }
 
 func movesText(p *core.Pool) string {

@@ -3,14 +3,25 @@ package changes
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"roost/internal/core"
 	"roost/internal/traffic/rate"
 )
 
-// routeActions appends the settings by which a route restricts, answers or changes requests.
-func routeActions(s []setting, r *core.Route) []setting {
+// appendRouteSettings appends the settings by which a route matches, restricts, answers or changes
+// requests.
+func appendRouteSettings(s []setting, r *core.Route) []setting {
+	m := &r.Match
+	hosts := any(m.Hosts)
+	if len(m.Hosts) == 1 {
+		hosts = m.Hosts[0]
+	}
+	var keys []string
+	for i := range r.Keys {
+		keys = append(keys, keyText(&r.Keys[i]))
+	}
 	var respond, redirect, rewrite string
 	if reply := r.Reply; reply != nil {
 		if reply.Location != nil {
@@ -23,8 +34,49 @@ func routeActions(s []setting, r *core.Route) []setting {
 	if r.Rewrite != nil {
 		rewrite = r.Rewrite.Text
 	}
-	return appendSettings(s, "match.query", conditions(r.Match.Query), "allow", r.Allow, "rate", ratesText(r.Rates), "respond", respond, "redirect", redirect, "rewrite", rewrite,
-		"request_headers", headerTexts(r.Headers.Request), "response_headers", headerTexts(r.Headers.Response))
+	s = append(s, custom("match.host", hosts), custom("match.path", pathsText(m)),
+		custom("match.headers", conditions(m.Fields)), custom("match.query", conditions(m.Query)),
+		custom("key", strings.Join(keys, ", ")),
+		local("key.verify", verifiers(r)), // releases leave it out of the digest
+		custom("rate", ratesText(r.Rates)), custom("respond", respond), custom("redirect", redirect), custom("rewrite", rewrite))
+	return appendHeaderSettings(s, &r.Headers)
+}
+
+func appendHeaderSettings(s []setting, h *core.HeaderRules) []setting {
+	return append(s, custom("request_headers", headerTexts(h.Request)), custom("response_headers", headerTexts(h.Response)))
+}
+
+// verifiers returns the fingerprints of the public keys and secrets that verify a route's JWTs.
+func verifiers(r *core.Route) (fingerprints []string) {
+	for i := range r.Keys {
+		for _, op := range r.Keys[i].Ops {
+			if keys, ok := op.Verify.(interface{ Fingerprint() string }); ok {
+				fingerprints = append(fingerprints, keys.Fingerprint())
+			}
+		}
+	}
+	return slices.Compact(fingerprints)
+}
+
+func keyText(k *core.KeyProgram) string {
+	text := k.Text
+	if k.Regexp != nil {
+		text += fmt.Sprintf(" by %v", k.Regexp)
+	}
+	if k.Decode {
+		text += ", decoded"
+	}
+	if k.Lower {
+		text += ", in lower case"
+	}
+	for i := range k.Ops {
+		if op := &k.Ops[i]; op.From == core.FromJWT {
+			if text += fmt.Sprintf(" of the token in %s%s", op.Field, op.Token.Name); op.Verify == nil {
+				text += ", unverified"
+			}
+		}
+	}
+	return text
 }
 
 func ratesText(rates []core.Rate) string {
@@ -43,7 +95,7 @@ func pathsText(m *core.Match) string {
 	for _, p := range m.Paths {
 		texts = append(texts, p.Text)
 	}
-	return fmt.Sprint(texts)
+	return valueText(texts)
 }
 
 func conditions(fields []core.FieldMatch) (texts []string) {

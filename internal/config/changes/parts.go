@@ -1,0 +1,103 @@
+package changes
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+
+	"roost/internal/core"
+)
+
+// part is a named part of a configuration. Parts of one kind have the same list of setting names.
+type part struct {
+	kind     string // the first word of name, or "node" or "pin" for those parts of a pool
+	name     string
+	settings []setting
+}
+
+func newPart(kind, name string, settings []setting) part {
+	return part{kind, kind + " " + name, settings}
+}
+
+// onlyPart returns a part of a kind that exists once.
+func onlyPart(kind string, settings []setting) part { return part{kind, kind, settings} }
+
+// parts lists a configuration's parts. Listeners are identified by address, as their sockets are.
+func parts(c *core.Config, withNodes bool) []part {
+	t := tags{}
+	ps := make([]part, 0, len(c.Listeners)+len(c.Routes)+len(c.Pools))
+	ps = append(ps,
+		onlyPart("cluster", []setting{custom("name", c.Cluster)}),
+		onlyPart("process", t.settings(c)),
+		onlyPart("gossip", t.settings(&c.Gossip, gossipSettings(&c.Gossip)...)))
+	on := map[string][]string{}     // listener names by route name
+	before := map[string][]string{} // of these, the listeners whose redirect to HTTPS the route precedes
+	for i := range c.Listeners {
+		l := &c.Listeners[i]
+		name := l.Address
+		if strings.HasSuffix(l.Address, ":0") { // several listeners may use port 0
+			name += " " + l.Name
+		}
+		ps = append(ps, newPart("listener", name, t.settings(l, listenerSettings(l)...)))
+		for _, r := range l.Routes {
+			on[r.Name] = append(on[r.Name], l.Name)
+			if r.NamesListener && l.Settings.RedirectPort != 0 {
+				before[r.Name] = append(before[r.Name], l.Name)
+			}
+		}
+	}
+	lookups := lookupTexts{}
+	var more []setting
+	for _, r := range c.Routes {
+		more = append(more[:0], local("listeners", on[r.Name]), local("before the redirect of", before[r.Name]))
+		more = appendGroupSettings(appendRouteSettings(more, r), r, lookups)
+		ps = append(ps, newPart("route", r.Name, t.settings(r, more...)))
+	}
+	var own []setting
+	for i := range c.Pools {
+		p := &c.Pools[i]
+		if i == 0 || !sameSettings(c.Pools[i-1], *p) { // a file with many pools usually repeats their settings
+			own = t.settings(p, poolSettings(p)...)
+		}
+		ps = t.appendPoolParts(ps, p, own, withNodes)
+	}
+	for i := range c.Announced {
+		r := &c.Announced[i]
+		ps = append(ps, newPart("announced", strings.Join(r.Domains, ", "), t.settings(r, announcedSettings(r)...)))
+	}
+	for i := range c.Services {
+		s := &c.Services[i]
+		ps = append(ps, newPart("service", string(s.ID), t.settings(s, serviceSettings(s)...)))
+	}
+	for i := range c.Render {
+		r := &c.Render[i]
+		ps = append(ps, newPart("render", r.Name, t.settings(r, renderSettings(r)...)))
+	}
+	return append(ps,
+		onlyPart("admin", t.settings(&c.Admin, tlsSettings(c.Admin.TLS)...)),
+		onlyPart("log", t.settings(&c.Log)),
+		onlyPart("tracing", t.settings(&c.Tracing, tracingSettings(&c.Tracing)...)))
+}
+
+// sameSettings reports whether two pools differ at most in their names, nodes and pins.
+func sameSettings(a, b core.Pool) bool {
+	b.ID, b.Intent.Nodes, b.Sources, b.Intent.Pins = a.ID, a.Intent.Nodes, a.Sources, a.Intent.Pins
+	return reflect.DeepEqual(&a, &b)
+}
+
+// appendPoolParts appends the parts of a pool, whose own settings are given.
+func (t tags) appendPoolParts(ps []part, p *core.Pool, own []setting, withNodes bool) []part {
+	pool, in := newPart("pool", string(p.ID), own), &p.Intent
+	ps = append(ps, pool)
+	for i := 0; withNodes && i < len(in.Nodes); i++ {
+		n := &in.Nodes[i]
+		ps = append(ps, part{"node", fmt.Sprintf("%s: node %s", pool.name, n.ID), t.settings(n, custom("weight", float64(n.Weight)/core.WeightOne))})
+	}
+	for _, s := range p.Sources {
+		ps = append(ps, part{"node", fmt.Sprintf("%s: nodes from %s", pool.name, s), nil})
+	}
+	for i := range in.Pins {
+		ps = append(ps, part{"pin", fmt.Sprintf("%s: pin %q", pool.name, in.Pins[i].Key), t.settings(&in.Pins[i])})
+	}
+	return ps
+}
