@@ -201,7 +201,7 @@ func (b *balancer) nodeStatus(t testing.TB, id string) core.NodeStatus {
 	return core.NodeStatus{}
 }
 
-// awaitNode waits until the balancer gives a node all of its weight, or none.
+// awaitNode waits until the balancer gives a node all of its weight, or none. A node has all of its weight before its first health check.
 func (b *balancer) awaitNode(t testing.TB, id string, whole bool) core.NodeStatus {
 	t.Helper()
 	var n core.NodeStatus

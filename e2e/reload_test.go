@@ -116,7 +116,8 @@ func TestAReloadWithThreeMistakesChangesNothingAndNamesThemEverywhere(t *testing
 	nodes := echoes(t, 2)
 	admin := porttest.Free(t)
 	file := filepath.Join(t.TempDir(), "roost.yaml")
-	good := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools:\n  fn:\n    nodes: [ %s ]\nadmin: { listen: %s }\n", nodes[0], admin)
+	// No health checks, because the first result would publish a new snapshot at an arbitrary time.
+	good := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools:\n  fn:\n    nodes: [ %s ]\n    health: { probe: none }\nadmin: { listen: %s }\n", nodes[0], admin)
 	bad := strings.Replace(good, "  fn:\n", "  fn:\n    hoems: 2\n    homes: three\n    queue: { timeout: soon }\n", 1)
 	mistakes := []struct{ at, says string }{
 		{":4:5", `unknown setting "hoems"; did you mean "homes"?`},
@@ -125,7 +126,6 @@ func TestAReloadWithThreeMistakesChangesNothingAndNamesThemEverywhere(t *testing
 	}
 	replaceFile(t, file, good)
 	b := launchIn(t, 1, shortDir(t), admin, "-c", file)
-	b.awaitNode(t, string(b.status(t).Pools[0].Nodes[0].ID), true)
 	before := b.status(t)
 	replaceFile(t, file, bad)
 
