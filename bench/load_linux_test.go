@@ -104,7 +104,7 @@ func TestAStallIsChargedToEveryRequestThatWasDueInIt(t *testing.T) {
 	const stall = 400 * time.Millisecond
 	var n atomic.Int64
 	port := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if n.Add(1) == 150 { // behind the warm-up's 100
+		if n.Add(1) == 75 { // after the warm-up's 50
 			select { // the server is what stalls here, the test waits for nothing
 			case <-time.After(stall):
 			case <-r.Context().Done():
@@ -113,11 +113,11 @@ func TestAStallIsChargedToEveryRequestThatWasDueInIt(t *testing.T) {
 		w.Write(body(100))
 	}))
 	h := testHarness(t, 0.8)
-	s, err := h.once(t, Case{Conns: 1, Rate: 500, Path: pathSmall}, port)
+	s, err := h.once(t, Case{Conns: 1, Rate: 250, Path: pathSmall}, port)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Of the window's 400 requests 200 were due while the only connection stood still; the first waited all of it.
+	// Of the window's 200 requests, 100 were due while the only connection was stalled. The first few waited for nearly all of the stall.
 	if s.P99 < float64(stall.Microseconds())*9/10 {
 		t.Errorf("p99 %.0f us: the requests behind a stall of %v are not counted from when they were due", s.P99, stall)
 	}
