@@ -26,6 +26,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -325,9 +326,5 @@ func TestNothingKeepsRunningAfterShutdown(t *testing.T) {
 		return which
 	}
 	// A goroutine that said it is done may still be on its way out.
-	for limit := time.Now().Add(patience); len(left()) > 0; runtime.Gosched() {
-		if time.Now().After(limit) {
-			t.Fatalf("still there:\n%s", strings.Join(left(), "\n\n"))
-		}
-	}
+	waittest.Until(t, func() string { return strings.Join(left(), "\n\n") })
 }

@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
 )
 
@@ -77,7 +78,7 @@ func TestStopEndsTheWaitForTheSharedDatabase(t *testing.T) {
 	lb.write(fmt.Sprintf("pools: { fn: { nodes: [ a:1 ] } }\nstate: %s\nadmin: { listen: off }\nstore: postgres://roost@%s/roost\n", dir, porttest.Free(t)))
 	cfg, there := lb.load(), make(chan bool, 1)
 	go func() { there <- AwaitStore(t.Context(), cfg, Options{LogTo: lb.log}) }()
-	lb.log.await(0, "waiting for the shared database")
+	waittest.For(t, "the admin socket is open", func() bool { return connects("unix", dir+"/roost.sock") })
 	if status := overSocket(t, dir+"/roost.sock").do("POST", "/api/v1/stop", "", nil); status != 200 {
 		t.Fatalf("status %d", status)
 	}

@@ -13,39 +13,39 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"roost/internal/config"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
 	"roost/internal/store/sqlstore"
 )
 
-// patience bounds every wait for an event that takes milliseconds on an idle machine.
+// patience is how long a connection or a drain may go without progress. It is below the balancer's
+// default timeouts for bodies and responses, so that those cannot hide a connection left open.
 const patience = 20 * time.Second
 
 // logLines is a log that tests can wait for.
 type logLines struct {
-	t     testing.TB
-	mu    sync.Mutex // guards the two below
-	text  bytes.Buffer
-	fresh chan struct{} // closed, and made anew, with each line
+	t    testing.TB
+	mu   sync.Mutex // guards text
+	text bytes.Buffer
 }
 
-func newLogLines(t testing.TB) *logLines { return &logLines{t: t, fresh: make(chan struct{})} }
+func newLogLines(t testing.TB) *logLines { return &logLines{t: t} }
 
 func (l *logLines) Write(b []byte) (int, error) {
 	l.t.Output().Write(b)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.text.Write(b)
-	close(l.fresh)
-	l.fresh = make(chan struct{})
-	return len(b), nil
+	return l.text.Write(b)
 }
 
 func (l *logLines) String() string {
@@ -54,32 +54,22 @@ func (l *logLines) String() string {
 	return l.text.String()
 }
 
-// await waits until the log, from the byte at on, holds text, and returns where that ends.
+// await waits until the log contains text after the offset at, and returns the offset of its end.
+// Use it to check a message. To continue after an event, wait for its effect instead.
 func (l *logLines) await(at int, text string) int {
 	l.t.Helper()
-	limit := time.After(patience)
-	for {
-		l.mu.Lock()
-		i, fresh := strings.Index(l.text.String()[at:], text), l.fresh
-		l.mu.Unlock()
-		if i >= 0 {
-			return at + i + len(text)
-		}
-		select {
-		case <-fresh:
-		case <-limit:
-			l.t.Fatalf("the log never says %q", text)
-		}
-	}
+	waittest.For(l.t, fmt.Sprintf("the log contains %q", text), func() bool { return strings.Contains(l.String()[at:], text) })
+	return at + strings.Index(l.String()[at:], text) + len(text)
 }
 
 // testBalancer is a running balancer in a test.
 type testBalancer struct {
 	*Balancer
-	t    testing.TB
-	file string // its configuration
-	log  *logLines
-	end  func() error // once, whoever calls it
+	t        testing.TB
+	file     string // its configuration
+	log      *logLines
+	end      func() error // once, whoever calls it
+	returned atomic.Bool  // Run has returned
 }
 
 // testOptions change what build does.
@@ -120,7 +110,11 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 	ctx, cancel := context.WithCancel(t.Context())
 	up, ended := make(chan struct{}), make(chan error, 1)
 	lb.o.Listening = func([]core.ListenerStatus) { close(up) }
-	go func() { ended <- lb.Run(ctx) }()
+	go func() {
+		err := lb.Run(ctx)
+		lb.returned.Store(true)
+		ended <- err
+	}()
 	lb.end = sync.OnceValue(func() error { cancel(); return <-ended })
 	t.Cleanup(func() { lb.end() })
 	select {
@@ -172,23 +166,49 @@ func (lb *testBalancer) addr(name string) string {
 	return ""
 }
 
-// await waits until the balancer's status satisfies ok; what says what for.
-func (lb *testBalancer) await(what string, ok func(core.Status) bool) core.Status {
+// await waits until the balancer's status satisfies ok. After a timeout it logs the last status.
+func (lb *testBalancer) await(goal string, ok func(core.Status) bool) (s core.Status) {
 	lb.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond) // nothing tells of counters
-	defer tick.Stop()
-	limit := time.After(patience)
-	for {
-		s := lb.Status()
-		if ok(s) {
-			return s
-		}
-		select {
-		case <-tick.C:
-		case <-limit:
+	reached := false
+	defer func() {
+		if !reached {
 			text, _ := json.MarshalIndent(s, "", " ")
-			lb.t.Fatalf("%s: never; at last\n%s", what, text)
+			lb.t.Logf("last status:\n%s", text)
 		}
+	}()
+	waittest.For(lb.t, goal, func() bool {
+		s = lb.Status()
+		reached = ok(s)
+		return reached
+	})
+	return s
+}
+
+// beginShutdown returns once the shutdown has begun. ended receives the result of Run.
+func (lb *testBalancer) beginShutdown() (ended <-chan error) {
+	lb.t.Helper()
+	result := make(chan error, 1)
+	go func() { result <- lb.end() }()
+	waittest.For(lb.t, "the shutdown begins", func() bool { return lb.ending.Err() != nil })
+	return result
+}
+
+// accepts reports whether the socket of any listener is open.
+func (lb *testBalancer) accepts() bool {
+	return slices.ContainsFunc(lb.allListeners(), func(l *listener) bool { return l.socket != nil && !isClosed(l.socket.Closed) })
+}
+
+func (lb *testBalancer) awaitListenersClosed() {
+	lb.t.Helper()
+	waittest.For(lb.t, "the listeners are closed", func() bool { return !lb.accepts() })
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -232,8 +252,21 @@ func dial(t testing.TB, addr string) *client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
-	return &client{t, c, bufio.NewReader(c)}
+	guarded := guardedConn{c}
+	return &client{t, guarded, bufio.NewReader(guarded)}
+}
+
+// guardedConn fails a read or write that makes no progress within patience.
+type guardedConn struct{ net.Conn }
+
+func (c guardedConn) Read(b []byte) (int, error) {
+	c.SetReadDeadline(time.Now().Add(patience))
+	return c.Conn.Read(b)
+}
+
+func (c guardedConn) Write(b []byte) (int, error) {
+	c.SetWriteDeadline(time.Now().Add(patience))
+	return c.Conn.Write(b)
 }
 
 // get asks for a path and returns the answer; the connection goes on unless the answer closes it.
@@ -306,18 +339,14 @@ func (c *client) ended() error {
 // because a child that a parallel test has forked holds a copy of it until exec.
 func refused(t testing.TB, addr string) {
 	t.Helper()
-	retry, timeout := time.Tick(10*time.Millisecond), time.After(patience)
-	for {
-		c, err := net.Dial("tcp", addr)
-		if err != nil {
-			return
-		}
+	waittest.For(t, addr+" refuses connections", func() bool { return !connects("tcp", addr) })
+}
+
+// connects reports whether a connection to the address succeeds.
+func connects(network, address string) bool {
+	c, err := net.Dial(network, address)
+	if err == nil {
 		c.Close()
-		select {
-		case <-retry:
-		case <-timeout:
-			t.Errorf("%s still accepts connections", addr)
-			return
-		}
 	}
+	return err == nil
 }

@@ -32,12 +32,11 @@ func TestDrainingBalancerReleasesItsDatabase(t *testing.T) {
 	if !claimed() {
 		t.Error("the new process cannot have it")
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- lb.end() }()
+	ended := lb.beginShutdown()
 	if err := <-upgraded; err == nil {
 		t.Error("it was upgraded")
 	}
-	lb.log.await(0, "new connections are refused")
+	lb.awaitListenersClosed()
 	if !claimed() {
 		t.Error("the next balancer cannot have it")
 	}

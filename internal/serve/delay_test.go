@@ -3,32 +3,36 @@ package serve
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptrace"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"roost/internal/discover/announced"
+	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 )
 
 // drainLate runs a balancer and begins its end, which is delayed.
-func drainLate(t *testing.T, o Options) (lb *testBalancer, ended chan error) {
+func drainLate(t *testing.T, o Options) (lb *testBalancer, ended <-chan error) {
 	t.Helper()
 	node, _ := echo(t, "n")
 	lb = start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ "+node+" ] } }\n", testOptions{Options: o})
 	if body, closes := dial(t, lb.addr("web")).get("/before"); body != "n /before" || closes {
 		t.Fatalf("%q, closes %v", body, closes)
 	}
-	ended = make(chan error, 1)
-	go func() { ended <- lb.end() }()
-	lb.log.await(0, "msg=draining")
-	return lb, ended
+	return lb, lb.beginShutdown()
 }
 
 func TestDrainDelayServesAllRequestsUntilSkipped(t *testing.T) {
 	t.Parallel()
-	lb, ended := drainLate(t, Options{DrainDelay: patience - 1})
+	lb, ended := drainLate(t, Options{Drain: 2 * time.Hour, DrainDelay: time.Hour})
+	defer lb.SkipDelay() // lets a failed test end
 	if err := lb.ready(); err == nil {
 		t.Error("it says that it should get traffic")
 	}
@@ -43,10 +47,11 @@ func TestDrainDelayServesAllRequestsUntilSkipped(t *testing.T) {
 	}
 	lb.SkipDelay()
 	lb.SkipDelay() // Ctrl-C twice
-	lb.log.await(0, "new connections are refused")
-	for closes := false; !closes; { // the engine drains a moment after that line; get fails if it closes without notice
-		_, closes = kept.get("/last")
-	}
+	lb.awaitListenersClosed()
+	waittest.For(t, "a response announces the close", func() bool {
+		_, closes := kept.get("/last") // fails if the connection closes without notice
+		return closes
+	})
 	kept.Close()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -56,14 +61,18 @@ func TestDrainDelayServesAllRequestsUntilSkipped(t *testing.T) {
 // Clients move to new connections while those are still accepted.
 func TestResponsesAnnounceCloseBeforeListenersClose(t *testing.T) {
 	t.Parallel()
-	lb, ended := drainLate(t, Options{DrainDelay: 2 * time.Second})
+	lb, ended := drainLate(t, Options{Drain: 2 * time.Hour, DrainDelay: time.Hour})
+	defer lb.SkipDelay() // lets a failed test end
 	web := lb.addr("web")
 	kept := dial(t, web)
-	for closes := false; !closes; {
-		if _, closes = kept.get("/x"); strings.Contains(lb.log.String(), "new connections are refused") {
-			t.Fatal("new connections are refused, and no answer said that the connection closes")
-		}
+	if _, closes := kept.get("/x"); closes {
+		t.Fatal("a response announces the close at the start of the delay")
 	}
+	lb.announceClose()
+	waittest.For(t, "a response announces the close", func() bool {
+		_, closes := kept.get("/x")
+		return closes
+	})
 	if body, closes := dial(t, web).get("/new"); body != "n /new" || !closes {
 		t.Errorf("a new connection: %q, closes %v", body, closes)
 	}
@@ -73,15 +82,43 @@ func TestResponsesAnnounceCloseBeforeListenersClose(t *testing.T) {
 	}
 }
 
+func TestCloseIsAnnouncedInTheLastPartOfTheDelay(t *testing.T) {
+	for _, c := range []struct{ delay, announceAt time.Duration }{
+		{5 * time.Second, 3 * time.Second},
+		{2 * time.Second, time.Second}, // at most the second half
+	} {
+		clocktest.Run(t, func(t *testing.T) {
+			b := &Balancer{o: Options{DrainDelay: c.delay}, announced: announced.New(slog.New(slog.DiscardHandler))}
+			b.undelayed = t.Context()
+			began := time.Now()
+			var delaying sync.WaitGroup
+			delaying.Go(func() { b.delayDrain(t.Context(), began) })
+			announcedAfter := func(d time.Duration) bool {
+				time.Sleep(d)
+				synctest.Wait()
+				b.publishMu.Lock()
+				defer b.publishMu.Unlock()
+				return b.withdrawn
+			}
+			if announcedAfter(c.announceAt-1) || !announcedAfter(1) {
+				t.Errorf("delay of %v: the close is not announced at %v", c.delay, c.announceAt)
+			}
+			delaying.Wait()
+			if took := time.Since(began); took != c.delay {
+				t.Errorf("delay of %v took %v", c.delay, took)
+			}
+		})
+	}
+}
+
 func TestDrainIsNotDelayedWithoutClients(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ "+node+" ] } }\n",
 		testOptions{Options: Options{Drain: 2 * time.Hour, DrainDelay: time.Hour, DelayWhileBusy: true}})
 	defer lb.SkipDelay() // lets a failed test end
-	ended := make(chan error, 1)
-	go func() { ended <- lb.end() }()
-	lb.log.await(0, "new connections are refused")
+	ended := lb.beginShutdown()
+	lb.awaitListenersClosed()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
@@ -95,12 +132,10 @@ func TestChangeInProgressDoesNotExtendDrainDelay(t *testing.T) {
 	if err := lb.lockChanges(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- lb.end() }()
-	at := lb.log.await(0, "msg=draining")
-	time.Sleep(delay)
+	ended := lb.beginShutdown()
+	time.Sleep(delay) // a stall only makes the change longer
 	lb.unlockChanges()
-	lb.log.await(at, "new connections are refused")
+	lb.awaitListenersClosed()
 	// A delay that still had time left would have retired the listener, in announceClose.
 	if lb.snapshot.Load().Listeners[0].Retired {
 		t.Error("the delay started again after the change")
@@ -112,8 +147,10 @@ func TestChangeInProgressDoesNotExtendDrainDelay(t *testing.T) {
 
 func TestHurryEndsDrainDelay(t *testing.T) {
 	t.Parallel()
-	lb, ended := drainLate(t, Options{DrainDelay: patience - 1})
+	lb, ended := drainLate(t, Options{Drain: 2 * time.Hour, DrainDelay: time.Hour})
+	defer lb.SkipDelay() // lets a failed test end
 	lb.Hurry()
+	waittest.For(t, "Run returns", lb.returned.Load)
 	if err := <-ended; err != nil && !strings.Contains(err.Error(), "connections aborted") {
 		t.Error(err)
 	}
@@ -148,8 +185,9 @@ func TestClientsAreExpectedWhileTheyKeepArriving(t *testing.T) {
 // In HTTP/2 many requests are on their way at any moment, and a client cannot send again what it read from somewhere.
 func TestNoStreamIsLostWhileItsConnectionEnds(t *testing.T) {
 	t.Parallel()
-	lb, ended := drainLate(t, Options{DrainDelay: patience / 2})
-	lb.announceClose() // its last part begins
+	lb, ended := drainLate(t, Options{Drain: 2 * time.Hour, DrainDelay: time.Hour})
+	defer lb.SkipDelay() // lets a failed test end
+	lb.announceClose()   // its last part begins
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	tr := &http.Transport{Protocols: &protocols}
@@ -157,13 +195,20 @@ func TestNoStreamIsLostWhileItsConnectionEnds(t *testing.T) {
 	client, url := &http.Client{Transport: tr, Timeout: patience}, "http://"+lb.addr("web")+"/x"
 	var clients sync.WaitGroup
 	var connections atomic.Int64
+	var connected atomic.Pointer[time.Time] // when the last connection was opened
+	connected.Store(new(time.Now()))
 	for range 8 {
 		clients.Go(func() {
-			for connections.Load() < 5 { // the client was told to go away, again and again
+			for connections.Load() < 5 { // each GOAWAY makes the client connect again
+				if time.Since(*connected.Load()) > waittest.Patience {
+					t.Errorf("no GOAWAY on connection %d", connections.Load())
+					return
+				}
 				var sent atomic.Bool
 				ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }, GotConn: func(c httptrace.GotConnInfo) {
 					if !c.Reused {
 						connections.Add(1)
+						connected.Store(new(time.Now()))
 					}
 				}})
 				req, err := http.NewRequestWithContext(ctx, "POST", url, struct{ io.Reader }{strings.NewReader("once")})

@@ -256,7 +256,7 @@ func TestStoreFailureBlocksOnlyChangesAndRecovers(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			s := newFaultyStore()
 			lb := start(t, fmt.Sprintf(onePool, a), testOptions{store: s, before: checksOften})
-			lb.log.await(0, "new table")
+			lb.storage.Settle(t.Context()) // stores the first table
 			conn := dial(t, lb.addr("web"))
 			s.fail(&store.Error{Kind: kind, Store: "/x/roost.db", Err: errors.New("disk says so")})
 			_, err := lb.Change(t.Context(), core.SetHomes{Pool: "fn", Homes: 2}, nil)

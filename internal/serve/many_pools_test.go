@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/store"
 	"roost/internal/traffic/enginetest"
 )
@@ -87,10 +88,13 @@ func heapStats() (live, allocated int64) {
 	return int64(m.HeapAlloc), int64(m.TotalAlloc)
 }
 
-// The test is not parallel, because it measures the heap of the process.
 func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
 	if enginetest.Raced {
 		t.Skip("the race detector changes allocations")
+	}
+	t.Parallel()
+	if budgettest.Delegate(t) {
+		return
 	}
 	const pools, maxLive, maxAllocated = 300, 15_000, 60_000
 	lb := start(t, manyPools(1, 80), testOptions{})

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"io"
 	"testing"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 func TestOlderProcessMovesClientsToNodeAddedAfterUpgrade(t *testing.T) {
@@ -34,17 +34,14 @@ admin: { listen: off }
 	socket := overSocket(t, dir+"/roost.sock")
 	await := func(connections int, moved uint64) {
 		t.Helper()
-		tick := time.NewTicker(20 * time.Millisecond)
-		defer tick.Stop()
-		for began := time.Now(); ; <-tick.C {
+		waittest.Until(t, func() string {
 			var m core.MovesStatus
-			if socket.do("GET", "/api/v1/pools/fleet/rebalance", "", &m); m.Connections == connections && m.Moved == moved {
-				return
+			socket.do("GET", "/api/v1/pools/fleet/rebalance", "", &m)
+			if m.Connections == connections && m.Moved == moved {
+				return ""
 			}
-			if time.Since(began) > patience {
-				t.Fatalf("%+v, want %d connections and %d moved", m, connections, moved)
-			}
-		}
+			return fmt.Sprintf("%d connections and %d moved, want %d and %d", m.Connections, m.Moved, connections, moved)
+		})
 	}
 	await(3, 0)
 
@@ -53,7 +50,6 @@ admin: { listen: off }
 		t.Fatalf("add: %d, drain: %d", added, drained)
 	}
 	for _, d := range devices {
-		d.SetDeadline(time.Now().Add(patience))
 		if told, err := io.ReadAll(d.r); string(told) != "MOVED b b.example" {
 			t.Errorf("a device is told %q, %v", told, err)
 		}

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"roost/internal/config"
 	"roost/internal/core"
@@ -42,7 +41,7 @@ func balance(t *testing.T, f config.Flags, log io.Writer) (addrs []string, stop 
 	up := make(chan []core.ListenerStatus, 1)
 	ended := make(chan error, 1)
 	go func() {
-		ended <- Run(ctx, cfg, Options{Version: "test", LogTo: log, Drain: 5 * time.Second,
+		ended <- Run(ctx, cfg, Options{Version: "test", LogTo: log, Drain: patience,
 			Listening: func(ls []core.ListenerStatus) { up <- ls }})
 	}()
 	var once sync.Once
@@ -120,13 +119,7 @@ func TestAnAcceptedRequestIsAnsweredWhileTheBalancerDrainsAndLaterConnectsAreRef
 	<-arrived
 	ended := make(chan error, 1)
 	go func() { ended <- stop() }()
-	for { // the listener closes at some moment after stop began
-		c, err := net.Dial("tcp", addrs[0])
-		if err != nil {
-			break
-		}
-		c.Close()
-	}
+	refused(t, addrs[0])
 	close(release)
 	if got := <-answer; got != "200 late" {
 		t.Errorf("answer while draining: %s", got)

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor"
 )
 
@@ -209,13 +209,10 @@ func TestAnUpgradeWithoutStateKeepsServices(t *testing.T) {
 	if p, err := os.FindProcess(up.PID); err != nil || p.Signal(syscall.SIGTERM) != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
-		if _, err := os.Stat(dir); os.IsNotExist(err) {
-			break
-		} else if time.Now().After(end) {
-			t.Fatalf("%s is left: %v", dir, err)
-		}
-	}
+	waittest.For(t, dir+" is removed", func() bool {
+		_, err := os.Stat(dir)
+		return os.IsNotExist(err)
+	})
 }
 
 // An upgrade changes who serves two addresses, and the supervisor can't do so yet.

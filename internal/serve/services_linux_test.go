@@ -23,6 +23,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor"
 )
 
@@ -355,13 +356,13 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Process.Signal(syscall.SIGTERM); c.Wait() })
-		for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
-			if _, err := supervisor.Dial(socket); err == nil {
-				return c
-			} else if time.Now().After(end) {
-				t.Fatal(err)
+		waittest.Until(t, func() string {
+			if _, err := supervisor.Dial(socket); err != nil {
+				return err.Error()
 			}
-		}
+			return ""
+		})
+		return c
 	}
 	first := unit()
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off }\n", web, python(t), dir), testOptions{})
@@ -398,16 +399,7 @@ func TestServicesOutliveTheirBalancer(t *testing.T) {
 	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(patience); ; { // until it listens
-		if time.Now().After(end) {
-			t.Fatal("the balancer never listens")
-		}
-		c, err := net.Dial("tcp", web)
-		if err == nil {
-			c.Close()
-			break
-		}
-	}
+	waittest.For(t, "the balancer listens", func() bool { return connects("tcp", web) })
 	open := dial(t, web)
 	if body, _ := open.get("/x"); body != "page" {
 		t.Errorf("got %q", body)

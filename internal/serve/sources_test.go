@@ -287,7 +287,6 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	defer func() { ends.Store(true); clients.Wait() }()
 	for _, path := range []string{"/docker", "/consul", "/kubernetes"} {
 		c := dial(t, lb.addr("web"))
-		c.SetDeadline(time.Time{})
 		clients.Go(func() {
 			for ; !ends.Load(); time.Sleep(2 * time.Millisecond) {
 				c.ask(path)

@@ -21,6 +21,7 @@ import (
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
+	"roost/internal/machine/waittest"
 )
 
 // childRole is the environment variable that makes this test's binary the process which an upgrade starts.
@@ -78,11 +79,7 @@ func endChild(t *testing.T, socket string, pid int) {
 			t.Error(err)
 			return
 		}
-		conn, err := net.Dial("unix", socket)
-		for err == nil { // it removes its socket when it ends
-			conn.Close()
-			conn, err = net.Dial("unix", socket)
-		}
+		waittest.For(t, "the new process closes its socket", func() bool { return !connects("unix", socket) })
 	})
 }
 
@@ -175,7 +172,8 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 	}
 	busy.Close()
 	tunnel.Close()
-	lb.log.await(0, "the last connection from before the upgrade has ended") // the old process ends by itself
+	waittest.For(t, "the old process ends by itself", lb.returned.Load)
+	lb.log.await(0, "the last connection from before the upgrade has ended")
 	if err := lb.end(); err != nil {
 		t.Errorf("the end of the old process: %v", err)
 	}

@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/place"
 	"roost/internal/store"
 )
@@ -52,11 +54,12 @@ func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {
 	}
 	busy.Close()
 	tunnel.Close()
-	lb.log.await(0, "the last connection from before the upgrade has ended")
-	for s.Pools[0].InFlight+s.Pools[0].Nodes[0].Connections+s.Listeners[0].Connections > 0 { // until its process has ended
-		s = core.Status{}
+	waittest.For(t, "the old process ends by itself", lb.returned.Load)
+	waittest.For(t, "the new process counts no connections of the old one", func() bool {
+		var s core.Status
 		socket.do("GET", "/api/v1/status", "", &s)
-	}
+		return s.Pools[0].InFlight+s.Pools[0].Nodes[0].Connections+s.Listeners[0].Connections == 0
+	})
 }
 
 // read counts how often all that is in force in a shared store is read.
@@ -87,9 +90,10 @@ func TestAnOlderProcessLeavesTheSharedStoreAlone(t *testing.T) {
 	defer syscall.Kill(up.PID, syscall.SIGTERM)
 	// Another balancer leads, and changes a table.
 	var l store.Lease
-	for l == (store.Lease{}) { // until the old process has given the lease back
+	waittest.For(t, "the old process releases the lease", func() bool {
 		l, _ = s.Lead(t.Context(), store.Bid{By: core.Incarnation{9}, Above: 100, For: time.Minute})
-	}
+		return l != store.Lease{}
+	})
 	b, err := place.Build(nil, place.Input{Pool: "fn", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3}, Nodes: []core.Node{nodeAt("a", "127.0.0.1:1")}})
 	if err != nil {
 		t.Fatal(err)
@@ -108,6 +112,10 @@ func TestAnOlderProcessLeavesTheSharedStoreAlone(t *testing.T) {
 
 // Links last for as long as WebSockets do. Memory is given back when little new is made.
 func TestIdleLinksAllocateLittle(t *testing.T) {
+	t.Parallel()
+	if budgettest.Delegate(t) {
+		return
+	}
 	nodes := make([]string, 1000)
 	for i := range nodes {
 		nodes[i] = fmt.Sprintf("n%d=127.0.0.1:%d", i, i+1)

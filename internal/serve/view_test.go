@@ -151,7 +151,6 @@ func BenchmarkViewerOf1000Nodes(b *testing.B) {
 	}
 	lb, _, socket := startViewed(b, "{ health: { probe: none }, nodes: [ "+strings.Join(nodes, ", ")+" ] }")
 	c := dial(b, lb.addr("web"))
-	c.SetDeadline(time.Time{})
 	for key := range 24_000 { // fills the sample
 		c.get(fmt.Sprint("/", key))
 	}

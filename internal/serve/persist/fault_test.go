@@ -21,13 +21,13 @@ type lateReplies struct{ *faulty }
 
 func (s lateReplies) Publish(ctx context.Context, l store.Lease, m *core.Manifest, tables map[core.Digest][]byte) error {
 	err := s.faulty.Publish(ctx, l, m, tables)
-	<-time.After(replyDelay)
+	time.Sleep(replyDelay)
 	return err
 }
 
 func (s lateReplies) Peek(ctx context.Context) (store.Peek, error) {
 	p, err := s.faulty.Peek(ctx)
-	<-time.After(replyDelay)
+	time.Sleep(replyDelay)
 	return p, err
 }
 
@@ -47,19 +47,19 @@ func TestLateSuccessDoesNotClearANewerFault(t *testing.T) {
 				defer cancel()
 				s.Keep(inForce(t, 1, "fn"))
 
-				<-time.After(replyDelay / 2) // the first call has succeeded, and its reply is on the way
+				time.Sleep(replyDelay / 2) // the first call has succeeded, and its reply is on the way
 				db.fail(errors.New("connection refused"))
 				if err := s.Save(&core.Edits{}, &core.Edits{Rev: 1}); err == nil {
 					t.Fatal("Save succeeded on a failing store")
 				}
-				<-time.After(replyDelay)
+				time.Sleep(replyDelay)
 				synctest.Wait()
 				if got := s.Status().Fault; got != "connection refused" {
 					t.Errorf("fault after the late reply = %q, want the error of Save", got)
 				}
 
 				db.fail(nil)
-				<-time.After(2 * checkEvery)
+				time.Sleep(2 * checkEvery)
 				if got := s.Status().Fault; got != "" {
 					t.Errorf("fault after the store recovered = %q, want none", got)
 				}

@@ -196,12 +196,12 @@ func TestHungStoreIsAFaultAndRetriesAreRateLimited(t *testing.T) {
 		for seq := range uint64(1000) {
 			l.Keep(inForce(t, seq+2, "fn"))
 		}
-		<-time.After(time.Minute) // the bubble's
+		time.Sleep(time.Minute) // on the fake clock
 		if n := s.saves.Load(); n > 2*int64(time.Minute/checkEvery) {
 			t.Errorf("it was asked %d times in a minute", n)
 		}
 		close(s.let)
-		<-time.After(2 * checkEvery)
+		time.Sleep(2 * checkEvery)
 		if f := l.Status().Fault; f != "" {
 			t.Errorf("it has not healed: %s", f)
 		}
