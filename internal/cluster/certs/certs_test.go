@@ -21,6 +21,7 @@ import (
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 const name = "shop.test"
@@ -74,23 +75,10 @@ func (b *balancer) run(t *testing.T, leads bool) *balancer {
 	return b
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	poll, limit := time.NewTicker(10*time.Millisecond), time.After(time.Minute)
-	defer poll.Stop()
-	for !holds() {
-		select {
-		case <-poll.C:
-		case <-limit:
-			t.Fatal("timed out waiting for", what)
-		}
-	}
-}
-
 // await waits for a certificate other than old, which may be nil.
 func (b *balancer) await(t *testing.T, old *x509.Certificate) *x509.Certificate {
 	t.Helper()
-	eventually(t, "a certificate", func() bool { c := b.Certificate(name); return c != nil && !c.Leaf.Equal(old) })
+	waittest.For(t, "a certificate", func() bool { c := b.Certificate(name); return c != nil && !c.Leaf.Equal(old) })
 	return b.Certificate(name).Leaf
 }
 
@@ -137,7 +125,7 @@ func TestOutageKeepsTheCertificateAndTheBackoffSurvivesARestart(t *testing.T) {
 	b, first := obtain(t, a, dir)
 	a.Down.Store(true)
 	b.Renew(t.Context(), name)
-	eventually(t, "the failure", func() bool { return b.Status().Certificates[0].Error != "" })
+	waittest.For(t, "the failure", func() bool { return b.Status().Certificates[0].Error != "" })
 	failed := b.Status().Certificates[0]
 	b.stop()
 	b = newBalancer(t, dir, settingsFor(a, "k", name))
@@ -163,7 +151,7 @@ func TestRenewalInformationMovesTheRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	b = newBalancer(t, dir, settingsFor(a, "k", name)).run(t, true)
-	eventually(t, "the new time", func() bool { at := b.Status().Certificates[0].NextOrder; return at.Sub(start).Abs() <= time.Hour })
+	waittest.For(t, "the new time", func() bool { at := b.Status().Certificates[0].NextOrder; return at.Sub(start).Abs() <= time.Hour })
 }
 
 func TestPeersShareCertificatesOnlyWithTheSameKey(t *testing.T) {
@@ -182,7 +170,7 @@ func TestPeersShareCertificatesOnlyWithTheSameKey(t *testing.T) {
 		Challenge: &renewal.Challenge{Type: httpChallenge, Name: name, Token: "t", Response: "r"}}, newNonce(), nil))
 	holder.peer.Store(agent)
 	holder.MembersChanged()
-	eventually(t, "the report", func() bool { return len(holder.Status().NotShared) == 1 })
+	waittest.For(t, "the report", func() bool { return len(holder.Status().NotShared) == 1 })
 	if len(response) > 0 || !holder.Certificate(name).Leaf.Equal(first) || holder.ChallengeResponse("t") != "" {
 		t.Errorf("the agent got %q, or changed something", response)
 	}
@@ -209,7 +197,7 @@ func TestHourlyLimitSurvivesARestart(t *testing.T) {
 		b := newBalancer(t, dir, s)
 		a.ValidateAt(b.http, "")
 		b.run(t, true).await(t, nil)
-		eventually(t, "the limit", func() bool { return b.Status().Certificates[2].Throttled })
+		waittest.For(t, "the limit", func() bool { return b.Status().Certificates[2].Throttled })
 		b.stop()
 	}
 	if a.Orders() != 1 {
@@ -221,7 +209,7 @@ func TestNothingIsOrderedWithoutAPlaceToSaveIt(t *testing.T) {
 	t.Parallel()
 	a := acmetest.Start(t, acmetest.Options{})
 	b := newBalancer(t, filepath.Join(a.CAFile, "below a file"), settingsFor(a, "k", name)).run(t, true)
-	eventually(t, "the failure", func() bool { return b.Status().Certificates[0].Error != "" })
+	waittest.For(t, "the failure", func() bool { return b.Status().Certificates[0].Error != "" })
 	if a.Requests() != 0 || b.Status().SaveError == "" {
 		t.Errorf("%d requests, %+v", a.Requests(), b.Status())
 	}

@@ -38,7 +38,7 @@ func TestAMemberAnswersQuestions(t *testing.T) {
 		n := gossiptest.New(8, lan)
 		a, b := start(t, n, "a", "10.0.0.1", answering), start(t, n, "b", "10.0.0.2", answering)
 		mute := start(t, n, "mute", "10.0.0.3", seeds("10.0.0.1:7946"))
-		eventually(t, 5*time.Second, "three members", agree([]*member{a, b, mute}, "a b mute"))
+		timeUntil(t, 5*time.Second, "three members", agree([]*member{a, b, mute}, "a b mute"))
 		large := strings.Repeat("x", gossip.MaxAsk-100)
 		for _, question := range []string{"", "who", large} {
 			got, err := a.Ask(t.Context(), "b", []byte(question))
@@ -89,12 +89,12 @@ func TestANewMemberIsAnsweredSoonAndOnce(t *testing.T) {
 					o.Answer = func(context.Context, core.MemberID, []byte) ([]byte, error) { answers.Add(1); return nil, nil }
 				}))
 			}
-			eventually(t, 10*time.Second, "all members", func() bool { return hear(all, count) })
+			timeUntil(t, 10*time.Second, "all members", func() bool { return hear(all, count) })
 			time.Sleep(20 * time.Second)
 			c := start(t, n, "new", "10.0.1.1", seeds("10.0.0.1:7946"))
 			took := make(chan time.Duration, count)
 			asked := map[string]bool{"new": true}
-			eventually(t, 10*time.Second, "it hears all", func() bool {
+			timeUntil(t, 10*time.Second, "it hears all", func() bool {
 				for id := range strings.FieldsSeq(c.names()) {
 					if !asked[id] {
 						asked[id] = true
@@ -143,7 +143,7 @@ func TestQuestionsAreAnsweredTogetherWithinLimits(t *testing.T) {
 				return nil, nil
 			}
 		})
-		eventually(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
+		timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
 		errs := make(chan error)
 		for range 60 {
 			go func() { _, err := a.Ask(t.Context(), "b", nil); errs <- err }()
@@ -164,7 +164,7 @@ func TestKeyRotationLosesNoMember(t *testing.T) {
 		n := gossiptest.New(10, lan)
 		all := group(t, n, 3)
 		names := "m01 m02 m03"
-		eventually(t, 5*time.Second, "three members", agree(all, names))
+		timeUntil(t, 5*time.Second, "three members", agree(all, names))
 		next := []byte("a key of 32 bytes: 0123456789abc")
 		if _, err := all[0].AddKey(t.Context(), []byte("short")); err == nil {
 			t.Error("a short key was taken")
@@ -191,7 +191,7 @@ func TestKeyRotationLosesNoMember(t *testing.T) {
 		}
 		// One that was away has the old key only. Nobody uses another key that not all have.
 		old := start(t, n, "old", "10.0.0.9", seeds("10.0.0.1:7946"))
-		eventually(t, time.Second, "it runs", func() bool { return old.names() == "old" })
+		timeUntil(t, time.Second, "it runs", func() bool { return old.names() == "old" })
 		if _, err := old.Join(t.Context(), []string{"10.0.0.2:7946"}); err == nil || !strings.Contains(err.Error(), "different gossip key") {
 			t.Errorf("join with an old key: %v", err)
 		}
@@ -239,7 +239,7 @@ func TestIdleForeignConnectionsDoNotBlockMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(12, gossiptest.Link{Delay: 500 * time.Microsecond})
 		a, b := start(t, n, "a", "10.0.0.1", answering), start(t, n, "b", "10.0.0.2", answering)
-		eventually(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
+		timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
 		stranger := n.Host("10.9.9.9")
 		for range 300 {
 			if c, err := stranger.Dial(t.Context(), b.Self().Addr); err == nil {
@@ -262,12 +262,12 @@ func TestForgottenMemberIsNotRetried(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(12, lan)
 		all := group(t, n, 3)
-		eventually(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
+		timeUntil(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
 		if _, err := all[0].Forget(t.Context(), "m03"); err == nil {
 			t.Error("one that is heard was forgotten")
 		}
 		n.Split([]string{"10.0.0.3"}, []string{"10.0.0.1", "10.0.0.2"})
-		eventually(t, 5*time.Second, "two members", agree(all[:2], "m01 m02"))
+		timeUntil(t, 5*time.Second, "two members", agree(all[:2], "m01 m02"))
 		if s := all[1].Stats(); s.Missing != 1 {
 			t.Errorf("%d missing", s.Missing)
 		}
@@ -294,7 +294,7 @@ func TestTellRejectsOversizedTopics(t *testing.T) {
 		if err := m.Tell("more", []byte("x")); !errors.Is(err, gossip.ErrTooLarge) {
 			t.Error(err)
 		}
-		eventually(t, 10*time.Second, "all is told", func() bool { return len(all[1].says()["m01 large"]) == gossip.MaxTold })
+		timeUntil(t, 10*time.Second, "all is told", func() bool { return len(all[1].says()["m01 large"]) == gossip.MaxTold })
 		if err := m.Tell("large", nil); err != nil {
 			t.Error(err)
 		}
@@ -306,7 +306,7 @@ func TestTellRejectsOversizedTopics(t *testing.T) {
 		if err := m.Tell("one more", []byte("x")); !errors.Is(err, gossip.ErrTooLarge) {
 			t.Error(err)
 		}
-		eventually(t, 10*time.Second, "one is withdrawn, the others are told", func() bool {
+		timeUntil(t, 10*time.Second, "one is withdrawn, the others are told", func() bool {
 			says := all[1].says()
 			return len(says) == gossip.MaxTopics-1 && says["m01 large"] == ""
 		})
@@ -316,7 +316,7 @@ func TestTellRejectsOversizedTopics(t *testing.T) {
 func TestLastKeyThatFitsTheRingCanBeUsed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		all := group(t, gossiptest.New(10, lan), 2)
-		eventually(t, 5*time.Second, "two members", agree(all, "m01 m02"))
+		timeUntil(t, 5*time.Second, "two members", agree(all, "m01 m02"))
 		var last []byte
 		for i := range 7 { // the ring holds eight
 			last = bytes.Repeat([]byte{byte(i + 1)}, 32)

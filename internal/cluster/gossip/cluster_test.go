@@ -17,6 +17,7 @@ import (
 	"roost/internal/cluster/gossip/gossiptest"
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 )
 
 var key = []byte("0123456789abcdef")
@@ -119,17 +120,17 @@ func group(t *testing.T, n *gossiptest.Network, count int) (all []*member) {
 	return all
 }
 
-// eventually asks until it is so, and fails after limit. It returns how long it took.
-func eventually(t *testing.T, limit time.Duration, what string, ok func() bool) time.Duration {
+// timeUntil returns how long it takes on the fake clock until ok is true. It fails the test after
+// limit, which is part of the behavior under test.
+func timeUntil(t *testing.T, limit time.Duration, goal string, ok func() bool) time.Duration {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
 	began := time.Now()
-	for ; !ok(); <-tick.C {
-		if time.Since(began) > limit {
-			t.Fatalf("after %v still not: %s", limit, what)
+	waittest.Within(t, limit, func() string {
+		if ok() {
+			return ""
 		}
-	}
+		return "not reached: " + goal
+	})
 	return time.Since(began)
 }
 
@@ -154,9 +155,9 @@ func TestAllMembersSeeEachOtherAndAllTopics(t *testing.T) {
 			m.Tell("small", []byte("small of "+m.Self().ID))
 			m.Tell("large", []byte(large+string(m.Self().ID)))
 		}
-		took := eventually(t, 5*time.Second, "five members", agree(all, "m01 m02 m03 m04 m05"))
+		took := timeUntil(t, 5*time.Second, "five members", agree(all, "m01 m02 m03 m04 m05"))
 		t.Logf("members agree after %v", took)
-		took = eventually(t, 15*time.Second, "all topics", func() bool {
+		took = timeUntil(t, 15*time.Second, "all topics", func() bool {
 			for _, m := range all {
 				says := m.says()
 				for _, o := range all {

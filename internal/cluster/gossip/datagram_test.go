@@ -28,7 +28,7 @@ func broadcasters(t *testing.T, n *gossiptest.Network, balancers, agents int) (a
 			}
 		}))
 	}
-	eventually(t, time.Minute, "all are members", agree(all, strings.Join(names, " ")))
+	timeUntil(t, time.Minute, "all are members", agree(all, strings.Join(names, " ")))
 	return all, received
 }
 
@@ -40,7 +40,7 @@ func broadcastFor(t *testing.T, seconds int, all ...*member) {
 				t.Fatal(err)
 			}
 		}
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestLateAndReplayedDatagramsAreDropped(t *testing.T) {
 			p.To = recorded[0].To // also those that were for others
 			n.Send(p)
 		}
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		if a, b, c := received[0].Load(), received[1].Load(), received[2].Load(); a != 5 || b != 5 || c != 10 {
 			t.Fatalf("after a replay the members have %d, %d and %d datagrams", a, b, c)
 		}

@@ -40,11 +40,11 @@ func TestASplitHealsByItself(t *testing.T) {
 				n := gossiptest.New(2, lan)
 				// Only the first knows a seed, and that is itself: what heals is what members remember.
 				all := group(t, n, 4)
-				eventually(t, 5*time.Second, "four members", agree(all, "m01 m02 m03 m04"))
+				timeUntil(t, 5*time.Second, "four members", agree(all, "m01 m02 m03 m04"))
 				time.Sleep(5 * time.Second)
 				one, other := all[:c.of], all[c.of:]
 				n.Split(ips(one), ips(other))
-				eventually(t, 8*time.Second, "two halves", func() bool {
+				timeUntil(t, 8*time.Second, "two halves", func() bool {
 					return one[0].names() != "m01 m02 m03 m04" && other[0].names() != "m01 m02 m03 m04"
 				})
 				for _, m := range all {
@@ -52,8 +52,8 @@ func TestASplitHealsByItself(t *testing.T) {
 				}
 				time.Sleep(c.split)
 				n.Heal()
-				took := eventually(t, 10*time.Second, "members agree again", agree(all, "m01 m02 m03 m04"))
-				took += eventually(t, 10*time.Second-took, "topics agree again", func() bool {
+				took := timeUntil(t, 10*time.Second, "members agree again", agree(all, "m01 m02 m03 m04"))
+				took += timeUntil(t, 10*time.Second-took, "topics agree again", func() bool {
 					return !slices.ContainsFunc(all, func(m *member) bool { return len(m.says()) != 3 })
 				})
 				t.Logf("after %v", took)
@@ -71,7 +71,7 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				n := gossiptest.New(3, lan)
 				all := group(t, n, count)
-				eventually(t, 10*time.Second, "all members", func() bool {
+				timeUntil(t, 10*time.Second, "all members", func() bool {
 					return hear(all, count)
 				})
 				time.Sleep(20 * time.Second)
@@ -81,7 +81,7 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 				if count > 10 { // few confirm it: a probe, and three times the least suspicion; and somebody misses every rumor
 					within, soon = 9*time.Second, 3*time.Second
 				}
-				last := eventually(t, within, "the crash is noticed", func() bool {
+				last := timeUntil(t, within, "the crash is noticed", func() bool {
 					return hear(rest, count-1)
 				})
 				t.Logf("crash: %v", last)
@@ -90,7 +90,7 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 				}
 				gone, rest = rest[count-2], rest[:count-2]
 				go gone.stop()
-				last = eventually(t, soon, "the goodbye is heard", func() bool {
+				last = timeUntil(t, soon, "the goodbye is heard", func() bool {
 					return hear(rest, count-2)
 				})
 				t.Logf("goodbye: %v", last)
@@ -108,7 +108,7 @@ func TestUpdatesReachFiftyMembersQuickly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(4, lan)
 		all := group(t, n, 50)
-		eventually(t, time.Minute, "fifty members", func() bool { // mostly 2 s; who misses somebody then waits until notes are compared
+		timeUntil(t, time.Minute, "fifty members", func() bool { // mostly 2 s; who misses somebody then waits until notes are compared
 			return hear(all, 50)
 		})
 		time.Sleep(10 * time.Second)
@@ -155,7 +155,7 @@ func TestReplayedPacketsChangeNothing(t *testing.T) {
 			recorded = append(recorded, p)
 		})
 		all := group(t, n, 4)
-		eventually(t, 5*time.Second, "four members", agree(all, "m01 m02 m03 m04"))
+		timeUntil(t, 5*time.Second, "four members", agree(all, "m01 m02 m03 m04"))
 		for i := range 50 {
 			for _, m := range all {
 				m.Tell("count", fmt.Appendf(nil, "%d", i))
@@ -166,11 +166,11 @@ func TestReplayedPacketsChangeNothing(t *testing.T) {
 		n.Split([]string{"10.0.0.3"}, []string{"10.0.0.1", "10.0.0.2", "10.0.0.4"})
 		time.Sleep(time.Minute)
 		n.Heal()
-		eventually(t, 10*time.Second, "four members again", agree(all, "m01 m02 m03 m04"))
+		timeUntil(t, 10*time.Second, "four members again", agree(all, "m01 m02 m03 m04"))
 		all[3].stop()
 		all = all[:3]
 		time.Sleep(time.Minute)
-		eventually(t, time.Second, "three members", agree(all, "m01 m02 m03"))
+		timeUntil(t, time.Second, "three members", agree(all, "m01 m02 m03"))
 
 		type state struct{ calls, tells int }
 		seen := func() (s []state) {
@@ -204,7 +204,7 @@ func TestRestartedMemberRejoinsAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(6, gossiptest.Link{Delay: lan.Delay}) // nothing is lost: one packet in a hundred would be later than at once
 		all := group(t, n, 3)
-		eventually(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
+		timeUntil(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
 		all[2].Tell("life", []byte("first"))
 		time.Sleep(5 * time.Second)
 		for i, ip := range []string{"10.0.0.4", "10.0.0.3"} { // elsewhere, and back
@@ -212,7 +212,7 @@ func TestRestartedMemberRejoinsAtOnce(t *testing.T) {
 			old := all[2]
 			all[2] = start(t, n, "m03", ip, func(o *gossip.Options) { o.Known = all[0].Known() })
 			all[2].Tell("life", fmt.Appendf(nil, "%d", i))
-			took := eventually(t, time.Second, "the new life is heard", func() bool {
+			took := timeUntil(t, time.Second, "the new life is heard", func() bool {
 				for _, m := range all[:2] {
 					m.mu.Lock()
 					ok := len(m.members) == 3 && m.members[2] == all[2].Self() && m.told["m03 life"] == fmt.Sprint(i)
@@ -243,12 +243,12 @@ func TestAgentRejoinsSoonAfterBalancerRestart(t *testing.T) {
 			o.Self.Roles = core.Agent
 			seeds("10.0.0.1:7946")(o)
 		})
-		eventually(t, 5*time.Second, "two members", agree([]*member{lb, agent}, "agent lb"))
+		timeUntil(t, 5*time.Second, "two members", agree([]*member{lb, agent}, "agent lb"))
 		time.Sleep(20 * time.Second)
 		lb.stop()
 		time.Sleep(time.Second)
 		lb = start(t, n, "lb", "10.0.0.1", nil)
-		took := eventually(t, 2*time.Second, "two members again", agree([]*member{lb, agent}, "agent lb"))
+		took := timeUntil(t, 2*time.Second, "two members again", agree([]*member{lb, agent}, "agent lb"))
 		t.Logf("after %v", took)
 	})
 }
@@ -258,15 +258,15 @@ func TestTheFirstOfTwoProcessesKeepsTheirName(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(7, gossiptest.Link{Delay: lan.Delay})
 		all := group(t, n, 3)
-		eventually(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
+		timeUntil(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
 		time.Sleep(20 * time.Second)
 		calls := func() int { all[0].mu.Lock(); defer all[0].mu.Unlock(); return all[0].calls }
 		before := calls()
 		twin := start(t, n, "m03", "10.0.0.9", seeds("10.0.0.1:7946"))
 		twin.Tell("lists", []byte("nodes"))
 		const second = "m03@10.0.0.9:7946"
-		eventually(t, 5*time.Second, "the second one is told apart", agree(all, "m01 m02 m03 "+second))
-		eventually(t, 5*time.Second, "the first one is told apart", agree([]*member{twin}, "m01 m02 m03 m03@10.0.0.3:7946"))
+		timeUntil(t, 5*time.Second, "the second one is told apart", agree(all, "m01 m02 m03 "+second))
+		timeUntil(t, 5*time.Second, "the first one is told apart", agree([]*member{twin}, "m01 m02 m03 m03@10.0.0.3:7946"))
 		time.Sleep(time.Minute)
 		if after := calls(); after != before+1 {
 			t.Errorf("the list of members changed %d times", after-before)
@@ -299,7 +299,7 @@ func TestTheFirstOfTwoProcessesKeepsTheirName(t *testing.T) {
 
 		all[2].stop() // and the name is the other one's at once
 		now := append(all[:2:2], twin)
-		took := eventually(t, time.Second, "it has the name", func() bool { return agree(now, "m01 m02 m03")() && len(taken(twin)) == 0 })
+		took := timeUntil(t, time.Second, "it has the name", func() bool { return agree(now, "m01 m02 m03")() && len(taken(twin)) == 0 })
 		t.Logf("after %v", took)
 		if says := all[0].says(); says["m03 lists"] != "nodes" {
 			t.Errorf("it is not heard under its name: %v", says)
@@ -311,7 +311,7 @@ func TestShutdownIsQuickWhenPeersAreUnreachable(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(14, lan)
 		all := group(t, n, 3)
-		eventually(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
+		timeUntil(t, 5*time.Second, "three members", agree(all, "m01 m02 m03"))
 		n.Split([]string{"10.0.0.1"}, []string{"10.0.0.2", "10.0.0.3"})
 		all[0].Tell("large", make([]byte, 1<<20))
 		asked := make(chan error)
@@ -345,14 +345,14 @@ func TestLastUpdateIsDeliveredBeforeLeaveEvent(t *testing.T) {
 			}
 		})
 		b, c := start(t, n, "b", "10.0.0.2", seeds("10.0.0.1:7946")), start(t, n, "c", "10.0.0.3", seeds("10.0.0.1:7946"))
-		eventually(t, 5*time.Second, "three members", agree([]*member{a, b, c}, "a b c"))
+		timeUntil(t, 5*time.Second, "three members", agree([]*member{a, b, c}, "a b c"))
 		time.Sleep(20 * time.Second)
 		c.Tell("other", []byte("x"))
 		time.Sleep(time.Millisecond)
 		b.Tell("state", []byte("leaves"))
 		time.Sleep(5 * time.Millisecond)
 		b.stop()
-		eventually(t, time.Second, "it is gone", func() bool { return a.names() == "a c" })
+		timeUntil(t, time.Second, "it is gone", func() bool { return a.names() == "a c" })
 		select {
 		case got := <-names:
 			if got != "a b c" {
@@ -375,7 +375,7 @@ func TestMemberReportsWhetherLeaveWasAcknowledged(t *testing.T) {
 					o.Log, o.Self.Roles = log, core.Agent
 					seeds("10.0.0.1:7946")(o)
 				})
-				eventually(t, 10*time.Second, "all members", func() bool { return hear(append(others, last), count) })
+				timeUntil(t, 10*time.Second, "all members", func() bool { return hear(append(others, last), count) })
 				time.Sleep(20 * time.Second)
 				if cut {
 					n.Split([]string{last.ip}, ips(others))
@@ -390,7 +390,7 @@ func TestMemberReportsWhetherLeaveWasAcknowledged(t *testing.T) {
 					t.Errorf("%d members: it takes %v to end", count, took)
 				}
 				if !cut {
-					eventually(t, 100*time.Millisecond, "the others heard it", func() bool { return hear(others, count-1) })
+					timeUntil(t, 100*time.Millisecond, "the others heard it", func() bool { return hear(others, count-1) })
 				}
 			})
 		}
@@ -402,14 +402,14 @@ func TestTopicsAreRedeliveredWhenMemberReturns(t *testing.T) {
 		n := gossiptest.New(15, lan)
 		all := group(t, n, 2)
 		all[1].Tell("lists", []byte("nodes"))
-		eventually(t, 5*time.Second, "it is told", func() bool { return all[0].says()["m02 lists"] == "nodes" })
+		timeUntil(t, 5*time.Second, "it is told", func() bool { return all[0].says()["m02 lists"] == "nodes" })
 		n.Split([]string{all[0].ip}, []string{all[1].ip})
-		eventually(t, 8*time.Second, "it is lost", func() bool { return hear(all, 1) })
+		timeUntil(t, 8*time.Second, "it is lost", func() bool { return hear(all, 1) })
 		all[0].mu.Lock()
 		clear(all[0].told) // as who strikes a member off does
 		all[0].mu.Unlock()
 		n.Heal()
-		eventually(t, 10*time.Second, "it is told again", func() bool { return all[0].says()["m02 lists"] == "nodes" })
+		timeUntil(t, 10*time.Second, "it is told again", func() bool { return all[0].says()["m02 lists"] == "nodes" })
 	})
 }
 
@@ -423,7 +423,7 @@ func TestAnAgentTakesNoBalancersName(t *testing.T) {
 		})
 		time.Sleep(time.Second)
 		all := group(t, n, 2)
-		eventually(t, 10*time.Second, "the balancers have their names", agree(all, "m01 m01@10.0.0.9:7946 m02"))
+		timeUntil(t, 10*time.Second, "the balancers have their names", agree(all, "m01 m01@10.0.0.9:7946 m02"))
 		time.Sleep(time.Minute)
 		for _, m := range append(all, agent) {
 			m.mu.Lock()

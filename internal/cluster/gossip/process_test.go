@@ -17,6 +17,7 @@ import (
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // child is the environment variable that makes this test's binary a member: its name, a seed, and roles.
@@ -80,31 +81,29 @@ func TestRealProcessesJoinDetectFailuresAndExchangeTopics(t *testing.T) {
 	b := start(t, nil, "b", "", seeds(a.Self().Addr))
 	all := []*member{a, b}
 	c := process(t, "c", a.Self().Addr, core.Balancer)
-	t.Logf("three are heard after %v", eventually(t, time.Minute, "a b c", agree(all, "a b c")))
+	waittest.For(t, "all three are members", agree(all, "a b c"))
 
 	large := strings.Repeat("x", 1<<20)
 	a.Tell("large", []byte(large))
 	b.Tell("small", []byte("x"))
-	t.Logf("a megabyte is told after %v", eventually(t, time.Minute, "what is told", func() bool {
+	waittest.For(t, "both topics arrive", func() bool {
 		return b.says()["a large"] == large && a.says()["b small"] == "x"
-	}))
+	})
 
 	if !testing.Short() {
 		c.Process.Signal(syscall.SIGSTOP)
-		t.Logf("a paused one is missed after %v", eventually(t, time.Minute, "a b", agree(all, "a b")))
-		pause, done := context.WithTimeout(t.Context(), 8*time.Second)
-		<-pause.Done()
-		done()
+		waittest.For(t, "the paused process is dropped", agree(all, "a b"))
+		time.Sleep(8 * time.Second) // the length of the pause is part of the fault
 		c.Process.Signal(syscall.SIGCONT)
-		t.Logf("it is heard again after %v", eventually(t, time.Minute, "a b c", agree(all, "a b c")))
+		waittest.For(t, "the resumed process is a member again", agree(all, "a b c"))
 	}
 	c.Process.Kill()
-	t.Logf("a killed one is missed after %v", eventually(t, time.Minute, "a b", agree(all, "a b")))
+	waittest.For(t, "the killed process is dropped", agree(all, "a b"))
 
 	b.stop()
-	t.Logf("one that leaves is missed after %v", eventually(t, time.Second, "a", agree(all[:1], "a")))
+	waittest.For(t, "the member that left is dropped", agree(all[:1], "a"))
 	a.stop()
-	eventually(t, time.Minute, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= before })
+	waittest.For(t, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= before })
 }
 
 // BenchmarkIdle says what a member costs that has nothing to do, among three: the part of a CPU, and memory of its own. It
@@ -118,14 +117,9 @@ func BenchmarkIdle(b *testing.B) {
 			a := start(b, nil, "a", "", nil)
 			other := process(b, "b", a.Self().Addr, roles)
 			process(b, "c", a.Self().Addr, roles)
-			wait := func(d time.Duration) {
-				ctx, done := context.WithTimeout(b.Context(), d)
-				defer done()
-				<-ctx.Done()
-			}
-			wait(5 * time.Second)
+			time.Sleep(5 * time.Second)
 			before := ran(b, other.Process.Pid)
-			wait(15 * time.Second)
+			time.Sleep(15 * time.Second)
 			b.ReportMetric(float64(ran(b, other.Process.Pid)-before)/float64(15*time.Second)*100, "%CPU")
 			b.ReportMetric(0, "ns/op")
 			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", other.Process.Pid))

@@ -2,10 +2,10 @@ package gossip_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +15,7 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 // opened is a stream that somebody opened to a member.
@@ -36,7 +37,7 @@ func TestAStreamCarriesBytesBothWaysAndOutlivesItsMembers(t *testing.T) {
 		n := gossiptest.New(31, lan)
 		streams := make(chan opened, 1)
 		a, b := start(t, n, "a", "10.0.0.1", nil), start(t, n, "b", "10.0.0.2", taking(streams))
-		eventually(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
+		timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
 		near, err := a.Open(t.Context(), "b")
 		if err != nil {
 			t.Fatal(err)
@@ -71,7 +72,7 @@ func TestAbortedStreamDoesNotLookLikeEOF(t *testing.T) {
 	streams := make(chan opened, 1)
 	b := start(t, nil, "b", "", taking(streams))
 	a := start(t, nil, "a", "", seeds(b.Self().Addr))
-	eventually(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
+	waittest.For(t, "two members", agree([]*member{a, b}, "a b"))
 	near, err := a.Open(t.Context(), "b")
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +91,7 @@ func TestStreamsOfStrangersAreRefused(t *testing.T) {
 	b := start(t, nil, "b", "", taking(streams))
 	a := start(t, nil, "a", "", seeds(b.Self().Addr))
 	mute := start(t, nil, "mute", "", seeds(b.Self().Addr))
-	eventually(t, 5*time.Second, "three members", agree([]*member{a, b, mute}, "a b mute"))
+	waittest.For(t, "three members", agree([]*member{a, b, mute}, "a b mute"))
 
 	// What was recorded of a good stream, and is sent again.
 	record := &recorder{to: b.Self().Addr}
@@ -118,8 +119,8 @@ func TestStreamsOfStrangersAreRefused(t *testing.T) {
 	}
 	defer again.Close()
 	again.Write(record.bytes())
-	again.SetReadDeadline(time.Now().Add(5 * time.Second))
-	if _, err := io.Copy(io.Discard, again); errors.Is(err, context.DeadlineExceeded) {
+	again.SetReadDeadline(time.Now().Add(waittest.Patience))
+	if _, err := io.Copy(io.Discard, again); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a recorded stream is not ended: %v", err)
 	}
 
@@ -138,7 +139,7 @@ func TestStreamsOfStrangersAreRefused(t *testing.T) {
 		if _, err := start(t, nil, "x", "", change).OpenAt(t.Context(), "b", b.Self().Addr); err == nil {
 			t.Errorf("another %s: taken", name)
 		}
-		eventually(t, 5*time.Second, "another "+name+" is counted", func() bool { return b.Stats().Refused.Key > before })
+		waittest.For(t, "another "+name+" is counted", func() bool { return b.Stats().Refused.Key > before })
 	}
 	select {
 	case s := <-streams:

@@ -13,11 +13,11 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/tablecache"
 	"roost/internal/plan/wire"
@@ -54,7 +54,13 @@ func newNetwork(t *testing.T) *network {
 	n := &network{t: t}
 	ctx, cancel := context.WithCancel(context.Background())
 	n.ctx = ctx
-	t.Cleanup(func() { cancel(); n.runs.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		n.runs.Wait()
+		if t.Failed() {
+			t.Logf("log of the balancers:\n%s", &n.log)
+		}
+	})
 	return n
 }
 
@@ -92,18 +98,9 @@ func (n *network) member(id byte, o gossip.Options) *gossip.Cluster {
 	return c
 }
 
-func (n *network) await(what string, ok func() bool) {
-	n.t.Helper()
-	for limit := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(limit) {
-			n.t.Fatalf("%s: never. The log:\n%s", what, &n.log)
-		}
-	}
-}
-
 func (n *network) join(p *Peers, other *gossip.Cluster) {
 	n.t.Helper()
-	n.await("both gossip", func() bool {
+	waittest.For(n.t, "both gossip", func() bool {
 		joined, err := p.Join(n.ctx, []string{other.Self().Addr})
 		return joined == 1 && err == nil
 	})
@@ -115,7 +112,7 @@ func (n *network) awaitMembers(p *Peers, count int) {
 	if err := p.control.Handle(n.ctx, control.Configured{Config: &core.Config{}}); err != nil { // before that there is no status
 		n.t.Fatal(err)
 	}
-	n.await("all are heard", func() bool { return len(p.control.Status().Members.Members) == count })
+	waittest.For(n.t, "all are heard", func() bool { return len(p.control.Status().Members.Members) == count })
 }
 
 func TestStartingBalancerRefusesEditRequests(t *testing.T) {
@@ -281,7 +278,7 @@ func TestPeerFilesSurviveRestart(t *testing.T) {
 	}
 	n.join(p, other)
 	var want []control.SavedPeer
-	n.await("the other is heard", func() bool {
+	waittest.For(t, "the other is heard", func() bool {
 		want, _ = p.control.SavedPeers(n.ctx)
 		return len(want) == 1 && len(p.Cluster().Known()) == 1
 	})

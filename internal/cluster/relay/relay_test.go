@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 )
 
 // house is a balancer that relays to one node, n of the pool fn.
@@ -34,7 +35,7 @@ func open(t *testing.T) *house {
 	h := &house{t: t, live: &core.Live{}, nodes: make(chan net.Conn, 10*minConns)}
 	h.snap.Store(&core.Snapshot{Pools: []core.PoolView{
 		{ID: "other", Nodes: []core.NodeView{{ID: "n", Addr: "10.0.0.9:1", Live: &core.Live{}}}},
-		{ID: "fn", Settings: core.PoolSettings{ConnectTimeout: time.Minute, BodyTimeout: time.Minute}, Nodes: []core.NodeView{
+		{ID: "fn", Settings: core.PoolSettings{ConnectTimeout: time.Hour, BodyTimeout: time.Hour}, Nodes: []core.NodeView{
 			{ID: "down", Addr: "10.0.0.2:80", AdminState: core.AdminDown, Live: &core.Live{}},
 			{ID: "nowhere", Live: &core.Live{}},
 			{ID: "n", Addr: "10.0.0.1:80", Live: h.live, Via: &core.RelayPath{Member: "lb3"}}, // which is not used
@@ -84,7 +85,7 @@ func wire(t *testing.T) (near, far net.Conn) {
 func (h *house) ask(pool core.PoolID, node core.NodeID) (net.Conn, error) {
 	near, far := wire(h.t)
 	h.Take("lb2", far)
-	near.SetDeadline(time.Now().Add(10 * time.Second))
+	near.SetDeadline(time.Now().Add(waittest.Patience))
 	return near, Connect(h.t.Context(), near, ConnectRequest{pool, node, ""})
 }
 
@@ -135,15 +136,12 @@ func TestAbandonedRelayToHangingNodeIsReleased(t *testing.T) {
 	}
 	c.Close() // in order, as a request that was given up ends it
 	node := <-h.nodes
-	node.SetDeadline(time.Now().Add(10 * time.Second))
+	node.SetDeadline(time.Now().Add(waittest.Patience))
 	if _, err := io.ReadAll(node); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(10 * time.Second); h.live.Conns.Load() > 0; runtime.Gosched() { // the node says nothing, and does not end
-		if time.Now().After(deadline) {
-			t.Fatal("it is still carried")
-		}
-	}
+	// The node neither responds nor closes.
+	waittest.For(t, "the relay is released", func() bool { return h.live.Conns.Load() == 0 })
 }
 
 func TestRefusedRequestsIncludeAReason(t *testing.T) {
@@ -178,12 +176,19 @@ func TestRefusedRequestsIncludeAReason(t *testing.T) {
 	if h.live.ConnectFail.Load() != 1 || h.live.Requests.Load() != 1 {
 		t.Error("its failure is not counted")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	near, _ := wire(t) // nobody answers
-	if err := Connect(ctx, near, ConnectRequest{"fn", "n", ""}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("without an answer: %v", err)
-	}
+}
+
+func TestConnectWithoutAResponseTimesOut(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+		go io.Copy(io.Discard, far)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := Connect(ctx, near, ConnectRequest{"fn", "n", ""}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("error = %v", err)
+		}
+	})
 }
 
 func TestRelaysAreBounded(t *testing.T) {
@@ -201,13 +206,10 @@ func TestRelaysAreBounded(t *testing.T) {
 	}
 	open[0].Close()
 	(<-h.nodes).Close()
-	for deadline := time.Now().Add(10 * time.Second); ; {
-		if _, err := h.ask("fn", "n"); err == nil {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("after one has ended: %v", err)
-		}
-	}
+	waittest.For(t, "a relay is accepted after one has ended", func() bool {
+		_, err := h.ask("fn", "n")
+		return err == nil
+	})
 	if now, carried, refused := h.Counts(); now < minConns || carried != minConns+1 || refused == 0 {
 		t.Errorf("%d open, %d carried, %d refused", now, carried, refused)
 	}
@@ -222,11 +224,10 @@ func TestDrainWaitsForRelaysAndRefusesNewOnes(t *testing.T) {
 	node := <-h.nodes
 	ended := make(chan error, 1)
 	go func() { ended <- h.Drain(t.Context()) }()
-	for {
-		if _, err := h.ask("fn", "n"); err != nil {
-			break // it drains
-		}
-	}
+	waittest.For(t, "new relays are refused", func() bool {
+		_, err := h.ask("fn", "n")
+		return err != nil
+	})
 	select {
 	case err := <-ended:
 		t.Fatalf("ended with one open: %v", err)
@@ -249,7 +250,7 @@ func TestDrainDeadlineAbortsRelays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	if err := h.Drain(ctx); err == nil || err.Error() != "1 relayed connections cut off" {
 		t.Errorf("%v", err)

@@ -14,6 +14,7 @@ import (
 	"roost/internal/cluster/bucket/buckettest"
 	"roost/internal/cluster/seeds/seedlist"
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 )
 
 var contend = flag.Duration("contend", 3*time.Second, "how long two balancers write at once")
@@ -36,7 +37,7 @@ func stored(t *testing.T, s *buckettest.Server) seedlist.Object {
 
 func (m *member) has(t *testing.T, keys [][]byte) {
 	t.Helper()
-	await(t, fmt.Sprint(m.Self().ID, " has the keys"), func() bool { return reflect.DeepEqual(m.Keys(), keys) })
+	waittest.For(t, fmt.Sprint(m.Self().ID, " has the keys"), func() bool { return reflect.DeepEqual(m.Keys(), keys) })
 }
 
 // Each write has its number in the member's name, so a seed that goes back to an earlier write counts as lost, too.
@@ -81,7 +82,7 @@ func TestTwoFirstBalancersAndAnAgentEndWithOneKey(t *testing.T) {
 			a, b := start(t, "a", "", nil, from), start(t, "b", "", nil, from)
 			a.hears(t, b)
 			agent.hears(t, a)
-			await(t, "the object has both", func() bool {
+			waittest.For(t, "the object has both", func() bool {
 				o := stored(t, s)
 				return len(o.Seeds) == 2 && reflect.DeepEqual(o.Ring.Keys, a.Keys())
 			})

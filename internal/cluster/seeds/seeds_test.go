@@ -21,6 +21,7 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 )
 
 // member gossips on loopback.
@@ -64,28 +65,19 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func await(t *testing.T, what string, so func() bool) {
-	t.Helper()
-	for tick, limit := time.Tick(10*time.Millisecond), time.Now().Add(2*time.Minute); !so(); <-tick {
-		if time.Now().After(limit) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 func (m *member) hears(t *testing.T, other *member) {
 	t.Helper()
-	await(t, fmt.Sprint(m.Self().ID, " hears ", other.Self().ID), func() bool { return slices.Contains(m.Finder.heard(), other.Self().Addr) })
+	waittest.For(t, fmt.Sprint(m.Self().ID, " hears ", other.Self().ID), func() bool { return slices.Contains(m.Finder.heard(), other.Self().Addr) })
 }
 
 func (m *member) reports(t *testing.T, text string) {
 	t.Helper()
-	await(t, "the status has "+text, func() bool { return strings.Contains(fmt.Sprint(m.Status()), text) })
+	waittest.For(t, "the status has "+text, func() bool { return strings.Contains(fmt.Sprint(m.Status()), text) })
 }
 
 func (m *member) answered(t *testing.T) *member {
 	t.Helper()
-	await(t, "the source answers", func() bool { s := m.Status()[0]; return s.Answered != nil && s.FailingSince == nil })
+	waittest.For(t, "the source answers", func() bool { s := m.Status()[0]; return s.Answered != nil && s.FailingSince == nil })
 	return m
 }
 
