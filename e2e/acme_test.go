@@ -176,10 +176,10 @@ func TestAnnouncedNameGetsACertificateThatItsAgentCannotRead(t *testing.T) {
 	// An agent has the gossip key, and so can send the balancers' request.
 	key, _ := base64.StdEncoding.DecodeString(readText(t, m.key))
 	sealer, _ := renewal.NewSealer(key, "roost")
-	request := wire.Question{Certificates: sealer.Seal(&renewal.Message{Want: map[string]renewal.Version{"shop.apps.test": {}}}, renewal.Nonce{}, nil)}
+	request, _ := wire.EncodeTopicQuestion("certificates", sealer.Seal(&renewal.Message{Want: map[string]renewal.Version{"shop.apps.test": {}}}, renewal.Nonce{}, nil))
 	agent := joinAsAgent(t, m)
 	waittest.Until(t, func() string {
-		if response, err := agent.Ask(t.Context(), "lb1", request.Encode()); err != nil || len(response) > 0 {
+		if response, err := agent.Ask(t.Context(), "lb1", request); err != nil || len(response) > 0 {
 			return fmt.Sprintf("got %q, error %v", response, err)
 		}
 		return ""

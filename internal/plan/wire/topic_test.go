@@ -12,7 +12,8 @@ import (
 // releasedQuestion is Question as release 7803a147 declared it, with a field for each feature.
 type releasedQuestion struct {
 	Question
-	Choices *choices.Request `json:"Choices,omitempty"`
+	Certificates []byte           `json:"Certificates,omitempty"`
+	Choices      *choices.Request `json:"Choices,omitempty"`
 }
 
 func TestTopicQuestionsMatchReleasedVersion(t *testing.T) {
@@ -29,7 +30,7 @@ func TestTopicQuestionsMatchReleasedVersion(t *testing.T) {
 		request any
 		alone   releasedQuestion
 	}{
-		{"certificates", released.Certificates, releasedQuestion{Question: Question{Certificates: released.Certificates}}},
+		{"certificates", released.Certificates, releasedQuestion{Certificates: released.Certificates}},
 		{choices.Topic, released.Choices, releasedQuestion{Choices: released.Choices}},
 	} {
 		want, _ := json.Marshal(c.alone)
@@ -51,8 +52,8 @@ func TestNullIsNoTopicRequest(t *testing.T) {
 
 func TestFieldsOfQuestionAreReserved(t *testing.T) {
 	for f := range reflect.TypeFor[Question]().Fields() {
-		if want := f.Name != "Certificates"; Reserved(f.Name) != want {
-			t.Errorf("Reserved(%q) = %v", f.Name, !want)
+		if !Reserved(f.Name) {
+			t.Errorf("%s is not reserved", f.Name)
 		}
 	}
 }

@@ -103,9 +103,6 @@ type Question struct {
 	// Announced gets the status of the requesting agent's services, as a JSON array of
 	// core.AnnouncedStatus.
 	Announced bool `json:"Announced,omitempty"`
-	// Certificates is the request of the topic "certificates", for a sender that has no
-	// peers.Sender. Balancers read it with DecodeTopicQuestion.
-	Certificates []byte `json:"Certificates,omitempty"`
 }
 
 // Tables lists the tables that the requester already has.
