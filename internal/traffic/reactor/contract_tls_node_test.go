@@ -16,6 +16,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -72,15 +73,16 @@ func (engine subject) TestNodesUnderTLSAreVerifiedAndSessionsResume(t *testing.T
 			t.Errorf("%d %s", status, body)
 		}
 		want := fmt.Sprintf(c.want, true)
-		for i := time.Duration(1); ; i++ {
-			p.Engine.Housekeeping() // ends what is idle; an answer comes a moment before its stream is over
-			if status, body := p.ask(); status == 200 && body == want {
-				break
-			} else if i == 100 {
-				t.Errorf("%d %s", status, body)
-				break
+		// A response may arrive before its stream has ended, and only an idle connection is closed.
+		waittest.Until(t, func() string {
+			p.Engine.Housekeeping()
+			if status, body := p.ask(); status != 200 {
+				t.Fatalf("%d %s", status, body)
+			} else if body != want {
+				return fmt.Sprintf("got %q, want %q", body, want)
 			}
-		}
+			return ""
+		})
 		p.Close()
 	}
 }
