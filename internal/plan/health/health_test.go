@@ -150,7 +150,7 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 	default:
 		return "", fmt.Errorf("no event %q", what)
 	}
-	says := fmt.Sprintf("%s %d", n.State, n.Factor(cfg, now))
+	says := fmt.Sprintf("%s %d", n.State.Verdict(), n.Factor(cfg, now))
 	if n.Since != 0 {
 		says += fmt.Sprintf(" since %v", time.Duration(n.Since-start))
 	}
