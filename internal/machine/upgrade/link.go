@@ -28,6 +28,7 @@ type Link struct {
 	conn    net.Conn
 	lines   *bufio.Scanner
 	sending sync.Mutex
+	calls   calls
 }
 
 // Message is a message on a [Link].
@@ -42,6 +43,10 @@ type Message struct {
 
 	// Placements accompanies Rules. It lists the exclusive pools that have changed.
 	Placements []Placement `json:"placements,omitempty"`
+
+	// Call and Reply are sent by either process; see [Link.Call].
+	Call  *Call `json:"call,omitempty"`
+	Reply *Call `json:"reply,omitempty"`
 }
 
 // Open describes the connections and requests that a replaced process still has.
@@ -50,6 +55,7 @@ type Open struct {
 	Nodes     []OpenNode     `json:"nodes,omitempty"`
 	Pools     []OpenPool     `json:"pools,omitempty"`
 	Census    []core.Census  `json:"census,omitempty"`
+	Answers   bool           `json:"answers,omitempty"` // the process replies to calls
 }
 
 // OpenPool is a pool for which an older process accepts placements.
@@ -165,14 +171,16 @@ func (l *Link) Send(m Message) error {
 	return err
 }
 
-// Receive waits for the next message. An error means that the other process has exited.
-func (l *Link) Receive() (Message, error) {
+// Receive waits for the next message, and handles calls and replies meanwhile. answer may be nil. An
+// error means that the other process has exited.
+func (l *Link) Receive(answer AnswerFunc) (Message, error) {
 	for l.lines.Scan() {
 		var m Message
-		if json.Unmarshal(l.lines.Bytes(), &m) == nil { // skip empty and truncated lines
+		if json.Unmarshal(l.lines.Bytes(), &m) == nil && !l.handleCall(&m, answer) { // skip empty and truncated lines
 			return m, nil
 		}
 	}
+	l.calls.end()
 	return Message{}, errors.Join(errLinkEnded, l.lines.Err())
 }
 

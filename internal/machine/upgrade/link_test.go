@@ -28,7 +28,7 @@ func has(n int64) Message {
 
 func hears(t *testing.T, l *Link, want int64) {
 	t.Helper()
-	m, err := l.Receive()
+	m, err := l.Receive(nil)
 	if err != nil || m.Open == nil || m.Open.Nodes[0].Connections != want {
 		t.Fatalf("%+v, %v, want %d connections", m, err, want)
 	}
@@ -56,7 +56,7 @@ func TestLinkSurvivesExitOfIntermediateProcess(t *testing.T) {
 	older.Send(has(3))
 	hears(t, latest, 3)
 	latest.Close()
-	if _, err := older.Receive(); !errors.Is(err, errLinkEnded) {
+	if _, err := older.Receive(nil); !errors.Is(err, errLinkEnded) {
 		t.Errorf("with nobody there: %v", err)
 	}
 }

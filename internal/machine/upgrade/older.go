@@ -29,6 +29,10 @@ const (
 // open connections to this one and follows the node states in effect here. The zero value is an
 // empty set.
 type OlderProcesses struct {
+	// Answer replies to the calls of older processes. It may be nil, and must be set before Meet.
+	Answer AnswerFunc
+
+	count       atomic.Int32 // length of all
 	start       func(name string, run func(context.Context) error) (stop func())
 	parent      *olderProcess // the process that this one replaced; nil if none, or if it has no link
 	stopSending func()        // stops tell; nil if tell was not started
@@ -51,6 +55,21 @@ func (o *OlderProcesses) list() []*olderProcess {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.all)
+}
+
+// Exist reports whether there is an older process. It takes no lock.
+func (o *OlderProcesses) Exist() bool { return o.count.Load() > 0 }
+
+// Answering returns the links to the older processes that reply to calls.
+func (o *OlderProcesses) Answering() (links []*Link) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, p := range o.all {
+		if p.open.Answers {
+			links = append(links, p.link)
+		}
+	}
+	return links
 }
 
 // Links returns the links to all older processes, for passing to this process's successor. open
@@ -83,6 +102,7 @@ func (o *OlderProcesses) Meet(links []*Link, start func(string, func(context.Con
 	for _, l := range links {
 		o.all = append(o.all, &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[core.PoolID]*sentPool{}})
 	}
+	o.count.Store(int32(len(o.all)))
 	if len(o.all) > 0 {
 		o.parent = o.all[0]
 		o.listen(o.parent)
@@ -103,10 +123,11 @@ func (o *OlderProcesses) receive(p *olderProcess) {
 	firstMessage := sync.OnceFunc(func() { close(p.firstMessage) })
 	defer firstMessage()
 	for {
-		m, err := p.link.Receive()
+		m, err := p.link.Receive(o.Answer)
 		o.mu.Lock()
 		if err != nil {
 			o.all = slices.DeleteFunc(o.all, func(other *olderProcess) bool { return other == p })
+			o.count.Store(int32(len(o.all)))
 			o.mu.Unlock()
 			return
 		}

@@ -23,6 +23,7 @@ type Replaced struct {
 	StopPlan  func()               // stops the other writers of Snapshot
 	Tables    Tables
 	Log       *slog.Logger
+	Answer    AnswerFunc // replies to the calls of the latest process; may be nil
 
 	// placed is this process's own last snapshot, with all placements since then applied. It is nil
 	// until the first rules arrive.
@@ -37,7 +38,7 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 	var listening sync.WaitGroup
 	defer listening.Wait()
 	defer l.Close()
-	listening.Go(func() { receiveRules(ctx, l, said) })
+	listening.Go(func() { r.receiveRules(ctx, l, said) })
 	tick := time.NewTicker(LookEvery)
 	defer tick.Stop()
 	var rules []Ruling
@@ -73,9 +74,9 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 	return nil
 }
 
-func receiveRules(ctx context.Context, l *Link, said chan<- Message) {
+func (r *Replaced) receiveRules(ctx context.Context, l *Link, said chan<- Message) {
 	for {
-		m, err := l.Receive()
+		m, err := l.Receive(r.Answer)
 		if err != nil {
 			return // the latest process has exited; its last rules stay in effect
 		}
@@ -123,7 +124,7 @@ func (r *Replaced) open(census []core.Census) Open {
 
 // StillOpen returns the open connections and requests of this process, excluding older processes.
 func StillOpen(s *core.Snapshot, ls []core.ListenerStatus, census []core.Census) Open {
-	open := Open{Census: census}
+	open := Open{Census: census, Answers: true}
 	for _, l := range ls {
 		if l.Connections > 0 {
 			open.Listeners = append(open.Listeners, OpenListener{Name: l.Name, Address: l.Address, Connections: l.Connections})

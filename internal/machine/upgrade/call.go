@@ -1,0 +1,97 @@
+package upgrade
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+)
+
+// Call is a request to the other process of a link, or the reply to one.
+type Call struct {
+	ID   uint64 `json:"id"` // random, because a link outlives the process at either end
+	Body []byte `json:"body,omitempty"`
+}
+
+// AnswerFunc returns the reply to a call. It holds up the link, and so must not make a call on it.
+type AnswerFunc func(request []byte) []byte
+
+// calls holds the calls of a link that await their replies.
+type calls struct {
+	mu      sync.Mutex
+	pending map[uint64]chan []byte
+	ended   bool
+}
+
+// Call sends a request and waits for the reply. Another goroutine must be calling Receive. Releases
+// up to 7803a147 never reply.
+func (l *Link) Call(ctx context.Context, request []byte) ([]byte, error) {
+	id := rand.Uint64()
+	reply := l.calls.add(id)
+	defer l.calls.take(id)
+	if err := l.Send(Message{Call: &Call{id, request}}); err != nil {
+		return nil, err
+	}
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case body, ok := <-reply:
+		if !ok {
+			return nil, errLinkEnded
+		}
+		return body, nil
+	}
+}
+
+// Notify is like Call, but does not wait for the reply.
+func (l *Link) Notify(request []byte) error { return l.Send(Message{Call: &Call{Body: request}}) }
+
+// handleCall handles m and returns true if it is a call or a reply.
+func (l *Link) handleCall(m *Message, answer AnswerFunc) bool {
+	switch {
+	case m.Call != nil:
+		reply := &Call{ID: m.Call.ID}
+		if answer != nil {
+			reply.Body = answer(m.Call.Body)
+		}
+		l.Send(Message{Reply: reply}) // the caller has a timeout
+	case m.Reply != nil:
+		if waiting := l.calls.take(m.Reply.ID); waiting != nil {
+			waiting <- m.Reply.Body
+		}
+	}
+	return m.Call != nil || m.Reply != nil
+}
+
+// add returns the channel for a reply. It is closed if the link ends first.
+func (c *calls) add(id uint64) <-chan []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reply := make(chan []byte, 1)
+	if c.ended {
+		close(reply)
+		return reply
+	}
+	if c.pending == nil {
+		c.pending = map[uint64]chan []byte{}
+	}
+	c.pending[id] = reply
+	return reply
+}
+
+func (c *calls) take(id uint64) chan<- []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reply := c.pending[id]
+	delete(c.pending, id)
+	return reply
+}
+
+func (c *calls) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, reply := range c.pending {
+		close(reply)
+	}
+	c.pending = nil
+	c.ended = true
+}
