@@ -27,7 +27,7 @@ routes:
 
 pools:
   fleet:
-    owner: available # a group stays on one server, even if that server is busy
+    keeps: rooms # a group stays on one server, even if that server is busy
     ports: { mqtt: 1883, web: 8080, meters: 7000 }
     nodes:
       - { name: b1, address: 10.0.1.1, public: b1.example.com }

@@ -87,6 +87,17 @@ routes:
   - { match: { path: [ /ping, "/(v1|v2)/ping" ] }, respond: { status: 200, text: pong }, rate: [ 12/s, 200/min ] }
   - { match: { path: /.well-known/matrix/server }, respond: { file: matrix.json } }
   - { match: { path: /old/* }, redirect: { to: /new/*, status: 308 } }
+  - name: purge
+    match: { listener: web, methods: [ PURGE, BAN ] }
+    allow: 10.0.0.0/8
+    send_to: all # one
+    pool: fn
+  - name: shop
+    match: { listener: web, path: /shop/* }
+    key: "cookie:lb"
+    on_missing_key: set_cookie
+    cookie: { same_site: lax, domain: example.com, path: /shop, max_age: 12h } # same_site: strict, none
+    pool: fn
   - name: sensors
     match: { listener: web, path: /mqtt }
     key:
@@ -127,6 +138,7 @@ pools:
       - { name: n2, address: "10.0.0.12:8080", weight: 2, zone: a }
       - "n3=app.internal:8080*0.5"
       - "unix:/run/app.sock"
+    keeps: rooms # cache, sessions, conversations; chooses the defaults of spread, remember and owner
     homes: 3
     spread: true # hot keys get more homes; no effect with an owner
     remember: off # or 10m: a new key takes the least busy node, and stays there; not with an owner

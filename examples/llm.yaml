@@ -19,7 +19,7 @@ routes:
 pools:
   llm:
     nodes: [ "dns:llm.internal:8000" ]
-    remember: 10m # a new conversation takes the least busy server, and stays there
+    keeps: conversations # implied by the key; a new conversation takes the least busy server, and stays there
     health: { probe: /health }
     limits:
       in_flight: 64 # the requests that one server runs at once

@@ -30,7 +30,7 @@ pools:
       - { name: rt1, address: "rt1.internal:9000", zone: a }
       - { name: rt2, address: "rt2.internal:9000", zone: b, weight: 2 }
     homes: 1
-    owner: available # a room stays on one server, even if that server is busy
+    keeps: rooms # a room stays on one server, even if that server is busy
     moves: { when: idle, grace: 5s } # active rooms do not move on joins and drains, and wait 5 s for a failed server
     health: { probe: /healthz }
     limits: { body_timeout: 1h }

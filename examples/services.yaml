@@ -9,7 +9,7 @@ listeners:
 routes:
   - { match: { path: "/users/{user}/**" }, key: "{user}", pool: notes }
 pools:
-  notes: { service: notes, owner: available }
+  notes: { service: notes, keeps: rooms }
 
 services:
   shop:

@@ -224,7 +224,7 @@ func accessLogFields(t *testing.T) string {
 		"key":          "the key, cut after 256 bytes; [a hash](MONITORING.md#requests-in-the-access-log) if it may be a credential",
 		"node":         "the node of the last attempt",
 		"via":          "the balancer that relayed that attempt",
-		"why":          "why that node was chosen: " + names(core.WhyNone, core.WhyLeastBusy) + ". `spill` is an overflow, and `panic` means that no node was healthy",
+		"why":          "why that node was chosen: " + names(core.WhyNone, core.WhyAll) + ". `spill` is an overflow, and `panic` means that no node was healthy",
 		"tries":        "the number of attempts",
 		"status":       "the HTTP status; 0 if there was none",
 		"reason":       "the [error code](#error-codes), if Roost answered or closed the client itself",

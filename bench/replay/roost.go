@@ -60,7 +60,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		m := &member{id: core.Incarnation{byte(i)}, pool: &core.PoolView{ID: in.Pool, Table: table, Live: &core.PoolLive{}}}
 		m.pool.Settings.NoSpread = !s.spread || i < s.old
 		m.pool.Settings.Remember = s.remember
-		choices.Configure(m.pool.Live, s.remember, p.balancers > 1)
+		choices.Configure(m.pool.Live, s.remember, p.balancers > 1, 0)
 		for _, n := range table.Roster {
 			m.pool.Nodes = append(m.pool.Nodes, core.NodeView{ID: n.ID, Live: &core.Live{}})
 		}
@@ -150,7 +150,7 @@ func (c *roostCluster) begin(r *request) int {
 	var refusal core.Refusal
 	key := core.Key{Hash: c.hashes[r.key]}
 	if r.turn != nil {
-		key.Size = int64(r.turn.in) * tokenBytes
+		key.Size = uint32(r.turn.in) * tokenBytes
 	}
 	r.attempt, refusal = pick.Begin(c.members[r.balancer].pool, &key, &core.Tried{}, c.rnd.Uint64(), c.clock())
 	if refusal != core.NotRefused {

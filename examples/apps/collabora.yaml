@@ -16,7 +16,7 @@ routes:
 pools:
   office:
     nodes: [ "10.0.1.1:9980", "10.0.1.2:9980", "10.0.1.3:9980", "10.0.1.4:9980" ]
-    owner: available
+    keeps: rooms
     moves: when_idle # an open document stays when servers join or drain
     health: { probe: /hosting/capabilities }
     limits: { head_timeout: 10m } # conversions can be slow

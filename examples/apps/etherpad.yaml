@@ -17,7 +17,7 @@ routes:
 pools:
   pads:
     nodes: [ "10.0.1.1:9001", "10.0.1.2:9001", "10.0.1.3:9001", "10.0.1.4:9001" ]
-    owner: available
+    keeps: rooms
     moves: when_idle # an open pad stays when servers join or drain
     health: { probe: /health }
     limits: { idle_timeout: 4s } # Node.js closes idle connections after 5 s

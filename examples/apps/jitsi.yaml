@@ -30,7 +30,7 @@ routes:
 pools:
   shards:
     nodes: [ "10.0.1.1:80", "10.0.1.2:80", "10.0.1.3:80", "10.0.1.4:80" ]
-    owner: available
+    keeps: rooms
     moves: when_idle # a running meeting stays when shards join or drain
     health: { probe: /about/health } # the shard's web server must forward this path to Jicofo
     limits: { head_timeout: 3m } # BOSH uses long polling

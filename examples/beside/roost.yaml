@@ -15,7 +15,7 @@ routes:
 
 pools:
   default:
-    owner: available
+    keeps: rooms
     nodes: [ "s1=10.0.0.1:1884", "s2=10.0.0.2:1884", "s3=10.0.0.3:1884" ]
     health: { probe: mqtt }
     moves: { rate: 500/s }

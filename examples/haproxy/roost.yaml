@@ -9,7 +9,7 @@ routes:
 
 pools:
   rooms:
-    owner: available
+    keeps: rooms
     nodes: [ "n1=${N1}", "n2=${N2}" ]
 
 admin: { listen: off }

@@ -105,7 +105,7 @@ type row struct {
 }
 
 const (
-	numReasons = int(core.WhyLeastBusy) + 1
+	numReasons = int(core.WhyAll) + 1
 	classes    = 7 // "none" for status 0, 1xx to 5xx, "other"
 )
 

@@ -21,6 +21,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 		d.checkNodes(p)
 	}
 	d.resolve(f)
+	d.resolveKeeps(f)
 	d.checkFallbacks(f)
 	d.findServices(f)
 	f.compileRates()
@@ -38,6 +39,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	d.checkPools(f)
 	d.checkSpellings(f)
 	d.checkRates(f)
+	d.checkSendToAll(f)
 	d.checkServices(f)
 	d.checkReachability(f)
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; hasCertificates(&f.tls) && !slices.ContainsFunc(f.listeners, shared) {
@@ -293,6 +295,16 @@ func (d *decoder) checkPools(f *configDraft) {
 		}
 		if !used[p.conf.ID] {
 			d.warn(p.at, CodeUnusedPool, "", "no route uses this pool")
+		}
+	}
+}
+
+// checkSendToAll warns about routes with which any client can reach all nodes. The nodes' own access
+// lists do not help, because they see the balancer's address.
+func (d *decoder) checkSendToAll(f *configDraft) {
+	for _, r := range f.routes {
+		if r.rt.SendToAll && r.rt.Allow == nil && len(r.rt.Match.Fields) == 0 {
+			d.warn(r.at, CodeOpenRoute, "write for example allow: 10.0.0.0/8", "any client can send requests to all nodes through this route")
 		}
 	}
 }

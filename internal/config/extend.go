@@ -176,8 +176,12 @@ func (c checker) Add(app apps.Application) string {
 	if len(cfg.Pools)+len(c.pools) >= maxPools || len(cfg.Routes)+len(c.routes)+len(routes) > maxRoutes {
 		return fmt.Sprintf("a balancer supports at most %d pools and %d routes", maxPools, maxRoutes)
 	}
+	if keeps, _ := impliedBy(&routes[0].Route); cfg.Announced[rule].KeyDecides {
+		imply(&pool, keeps)
+	}
 	want := map[string][]string{}
 	for i := range routes {
+		routes[i].Learns = appendCookieKeys(nil, &pool, &routes[i].Route)
 		// All routes of the application have the same key, so they need the same header fields.
 		for _, name := range routes[i].listeners {
 			var err error

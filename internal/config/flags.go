@@ -26,6 +26,7 @@ type Flags struct {
 	HomesSet  bool     // --homes was given, so 0 is an error, not the default
 	Key       string   // --key: as in a file
 	OnMissing string   // --on-missing-key: balance, reject, client_ip or set_cookie
+	Keeps     string   // --keeps: cache, sessions, conversations or rooms
 	Health    string   // --health: a path, tcp, mqtt or none
 	Protocol  string   // --protocol: auto, http1 or h2c
 	TLSCert   string   // --tls-cert and --tls-key: apply to all listeners
@@ -268,7 +269,7 @@ func (d *decoder) document(f Flags) *yaml.Node {
 				"delay", optional("--ready-delay", f.ReadyDelay))))
 	} else {
 		routes = list("--key", block("--key", "name", text("", "default"), "key", optional("--key", f.Key), "on_missing_key", optional("--on-missing-key", f.OnMissing)))
-		pools = block("--nodes", "default", block("--nodes", "nodes", nodes, "homes", homes, "protocol", optional("--protocol", f.Protocol),
+		pools = block("--nodes", "default", block("--nodes", "nodes", nodes, "keeps", optional("--keeps", f.Keeps), "homes", homes, "protocol", optional("--protocol", f.Protocol),
 			"health", block("--health", "probe", optional("--health", f.Health))))
 	}
 	return block("",

@@ -14,14 +14,15 @@ import (
 
 // poolDraft holds a pool before validation.
 type poolDraft struct {
-	fallback  value
-	at        value // the pool's name
-	conf      core.Pool
-	service   value
-	services  []*serviceDraft // all local services, for looking up the pool's
-	nodes     []nodePlace     // positions of conf.Intent.Nodes, at the same indexes
-	ports     value
-	owner     value
+	fallback value
+	at       value // the pool's name
+	conf     core.Pool
+	service  value
+	services []*serviceDraft // all local services, for looking up the pool's
+	nodes    []nodePlace     // positions of conf.Intent.Nodes, at the same indexes
+	ports    value
+	owner    value
+	keepsValues
 	nodesAt   value
 	broken    bool // some nodes could not be read
 	linkLocal bool
@@ -65,7 +66,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 	s, in := &p.conf.Settings, &p.conf.Intent
 	in.Policy = core.Policy{Owner: core.Shared, WalkFloor: core.DefaultWalkFloor}
 	var homes int
-	var protocol, proxy, hold, remember value
+	var protocol, proxy, hold value
 	var spoken string
 	var spread bool
 	d.section(v,
@@ -95,11 +96,12 @@ func (p *poolDraft) read(d *decoder, v value) {
 			read(d.splitList(v, core.MaxNodes), core.MaxNodes, func(v value) { p.readNode(d, v) })
 			p.broken = d.found.count(Error) > before || p.ports.written() && d.hasErrorIn(p.ports)
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [DISCOVERY.md](DISCOVERY.md)."},
+		p.keepsSetting(d),
 		d.count("homes", strconv.Itoa(core.DefaultHomes), 1, core.MaxHomes, &homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
-		d.toggle("spread", "true", &spread, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [LOAD.md](LOAD.md). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`."),
-		d.durationOrOff("remember", off, time.Second, 24*time.Hour, &s.Remember, "Balance keys when they begin, and then keep them in place: a key that was not seen for this long takes the least busy of its candidates, and stays there while that node is below its limit. This suits conversations with language models; see [LLM.md](LLM.md#remember).").storeIn(&remember),
+		d.toggle("spread", "true", &spread, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [LOAD.md](LOAD.md). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`.").storeIn(&p.spread),
+		d.durationOrOff("remember", off, time.Second, 24*time.Hour, &s.Remember, "Balance keys when they begin, and then keep them in place: a key that was not seen for this long takes the least busy of its candidates, and stays there while that node is below its limit. This suits conversations with language models; see [LLM.md](LLM.md#remember).").storeIn(&p.remember),
 		p.fallbackSetting(d),
-		ownerSetting(d, &in.Policy.Owner).storeIn(&p.owner),
+		p.ownerForRooms(ownerSetting(d, &in.Policy.Owner)).storeIn(&p.owner),
 		setting{name: "moves", kind: "off, when_idle, or a block of settings", words: []string{off, whenIdle}, nested: true, read: func(v value) { p.readMoves(d, v) },
 			doc: "With an `owner`: how Roost moves long connections and streams when their key goes to another node. With `off` they stay where they are, so a group may be on two nodes. That is the default in a pool with `service`."},
 		d.duration("hold_for", "3s", 0, 3*time.Second, &in.Policy.HoldFor, "With an `owner`: how long a request may wait when the owner of its key cannot be reached. Meanwhile the balancers agree whether the owner is unhealthy, or find one of them that reaches it. They need at most 2 s; a client that has waited longer should get an error. `0s` makes the request fail at once.").storeIn(&hold),
@@ -147,7 +149,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		in.Policy.HoldFor = 0
 	}
 	if s.Remember > 0 && in.Policy.Owner != core.Shared {
-		d.fail(remember, CodeConflict, "leave one of them out", "remember does not apply to a pool with an owner: only the table decides on a key's owner")
+		d.fail(p.remember, CodeConflict, "leave one of them out", "remember does not apply to a pool with an owner: only the table decides on a key's owner")
 	}
 	if p.conf.Service != "" && p.conf.Ports != nil {
 		d.fail(p.ports, CodeConflict, "leave it out", "the instances of service %s have only one port", quoted(string(p.conf.Service)))

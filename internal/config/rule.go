@@ -43,6 +43,7 @@ func (f *configDraft) readRoutes(d *decoder, v value) {
 func (r *routeDraft) read(d *decoder, v value) {
 	pathOK := true
 	forwarding := func(s setting) setting { return r.onlyWithPool(d, s) }
+	keyed := func(s setting) setting { return forwarding(r.onlyToOneNode(d, s)) }
 	http := func(s setting) setting { return r.needsHTTP(s) }
 	d.section(v,
 		setting{name: "name", kind: "name", nested: true, read: func(v value) {
@@ -58,10 +59,14 @@ func (r *routeDraft) read(d *decoder, v value) {
 			doc: "A fixed response, in place of a pool. A status of 400 or more restricts the route's paths as `allow` does."}),
 		http(setting{name: "redirect", kind: "a path, a URL, or a block of settings", nested: true, read: func(v value) { r.readLocation(d, v, pathOK) },
 			doc: "A redirect, in place of a pool. It is written like `rewrite`, or as a URL in which `{scheme}` and `{host}` are those of the request."}),
-		forwarding(setting{name: "key", kind: "a key, a block of settings, a list of these, or none", def: "path", nested: true, read: func(v value) { r.key = v; r.readKeys(d, v, pathOK) },
+		forwarding(http(choice(d, "send_to", "", []string{"one", "all"}, []bool{false, true}, &r.rt.SendToAll,
+			"`one`, the default, sends a request to a node of its key. `all` sends each request to all nodes of the pool in turn, as a cache's PURGE or BAN needs; see [KEEPS.md](KEEPS.md#purging-caches). The client gets a 200 if each node responded with a 2xx or a 404, and otherwise a 502."))),
+		keyed(setting{name: "key", kind: "a key, a block of settings, a list of these, or none", def: "path", nested: true, read: func(v value) { r.key = v; r.readKeys(d, v, pathOK) },
 			doc: "The part of a request that selects its node; see [Keys](#keys). From a list, the first key that the request has is used. `none` means that no request has a key, so that `on_missing_key` applies to all. The default is the whole path, as in fnlb, because every request has one. For a route whose listeners all have `protocol: tcp`, it is the client's address."}),
-		forwarding(choice(d, "on_missing_key", "balance", []string{"balance", "reject", "client_ip", "set_cookie"}, []core.OnMissing{core.MissingBalance, core.MissingReject, core.MissingClientIP, core.MissingSetCookie}, &r.rt.OnMissing,
-			"What happens to a request without a key. `balance` sends it to the less busy of two nodes. `reject` responds with 400. `client_ip` uses the client's address as the key. `set_cookie` makes a random key and sets it as the key's cookie, which gives sticky sessions without the application's help. The default is `balance`, because a response from any node is better than none.").storeIn(&r.onMissing)),
+		keyed(choice(d, "on_missing_key", "balance", []string{"balance", "reject", "client_ip", "set_cookie"}, []core.OnMissing{core.MissingBalance, core.MissingReject, core.MissingClientIP, core.MissingSetCookie}, &r.rt.OnMissing,
+			"What happens to a request without a key. `balance` sends it to the less busy of two nodes. `reject` responds with 400. `client_ip` uses the client's address as the key. `set_cookie` sets the key's cookie to a value that names the node, which gives sticky sessions without the application's help. The default is `balance`, because a response from any node is better than none.").storeIn(&r.onMissing)),
+		keyed(setting{name: "cookie", kind: "a block of settings", nested: true, read: func(v value) { r.readCookie(d, v) },
+			doc: "The attributes of the cookie that `on_missing_key: set_cookie` sets. It is always `HttpOnly`, and `Secure` under HTTPS."}),
 		forwarding(setting{name: "pool", kind: "name of a pool", nested: true, read: func(v value) {
 			r.pool = v
 			if text, ok := d.text(v); ok {
@@ -88,6 +93,19 @@ func (r *routeDraft) onlyWithPool(d *decoder, s setting) setting {
 			read(v)
 		} else if v.isExplicit() {
 			d.fail(v, CodeConflict, "leave it out", "%s has no effect, because a route with %s sends nothing to a pool", s.name, r.answer)
+		}
+	}
+	return s
+}
+
+// onlyToOneNode marks a setting that a route with send_to: all cannot have.
+func (r *routeDraft) onlyToOneNode(d *decoder, s setting) setting {
+	read := s.reader()
+	s.read = func(v value) {
+		if !r.rt.SendToAll {
+			read(v)
+		} else if v.isExplicit() {
+			d.fail(v, CodeConflict, "leave it out", "%s has no effect, because the route sends requests to all nodes", s.name)
 		}
 	}
 	return s

@@ -1,6 +1,10 @@
 package core
 
-import "roost/internal/core/keyload"
+import (
+	"net/netip"
+
+	"roost/internal/core/keyload"
+)
 
 // Why is the reason why a node was chosen for an attempt. Logs, metrics and roost explain use the
 // same names.
@@ -21,11 +25,13 @@ const (
 	WhyPanic          // tried although every node is unhealthy or on hold
 	WhyRemembered     // the node of the key's last request
 	WhyLeastBusy      // the least busy candidate of a new key
+	WhyCookie         // the node that Roost's own cookie names
+	WhyAll            // the route sends each request to all nodes
 )
 
 func (w Why) String() string {
 	return [...]string{"none", "home", "next_home", "pin", "hot", "moved", "successor", "spill", "least", "balance", "retry",
-		"panic", "remembered", "least_busy"}[w]
+		"panic", "remembered", "least_busy", "cookie", "all"}[w]
 }
 
 // Attempt is one try of an exchange at one node. It does not reference a snapshot, so that long
@@ -51,10 +57,14 @@ type Attempt struct {
 
 // Tried records the nodes that an exchange has already tried. The zero value is empty.
 type Tried struct {
+	Via  *RelayPath // relaying peer of the last attempt, or nil
+	Refs [MaxTries]NodeRef
+	// Full is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
+	Full     NodeRef
 	N        uint8 // number of attempts made
-	Refs     [MaxTries]NodeRef
-	Via      *RelayPath // relaying peer of the last attempt, or nil
-	WasReset bool       // a node reset the connection after it was sent the request
+	WasReset bool  // a node reset the connection after it was sent the request
+	Session  bool  // the request belongs to a session, which another node does not have
+	Binds    bool  // the session moves to the node of the last attempt if that accepts the request
 }
 
 // MaxTries is the maximum number of attempts for one exchange: the first and three retries. More
@@ -139,6 +149,8 @@ type Outcome struct {
 	Busy            bool   // 503 with Retry-After: the node did not start on the request
 	Nanos           int64  // time from the attempt's start to the response head or the fault
 	Load            Load
+	NoKey           bool // the request had no key of its own
+	Client          netip.Addr
 }
 
 // Load is the load that a node reported in a response. The zero value means no report.
@@ -159,10 +171,16 @@ const (
 	// RefusedOwnerInDoubt is like RefusedOwner, but the balancers are still agreeing on the owner's
 	// state. The caller should wait for at most Policy.HoldFor and try again.
 	RefusedOwnerInDoubt
+	// RefusedUnknownKey means that this balancer does not know a session. The caller should ask the
+	// others for it, clear Key.Recall and try again.
+	RefusedUnknownKey
+	// RefusedUnknownNode means that this balancer does not know a session's node. The caller should
+	// try again with later snapshots for a short time, and then clear Key.AwaitNode.
+	RefusedUnknownNode
 )
 
 func (r Refusal) String() string {
-	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt"}[r]
+	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt", "unknown_key", "unknown_node"}[r]
 }
 
 // Step is the action to take after an attempt has ended.

@@ -234,6 +234,8 @@ type Pool struct {
 
 	Ports     map[string]uint16 `setting:"ports"` // named ports for nodes that do not define their own
 	UsedPorts []string          `setting:"-"`     // ports that routes and health checks use, sorted; nodes lacking one are left out
+
+	Implied Implied `setting:"-"`
 }
 
 // NodeProtocol is the protocol used for connections to nodes.
@@ -271,6 +273,7 @@ const (
 
 // PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
+	Keeps           Keeps         `setting:"keeps,words=cache|sessions|conversations|rooms"`
 	Protocol        NodeProtocol  `setting:"protocol,words=auto|http1|h2c"`
 	SendProxy       uint8         `setting:"send_proxy,words=off|v1|v2"` // version of the PROXY header sent to nodes; 0 for none
 	ConnectTimeout  time.Duration `setting:"limits.connect_timeout"`
@@ -296,7 +299,8 @@ type PoolSettings struct {
 	// requests.
 	NoSpread bool `setting:"spread,words=true|false"`
 	// Remember is how long a key stays on the node of its last request. A key that was not seen for
-	// that long takes its least busy candidate. If it is 0, keys go by the table.
+	// that long takes its least busy candidate. If it is 0, keys go by the table. For sessions it is
+	// the time after which one is idle.
 	Remember time.Duration `setting:"remember"`
 }
 

@@ -56,4 +56,6 @@ type AnnounceRule struct {
 	Listeners []string `setting:"listeners,local"` // listeners that serve these domains
 	Tokens    []Secret `setting:"token"`           // one must sign the announcement; if empty, no signature is needed
 	Pool      Pool     `setting:""`                // settings for each announced service's pool
+
+	KeyDecides bool `setting:"-"` // the key of each service implies what its pool keeps
 }

@@ -22,9 +22,10 @@ func TestEveryValueHasAName(t *testing.T) {
 			seen = append(seen, s)
 		}
 	}
-	names(int(core.WhyLeastBusy), func(i int) fmt.Stringer { return core.Why(i) })
+	names(int(core.WhyAll), func(i int) fmt.Stringer { return core.Why(i) })
+	names(int(core.KeepsRooms), func(i int) fmt.Stringer { return core.Keeps(i) })
 	names(int(core.FaultLocal), func(i int) fmt.Stringer { return core.Fault(i) })
-	names(int(core.RefusedOwner), func(i int) fmt.Stringer { return core.Refusal(i) })
+	names(int(core.RefusedUnknownNode), func(i int) fmt.Stringer { return core.Refusal(i) })
 	names(int(core.Unhealthy), func(i int) fmt.Stringer { return core.Health(i) })
 	names(int(core.AdminDown), func(i int) fmt.Stringer { return core.AdminState(i) })
 	names(int(core.ClosedByRoost), func(i int) fmt.Stringer { return core.Closer(i) })

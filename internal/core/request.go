@@ -53,7 +53,12 @@ type CertNames struct {
 type Key struct {
 	Hash  KeyHash // computed with the table's Hash; 0 until then
 	Bytes []byte
-	Size  int64 // length of the request's body; 0 if it is unknown
+	Size  uint32 // length of the request's body, up to 4 GiB; 0 if it is unknown
+
+	// These fields apply in a pool that keeps sessions.
+	Cookie    bool // Bytes is the value of a cookie, which may name a node
+	Recall    bool // another balancer may have just learned the key; see RefusedUnknownKey
+	AwaitNode bool // another balancer may have a newer table; see RefusedUnknownNode
 }
 
 // ProtoTCP is the Record.Proto of a raw connection. Such a record has no method, target or status.

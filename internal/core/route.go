@@ -15,6 +15,8 @@ type Route struct {
 	Match     Match        `setting:"match"`
 	Keys      []KeyProgram `setting:"key,custom"` // tried in order; the first that yields a key wins
 	OnMissing OnMissing    `setting:"on_missing_key"`
+	Cookie    Cookie       `setting:"cookie"`                  // for MissingSetCookie
+	SendToAll bool         `setting:"send_to,words=one|all"`   // the route has no keys
 	Port      string       `setting:"port"`                    // name of the node port to use; "" for the node's main address
 	Redirect  *Redirect    `setting:"redirect_to_node,custom"` // if nil, a client is disconnected when its group moves
 
@@ -23,6 +25,10 @@ type Route struct {
 	Reply   *Reply         `setting:"respond,custom"` // if set, the balancer responds itself, and the route has no pool or keys
 	Rewrite *Template      `setting:"rewrite,custom"` // the target that nodes get; nil for the client's
 	Headers HeaderRules    `setting:""`               // applied after those of the listener
+
+	// Learns holds the cookie keys of all routes of the pool, if that keeps sessions. A response that
+	// sets such a cookie binds its value to the node.
+	Learns []KeyProgram `setting:"-"`
 
 	DefaultKey    bool `setting:"-"` // the route is for an announced service that specifies no key
 	NamesListener bool `setting:"-"` // the route takes precedence over its listeners' redirect to HTTPS

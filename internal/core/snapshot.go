@@ -92,6 +92,7 @@ type NodeView struct {
 	Live        *Live
 	Via         *RelayPath // the relaying peer; nil for direct connections
 	Ports       *NodePorts // nil if Addr is the only address
+	Tag         CookieTag  // set if the pool keeps sessions
 }
 
 // RelayPath identifies the peer that relays connections to a node that this balancer cannot reach
@@ -169,7 +170,15 @@ type Live struct {
 	// DialError is the cause of the last failed connection or TLS handshake. It is stored before the
 	// failure is counted, and package control takes it.
 	DialError atomic.Pointer[string]
-	_         [128 - 104]byte
+
+	// FailingNew is the KeySet of those keys in Failing that are not in Known, and FailingClients
+	// that of their clients' addresses. One client can make up any number of keys.
+	FailingNew     atomic.Uint64
+	FailingClients atomic.Uint64
+	FailingNoKey   atomic.Bool // a request without a key has failed
+	ServedNew      atomic.Bool // a request has succeeded that had no key, or one that is not in Known
+
+	Known KnownKeys
 
 	Latency Latencies // time until the response head
 	_       [256 - 4*LatencyBuckets]byte
@@ -200,6 +209,28 @@ func KeySetOf(k KeyHash) KeySet { return 1 << (k & 63) }
 
 // Len returns the approximate number of keys.
 func (s KeySet) Len() int { return bits.OnesCount64(uint64(s)) }
+
+// KnownKeys is a sample of the keys that a node has served. Frequent keys are the most likely to be
+// in it.
+type KnownKeys [32]atomic.Uint32
+
+func (s *KnownKeys) slot(k KeyHash) (slot *atomic.Uint32, mark uint32) {
+	return &s[k>>6%KeyHash(len(s))], uint32(k>>16) | 1
+}
+
+// Has reports whether k is in the sample.
+func (s *KnownKeys) Has(k KeyHash) bool {
+	slot, mark := s.slot(k)
+	return slot.Load() == mark
+}
+
+// Add adds k if its place is empty or replace is set. Replacing rarely avoids invalidating other
+// CPUs' caches.
+func (s *KnownKeys) Add(k KeyHash, replace bool) {
+	if slot, mark := s.slot(k); replace || slot.Load() == 0 {
+		slot.Store(mark)
+	}
+}
 
 // LoadHalfLife is the half-life of a load report. A node that gets no requests sends no reports, so
 // its last report must decay or the node would stay idle forever. Ten seconds is longer than the

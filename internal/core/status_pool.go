@@ -23,6 +23,11 @@ type PoolStatus struct {
 	Panics   uint64       `json:"panics"`
 	Nodes    []NodeStatus `json:"nodes"`
 
+	Keeps string `json:"keeps,omitempty"` // cache, sessions, conversations or rooms
+	// MemoryFull is the last time at which a key could not be remembered for lack of room. It is nil
+	// once that is longer ago than the setting remember.
+	MemoryFull *time.Time `json:"memory_full,omitempty"`
+
 	CameHome *CameHome `json:"came_home,omitempty"` // last ten seconds; nil if no key was seen twice
 
 	Sources []SourceStatus `json:"sources,omitempty"` // the pool's node sources
@@ -72,6 +77,9 @@ type NodeStatus struct {
 	Public string            `json:"public,omitempty"` // host to which clients are redirected
 
 	ListedWeight float64 `json:"listed_weight,omitempty"` // weight from the node's source, if an edit overrides it
+
+	// Sessions is the number of sessions on all balancers that a draining node still waits for.
+	Sessions int `json:"sessions,omitempty"`
 }
 
 // WarmFor is how long a key counts as warm on a node that served it.

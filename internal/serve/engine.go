@@ -13,6 +13,7 @@ import (
 
 	"roost/internal/cluster/rates"
 	"roost/internal/cluster/relay"
+	"roost/internal/cluster/remember"
 	"roost/internal/core"
 	"roost/internal/machine/cgroup"
 	"roost/internal/machine/headroom"
@@ -24,9 +25,10 @@ import (
 // engine bundles the traffic engine with its resources.
 type engine struct {
 	*reactor.Engine
-	loops   int
-	rates   *rate.Limiter
-	permits chan struct{} // semaphore for CPU-heavy work outside the event loops
+	loops    int
+	sessions struct{ *remember.Keys } // set with the features, which need the engine
+	rates    *rate.Limiter
+	permits  chan struct{} // semaphore for CPU-heavy work outside the event loops
 }
 
 // watchHeadroom warns of scarce descriptors and ports until ctx is done.
@@ -64,7 +66,7 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.rates = rates.NewLimiter()
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
-		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory(),
+		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Recaller: &b.engine.sessions, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory(),
 		BodyMemory: bodyMemory()})
 	return err
 }

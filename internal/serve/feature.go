@@ -35,6 +35,8 @@ type feature struct {
 	// replaced is called when an upgrade has succeeded. The new process now owns all files, while
 	// this one still serves its connections.
 	replaced func()
+	// handedOver is called after replaced, when the last connection has ended.
+	handedOver func()
 }
 
 // features is a list of features. Each method calls the hook of the same name, in the list's order.
@@ -108,6 +110,14 @@ func (all features) replaced() {
 	for _, f := range all {
 		if f.replaced != nil {
 			f.replaced()
+		}
+	}
+}
+
+func (all features) handedOver() {
+	for _, f := range all {
+		if f.handedOver != nil {
+			f.handedOver()
 		}
 	}
 }

@@ -13,15 +13,18 @@ import (
 // not run yet, so a feature can still register a topic.
 func (b *Balancer) newFeatures() features {
 	limits := rates.New(rates.Options{Limiter: b.engine.rates, Start: b.engine.Started(), Peers: b.peers, Log: b.log})
-	keys := remember.New(remember.Options{Snapshot: &b.snapshot, Peers: b.peers, ReachesAll: b.control.ReachesAllBalancers,
+	keys := remember.New(remember.Options{Snapshot: &b.snapshot, Peers: b.peers, Older: &b.older, ReachesAll: b.control.ReachesAllBalancers,
 		State: b.startConfig.State, Log: b.log, Activity: b.activity})
+	b.engine.sessions.Keys = keys
+	b.older.Answer = keys.AnswerProcess
 	return features{
 		{name: "tracing", configure: b.startTracing},
 		{name: "rate limits", configure: limits.Configure, describe: limits.Describe},
 		{name: "history of groups", run: b.history.Run, save: b.history.Save},
 		{name: "node sources", published: b.sources.HealthMayHaveChanged, run: b.sources.FollowHealth,
 			describe: func(s *core.Status) { b.sources.Describe(s.Pools) }},
-		{name: "remembered keys", published: keys.PoolsChanged, start: keys.Start, save: keys.Save},
+		{name: "remembered keys", published: keys.PoolsChanged, start: keys.Start, run: keys.Run, describe: keys.Describe, save: keys.Save,
+			replaced: func() { keys.Replaced(b.successor) }, handedOver: keys.SendToSuccessor},
 		{name: "announced services", describe: b.announced.Describe},
 		{name: "local services", replaced: b.services.Leave, describe: func(s *core.Status) { s.Services = b.services.Known() }},
 		{name: "render", installed: b.rendered.Configure, run: b.runRender, replaced: b.rendered.Stop,

@@ -160,6 +160,7 @@ func (b *Balancer) drainAfterUpgrade(ctx context.Context) error {
 		time.AfterFunc(b.o.Drain, cancel)
 	})()
 	defer b.logProgress("still serving connections from before the upgrade", logUpgradedEvery)()
+	defer b.features.handedOver()
 	if cut := b.endConnections(last, b.engine.HandOver); cut != nil {
 		b.log.Warn("deadline passed for connections from before the upgrade", "error", cut)
 		if ctx.Err() != nil {

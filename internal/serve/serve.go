@@ -155,6 +155,7 @@ type Balancer struct {
 	certsTopic  peers.Sender
 	storeSecret []byte // nil unless the store is shared
 	older       upgrade.OlderProcesses
+	successor   *upgrade.Link // set by a successful upgrade
 
 	features features // see newFeatures; fixed once Open returns
 

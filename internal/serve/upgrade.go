@@ -43,9 +43,11 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	b.logNotifyError(systemd.MainPID(child.PID))
 	left := b.open()
 	b.older.Leave()
-	replaced := upgrade.Replaced{Snapshot: &b.snapshot, Listeners: b.listenerStatus, StopPlan: b.stopControl, Census: b.engine.Census, Tables: tableCodec(), Log: b.log}
-	b.support.start("latest process", func(ctx context.Context) error { return replaced.Follow(ctx, child.Link) })
+	replaced := upgrade.Replaced{Snapshot: &b.snapshot, Listeners: b.listenerStatus, StopPlan: b.stopControl, Census: b.engine.Census, Tables: tableCodec(), Log: b.log,
+		Answer: b.older.Answer}
+	b.successor = child.Link
 	b.features.replaced()
+	b.support.start("latest process", func(ctx context.Context) error { return replaced.Follow(ctx, child.Link) })
 	closeAdmin(b.inUse.admin)
 	b.inUse.mu.Lock() // admin requests in progress may still read the list
 	b.inUse.admin = nil

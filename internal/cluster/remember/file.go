@@ -31,9 +31,12 @@ func (k *Keys) Save(context.Context) {
 		return
 	}
 	saved := savedChoices{Saved: time.Now()}
+	k.mu.Lock()
+	k.savedAt = saved.Saved
+	k.mu.Unlock()
 	for i := range s.Pools {
 		if m, ok := choices.Of(&s.Pools[i]); ok {
-			saved.Pools = append(saved.Pools, m.Recent(s.Pools[i].Settings.Remember, saved.Saved.UnixNano()).Encode())
+			saved.Pools = append(saved.Pools, m.All(saved.Saved.UnixNano()).Encode())
 		}
 	}
 	if len(saved.Pools) > 0 {

@@ -1,5 +1,6 @@
 // Package remember keeps the keys that pools remember beyond one process. It shares them with the
-// other balancers, and saves them for the next start. Package choices holds the keys, and decides
+// other balancers, and saves them for the next start. It also asks the others for unknown sessions.
+// Package choices holds the keys, and decides
 // what to send and fetch.
 package remember
 
@@ -8,18 +9,21 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"roost/internal/cluster/peers"
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/idle"
+	"roost/internal/machine/upgrade"
 )
 
 // Options configures Keys.
 type Options struct {
 	Snapshot *atomic.Pointer[core.Snapshot]
 	Peers    *peers.Peers
+	Older    *upgrade.OlderProcesses
 	// ReachesAll reports whether all other balancers of the cluster are reachable.
 	ReachesAll func() bool
 	State      string // the state directory; if empty, nothing is saved
@@ -29,20 +33,30 @@ type Options struct {
 
 // Keys shares and saves the remembered keys of all pools.
 type Keys struct {
-	o       Options
-	sender  peers.Sender
-	file    *atomicfile.State
-	changed chan struct{} // signaled when pools, members or their announcements have changed
+	o         Options
+	sender    peers.Sender
+	file      *atomicfile.State
+	changed   chan struct{} // signaled when pools, members or their announcements have changed
+	recalls   chan recall
+	hasPeers  atomic.Bool
+	successor atomic.Pointer[upgrade.Link] // nil until this process is replaced
+	replaced  chan struct{}                // closed when successor is set
+
+	handing    sync.Mutex // serializes SendToSuccessor, and guards handedOver
+	handedOver bool
 
 	mu        sync.Mutex // guards the fields below
 	sharer    choices.Sharer
 	snapshot  *core.Snapshot // that sharer follows
 	balancers []core.Member
+	membersAt time.Time // when balancers last changed, or else the start
+	savedAt   time.Time
 }
 
 // New registers a topic with o.Peers, which runs the exchange.
 func New(o Options) *Keys {
-	k := &Keys{o: o, file: newFile(o.State, o.Log), changed: make(chan struct{}, 1)}
+	k := &Keys{o: o, file: newFile(o.State, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
+		replaced: make(chan struct{}), membersAt: time.Now()}
 	k.sender = o.Peers.Register(peers.Topic{Name: choices.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
 		Members: k.setBalancers, Answer: peers.Answerer(k.answer), Run: k.share})
 	return k
@@ -52,9 +66,35 @@ func New(o Options) *Keys {
 // the peers. Call it after the first snapshot, and before serving requests.
 func (k *Keys) Start(ctx context.Context) {
 	k.file.Load(k.restore)
+	k.mu.Lock()
+	k.membersAt = time.Now()
+	k.mu.Unlock()
 	k.o.Peers.WaitAtStart(ctx, func() (started bool) {
 		k.withSharer(func(s *choices.Sharer, _ int64) { started = s.Started() })
 		return started
+	})
+}
+
+// Run handles recalls, and the exchange with the successor after an upgrade, until ctx is done.
+func (k *Keys) Run(ctx context.Context) error {
+	var recalling sync.WaitGroup
+	defer recalling.Wait()
+	recalling.Go(func() { k.runRecalls(ctx) })
+	k.handOver(ctx)
+	return nil
+}
+
+// Describe adds to a status whether memories are full, and how many sessions draining nodes have.
+func (k *Keys) Describe(status *core.Status) {
+	if k.o.Snapshot.Load() == nil {
+		return
+	}
+	k.withSharer(func(s *choices.Sharer, now int64) {
+		for i := range status.Pools {
+			if m, ok := s.Memory(status.Pools[i].ID); ok {
+				m.Describe(&status.Pools[i], now)
+			}
+		}
 	})
 }
 

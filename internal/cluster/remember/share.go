@@ -32,6 +32,10 @@ func (k *Keys) share(ctx context.Context) {
 		var work choices.Work
 		var idle, pending bool
 		k.withSharer(func(s *choices.Sharer, now int64) {
+			if k.successor.Load() != nil {
+				idle = true // handOver takes the new choices
+				return
+			}
 			work = s.Tick(now, k.o.ReachesAll())
 			idle = s.Idle()
 			pending = s.Pending()
@@ -78,6 +82,7 @@ func (k *Keys) send(work choices.Work) {
 func (k *Keys) logSwitches(pools []choices.Memory, warned map[core.PoolID]bool) {
 	for _, m := range pools {
 		switch id := m.Pool(); {
+		case m.KeepsSessions(): // their new keys always go by the table
 		case m.ByTable():
 			warned[id] = true
 			k.o.Log.Info("new keys go by the table until this balancer has the remembered keys of all others", "pool", string(id))
@@ -109,7 +114,10 @@ func (k *Keys) fetch(ctx context.Context, f choices.Fetch) {
 	k.PoolsChanged()
 }
 
-func (k *Keys) answer(_ context.Context, r choices.Request) (body []byte, err error) {
+func (k *Keys) answer(ctx context.Context, r choices.Request) (body []byte, err error) {
+	if r.Keys != nil {
+		k.askOlder(ctx, r)
+	}
 	var batch choices.Batch
 	k.withSharer(func(s *choices.Sharer, now int64) { batch, err = s.Answer(r, now) })
 	return batch.Encode(), err
@@ -134,14 +142,18 @@ func (k *Keys) receiveAnnouncement(from core.Member, body []byte) {
 	k.PoolsChanged()
 }
 
-func (k *Keys) setBalancers(balancers []core.Member, _ bool) {
+func (k *Keys) setBalancers(balancers []core.Member, changed bool) {
 	var ids []core.Incarnation
 	for _, m := range balancers {
 		ids = append(ids, m.Incarnation)
 	}
 	k.withSharer(func(s *choices.Sharer, _ int64) {
 		k.balancers = balancers
+		if changed {
+			k.membersAt = time.Now()
+		}
 		s.SetPeers(ids)
 	})
+	k.hasPeers.Store(len(balancers) > 0)
 	k.PoolsChanged() // also if the balancers are the same, because ReachesAll may have changed
 }

@@ -79,7 +79,27 @@ func digestOrder(p *part) (order []digestEntry) {
 
 // ClusterDigest returns a digest of the settings that all balancers of a cluster should have in
 // common: the cluster's name, routes, pools without their nodes, and rules for announcements.
-func ClusterDigest(c *core.Config) core.Digest { return digestOf(parts(c, false)) }
+func ClusterDigest(c *core.Config) core.Digest {
+	written := *c
+	written.Pools = slices.Clone(c.Pools)
+	written.Announced = slices.Clone(c.Announced)
+	for i := range written.Pools {
+		removeImplied(&written.Pools[i])
+	}
+	for i := range written.Announced {
+		removeImplied(&written.Announced[i].Pool)
+	}
+	return digestOf(parts(&written, false))
+}
+
+// removeImplied gives a pool the settings that releases without keeps read from the same file.
+func removeImplied(p *core.Pool) {
+	if p.Implied.Keeps || p.Settings.Keeps == core.KeepsRooms && p.Intent.Policy.Owner != core.Shared {
+		p.Settings.Keeps = core.KeepsCache
+		p.Settings.Remember = 0
+	}
+	p.Settings.NoSpread = p.Settings.NoSpread && !p.Implied.NoSpread
+}
 
 func digestOf(parts []part) core.Digest {
 	h := sha256.New()

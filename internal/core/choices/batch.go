@@ -45,12 +45,32 @@ func Decode(data []byte) (Batch, error) {
 	return Batch{Pool: core.PoolID(data[:length]), Seq: seq, entries: data[length:]}, nil
 }
 
+// All returns the choices of all keys.
+func (m Memory) All(now int64) Batch { return m.Recent(m.life.Kept, now) }
+
 // Recent returns the choices of all keys that were seen within maxAge.
 func (m Memory) Recent(maxAge time.Duration, now int64) Batch {
-	return Batch{Pool: m.pool.ID, entries: m.table.Recent(min(maxAge, m.lifetime), now)}
+	return Batch{Pool: m.pool, entries: m.table.Recent(min(maxAge, m.life.Kept), now)}
+}
+
+// Select returns the choices of the given keys.
+func (m Memory) Select(keys []core.KeyHash, now int64) Batch {
+	b := Batch{Pool: m.pool}
+	for _, k := range keys {
+		b.entries = m.table.AppendKey(b.entries, uint64(k), m.life, now)
+	}
+	return b
+}
+
+// TakeUnsent returns the choices that have changed since the last call.
+func (m Memory) TakeUnsent(now int64) Batch {
+	return Batch{Pool: m.pool, entries: m.table.TakeUnsent(now)}
 }
 
 // Merge adds the choices of a batch that was made delay ago.
 func (m Memory) Merge(b Batch, delay time.Duration, now int64) {
-	m.table.Merge(b.entries, delay, m.lifetime, now)
+	m.table.Merge(b.entries, delay, false, m.life, now)
 }
+
+// Adopt is like Merge, for choices that the other balancers have yet to get from this one.
+func (m Memory) Adopt(b Batch, now int64) { m.table.Merge(b.entries, 0, true, m.life, now) }

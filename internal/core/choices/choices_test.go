@@ -26,7 +26,7 @@ func newPool(inCluster bool, nodes ...core.NodeID) *core.PoolView {
 		p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: id})
 	}
 	p.Settings.Remember = lifetime
-	Configure(p.Live, lifetime, inCluster)
+	Configure(p.Live, lifetime, inCluster, start)
 	return p
 }
 
@@ -63,19 +63,21 @@ func TestChoiceFollowsItsNodeToAnotherTable(t *testing.T) {
 	m.Put(keyIn(0), 2, 0, start)
 	m.Put(keyIn(1), 0, 0, start)
 	p.Table = &core.Table{Roster: []core.RosterNode{{ID: "b"}, {ID: "c"}}}
+	m, _ = Of(p)
 	wantChoice(t, m.Get(keyIn(0), start), 1, false)
 	wantChoice(t, m.Get(keyIn(1), start), core.NoNode, false)
 }
 
 func TestKeyWithoutRoomGoesByTheTableAndEvictsNoOther(t *testing.T) {
+	const room = 35 // seven entries in each of five levels
 	m := newMemory("a", "b")
-	for n := range 7 {
+	for n := range room {
 		m.Put(keyIn(n), 1, 0, start)
 	}
-	extra, later := keyIn(7), start+int64(lifetime)/2
+	extra, later := keyIn(room), start+int64(lifetime)/2
 	wantChoice(t, m.Get(extra, later), core.NoNode, false)
 	m.Put(extra, 0, 0, later)
-	for n := range 7 {
+	for n := range room {
 		wantChoice(t, m.Get(keyIn(n), later), 1, false)
 	}
 	// There is room again, but the key is still in use, so it must not look new.
@@ -91,7 +93,7 @@ func TestMemoryHoldsAHundredThousandKeys(t *testing.T) {
 			lost++
 		}
 	}
-	if lost > 1000 {
+	if lost > 0 {
 		t.Errorf("%d keys found no room", lost)
 	}
 }

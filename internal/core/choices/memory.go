@@ -1,7 +1,7 @@
 // Package choices remembers the node that each key of a pool last went to, for pools with the
 // setting remember, and keeps these choices equal on all balancers.
 //
-// Package pick reads and writes a [Memory] on the request path, without locks or allocations. A
+// Package pick reads and writes a [Memory] on the request path, without locks. A
 // [Sharer] sends the changed entries to the other balancers.
 package choices
 
@@ -15,22 +15,28 @@ import (
 // Memory gives access to the choices of one pool. It is safe for concurrent use.
 type Memory struct {
 	table    *choicetable.Table
-	lifetime time.Duration
-	pool     *core.PoolView
+	life     choicetable.Lifetime
+	pool     core.PoolID
+	roster   []core.RosterNode
+	sessions bool
 }
 
 // Configure gives a pool a memory if lifetime is positive, and otherwise removes it. In a cluster, a
 // new memory places keys by the table until a [Sharer] has the choices of all other balancers.
-func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool) {
+func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now int64) {
 	switch has := live.Choices.Load() != nil; {
 	case has && lifetime <= 0:
 		live.Choices.Store(nil)
 	case !has && lifetime > 0:
-		table := choicetable.New()
+		table := &choicetable.Table{Created: now}
 		table.ByTable.Store(inCluster)
 		live.Choices.Store(table)
 	}
 }
+
+// KeepIdleSessions is how long the node of an idle session is remembered if there is room. A session
+// may outlast the pause of a night, and would be lost on any other node.
+const KeepIdleSessions = 24 * time.Hour
 
 // Of returns the memory of a pool. ok is false if the pool does not remember keys.
 func Of(p *core.PoolView) (_ Memory, ok bool) {
@@ -38,11 +44,16 @@ func Of(p *core.PoolView) (_ Memory, ok bool) {
 		return Memory{}, false
 	}
 	table := p.Live.Choices.Load()
-	return Memory{table, p.Settings.Remember, p}, table != nil
+	life := choicetable.Lifetime{Active: p.Settings.Remember, Kept: p.Settings.Remember}
+	sessions := p.KeepsSessions()
+	if sessions {
+		life.Kept = max(life.Kept, KeepIdleSessions)
+	}
+	return Memory{table, life, p.ID, p.Table.Roster, sessions}, table != nil
 }
 
 // Pool returns the ID of the memory's pool.
-func (m Memory) Pool() core.PoolID { return m.pool.ID }
+func (m Memory) Pool() core.PoolID { return m.pool }
 
 // CopyKey gives another pool a small memory that treats the key k as m does.
 func (m Memory) CopyKey(to *core.PoolLive, k core.KeyHash) {
@@ -57,8 +68,9 @@ func (m Memory) ByTable() bool { return m.table.ByTable.Load() }
 
 // Choice describes what a Memory holds about a key.
 type Choice struct {
-	Node core.NodeRef  // NoNode if the key is unknown, or if its node has left the table
-	Age  time.Duration // since the key's last request; valid if Node is
+	Node  core.NodeRef  // NoNode if the key is unknown, or if its node has left the table
+	Age   time.Duration // since the key's last request; valid if Found is set
+	Found bool
 	// Free is set if the key is certainly new, and the memory has room for it. Any node may then be
 	// chosen. Other keys without a node must go by the table, as they do on all balancers.
 	Free bool
@@ -66,24 +78,53 @@ type Choice struct {
 
 // Get looks up a key. now is in Unix nanoseconds.
 func (m Memory) Get(k core.KeyHash, now int64) Choice {
-	r := m.table.Get(uint64(k), m.lifetime, now)
+	r := m.table.Get(uint64(k), m.life, now)
 	if !r.Found {
 		return Choice{Node: core.NoNode, Free: r.Free}
 	}
-	return Choice{Node: m.findNode(r.Node), Age: r.Age}
+	return Choice{Node: m.findNode(r.Node), Age: r.Age, Found: true}
 }
+
+// Idle reports whether the key of c has certainly not been used for the pool's Remember.
+func (m Memory) Idle(c Choice, now int64) bool {
+	if c.Found {
+		return c.Age >= m.life.Active && !m.ByTable()
+	}
+	return c.Free && now-m.table.Created >= int64(m.life.Active)
+}
+
+// Describe adds the state of the memory to the status of its pool.
+func (m Memory) Describe(p *core.PoolStatus, now int64) {
+	if at := m.table.FullAt.Load(); at != 0 && now-at < int64(m.life.Active) {
+		p.MemoryFull = new(time.Unix(0, at).UTC())
+	}
+	var sessions map[uint32]int // counted only if needed, because that reads the whole table
+	for i := range p.Nodes {
+		if n := &p.Nodes[i]; m.KeepsSessions() && n.AdminState == core.AdminDraining.String() {
+			if sessions == nil {
+				sessions = m.table.Count(m.life.Active, now)
+			}
+			n.Sessions = sessions[tagOf(n.ID)]
+		}
+	}
+}
+
+// KeepsSessions reports whether the keys are sessions.
+func (m Memory) KeepsSessions() bool { return m.sessions }
 
 // Put records that a request with a body of size bytes went to a node. It returns how many of those
 // bytes are new to the node.
 func (m Memory) Put(k core.KeyHash, ref core.NodeRef, size, now int64) (newBytes int64) {
-	node := choicetable.Node{Tag: tagOf(m.pool.Table.Roster[ref].ID), Hint: uint16(ref)}
-	return m.table.Put(uint64(k), node, size, m.lifetime, now)
+	node := choicetable.Node{Tag: tagOf(m.roster[ref].ID), Hint: uint8(ref % choicetable.Hints)}
+	return m.table.Put(uint64(k), node, size, m.life, now)
 }
 
 func (m Memory) findNode(n choicetable.Node) core.NodeRef {
-	roster := m.pool.Table.Roster
-	if int(n.Hint) < len(roster) && tagOf(roster[n.Hint].ID) == n.Tag {
-		return core.NodeRef(n.Hint)
+	roster := m.roster
+	for ref := int(n.Hint); ref < len(roster); ref += choicetable.Hints {
+		if tagOf(roster[ref].ID) == n.Tag {
+			return core.NodeRef(ref)
+		}
 	}
 	for ref := range roster {
 		if tagOf(roster[ref].ID) == n.Tag {

@@ -26,6 +26,8 @@ const (
 	// requestAfter is the time for which a missing update may still be on its way.
 	requestAfter = 200 * time.Millisecond
 	retryAfter   = time.Second
+	// maxFetches limits the requests in progress, because there is one for each pool and peer.
+	maxFetches = 8
 	// maxDelay is how long an update may be missing before new keys go by the table. Turns of a
 	// conversation are usually further apart.
 	maxDelay = 10 * time.Second
@@ -38,6 +40,8 @@ type Announcement map[core.PoolID]uint64
 type Request struct {
 	Pool   core.PoolID   `json:"Pool"`
 	MaxAge time.Duration `json:"MaxAge"`
+	// Keys selects the choices instead of MaxAge. Release 7803a147 ignores it, and returns none.
+	Keys []core.KeyHash `json:"Keys,omitempty"`
 }
 
 // Fetch is a Request for one peer. Its result must be passed to [Sharer.Fetched].
@@ -59,9 +63,11 @@ type Work struct {
 // Sharer keeps the memories of a balancer's pools equal to those of its peers. The zero value is ready
 // for use. It is not safe for concurrent use. Times are in Unix nanoseconds.
 type Sharer struct {
-	pools []Memory
-	seqs  map[core.PoolID]uint64 // kept for removed pools, so that numbers never repeat
-	peers []*peer
+	pools   []Memory
+	byID    map[core.PoolID]Memory
+	seqs    map[core.PoolID]uint64 // kept for removed pools, so that numbers never repeat
+	peers   []*peer
+	fetches int // in progress
 
 	announced   Announcement
 	announcedAt int64
@@ -92,14 +98,16 @@ func (l *link) complete() bool { return l.fetched && l.have >= l.newest }
 // Follow sets the pools to share.
 func (s *Sharer) Follow(views []core.PoolView) {
 	s.pools = nil
+	s.byID = map[core.PoolID]Memory{}
 	for i := range views {
 		if m, ok := Of(&views[i]); ok {
 			s.pools = append(s.pools, m)
+			s.byID[m.pool] = m
 		}
 	}
 	for _, p := range s.peers {
 		maps.DeleteFunc(p.links, func(id core.PoolID, l *link) bool {
-			m, ok := s.memory(id)
+			m, ok := s.Memory(id)
 			return !ok || m.table != l.table
 		})
 	}
@@ -125,18 +133,20 @@ func (s *Sharer) peer(id core.Incarnation) *peer {
 	return nil
 }
 
-func (s *Sharer) memory(id core.PoolID) (Memory, bool) {
-	if i := slices.IndexFunc(s.pools, func(m Memory) bool { return m.pool.ID == id }); i >= 0 {
-		return s.pools[i], true
-	}
-	return Memory{}, false
+// Memories returns the memories of all pools. The caller must not modify the slice.
+func (s *Sharer) Memories() []Memory { return s.pools }
+
+// Memory returns the memory of a pool that s follows.
+func (s *Sharer) Memory(id core.PoolID) (Memory, bool) {
+	m, ok := s.byID[id]
+	return m, ok
 }
 
 func (p *peer) link(m Memory) *link {
-	l := p.links[m.pool.ID]
+	l := p.links[m.pool]
 	if l == nil {
-		l = &link{table: m.table, newest: p.announced[m.pool.ID]}
-		p.links[m.pool.ID] = l
+		l = &link{table: m.table, newest: p.announced[m.pool]}
+		p.links[m.pool] = l
 	}
 	return l
 }
@@ -147,17 +157,18 @@ func (s *Sharer) Tick(now int64, allReachable bool) (w Work) {
 	current := Announcement{}
 	for _, m := range s.pools {
 		w.Updates = s.appendUpdates(w.Updates, m, now)
-		current[m.pool.ID] = s.seqs[m.pool.ID]
+		current[m.pool] = s.seqs[m.pool]
 		informed := allReachable
 		for _, p := range s.peers {
 			l := p.link(m)
 			if l.complete() {
 				l.completeAt = now
 			}
-			_, remembers := p.announced[m.pool.ID]
+			_, remembers := p.announced[m.pool]
 			missing := time.Duration(now - l.completeAt)
 			informed = informed && remembers && l.fetched && missing < maxDelay
-			if !l.fetching && now >= l.retryAt && (!l.tried || remembers && missing >= requestAfter) {
+			if !l.fetching && s.fetches < maxFetches && now >= l.retryAt && (!l.tried || remembers && missing >= requestAfter) {
+				s.fetches++
 				w.Fetches = append(w.Fetches, l.begin(p.id, m, missing))
 			}
 		}
@@ -178,15 +189,15 @@ func (s *Sharer) appendUpdates(updates []Batch, m Memory, now int64) []Batch {
 		s.seqs = map[core.PoolID]uint64{}
 	}
 	for entries := range slices.Chunk(m.table.TakeUnsent(now), perUpdate*choicetable.EntrySize) {
-		s.seqs[m.pool.ID]++
-		updates = append(updates, Batch{Pool: m.pool.ID, Seq: s.seqs[m.pool.ID], entries: entries})
+		s.seqs[m.pool]++
+		updates = append(updates, Batch{Pool: m.pool, Seq: s.seqs[m.pool], entries: entries})
 	}
 	return updates
 }
 
 func (l *link) begin(from core.Incarnation, m Memory, missing time.Duration) Fetch {
 	l.fetching = true
-	f := Fetch{From: from, Request: Request{Pool: m.pool.ID, MaxAge: m.lifetime}, link: l, announced: l.newest}
+	f := Fetch{From: from, Request: Request{Pool: m.pool, MaxAge: m.life.Kept}, link: l, announced: l.newest}
 	if l.fetched {
 		// The announcement that revealed a loss may itself have waited for a repair by gossip.
 		f.MaxAge = min(f.MaxAge, missing+time.Minute)
@@ -196,9 +207,10 @@ func (l *link) begin(from core.Incarnation, m Memory, missing time.Duration) Fet
 
 // Fetched takes the response to a Fetch, or the error in its place.
 func (s *Sharer) Fetched(f Fetch, b Batch, err error, now int64) {
+	s.fetches--
 	l := f.link
 	l.fetching, l.tried = false, true
-	m, ok := s.memory(f.Pool)
+	m, ok := s.Memory(f.Pool)
 	if err != nil || !ok {
 		l.retryAt = now + int64(retryAfter)
 		return
@@ -219,7 +231,7 @@ func (l *link) advance() {
 
 // Receive merges a peer's update.
 func (s *Sharer) Receive(from core.Incarnation, b Batch, now int64) {
-	m, ok := s.memory(b.Pool)
+	m, ok := s.Memory(b.Pool)
 	if !ok {
 		return
 	}
@@ -248,9 +260,12 @@ func (s *Sharer) ReceiveAnnouncement(from core.Incarnation, a Announcement) {
 
 // Answer returns the response to a peer's request.
 func (s *Sharer) Answer(r Request, now int64) (Batch, error) {
-	m, ok := s.memory(r.Pool)
+	m, ok := s.Memory(r.Pool)
 	if !ok {
 		return Batch{}, fmt.Errorf("pool %q does not remember keys on this balancer", r.Pool)
+	}
+	if r.Keys != nil {
+		return m.Select(r.Keys, now), nil
 	}
 	b := m.Recent(r.MaxAge, now)
 	b.Seq = s.seqs[r.Pool]
@@ -272,7 +287,7 @@ func (s *Sharer) Started() bool {
 // Pending reports whether later ticks have work even if there are no further requests.
 func (s *Sharer) Pending() bool {
 	for _, m := range s.pools {
-		id := m.pool.ID
+		id := m.pool
 		if s.announced[id] != s.seqs[id] {
 			return true
 		}

@@ -1,31 +1,71 @@
-// Package choicetable stores the node that each key of a pool last went to, in a hash table of fixed
-// size. Get and Put take no locks and do not allocate.
+// Package choicetable stores the node that each key of a pool last went to, in a hash table of
+// limited size. Get and Put take no locks.
+//
+// A table starts empty, because a balancer may have thousands. A key that finds no room adds the
+// next of five ever larger levels, so Put allocates at most five times in the life of a table.
+// Entries never move between levels.
 //
 // Keys are hashes, and times are in Unix nanoseconds. Each call is given the lifetime of entries,
 // because a reload may change it. Package choices connects a table to its pool.
 package choicetable
 
 import (
+	"iter"
 	"sync/atomic"
 	"time"
 )
 
-// buckets makes a table take 4 MiB. With 100,000 keys, one in 200 finds its bucket full.
-const buckets = 1 << 15
+const (
+	// indexBits is the number of a key's lower bits that select its bucket in the largest levels.
+	// The first level uses firstBits, and each of the next three uses three more.
+	indexBits = 15
+	firstBits = 6
+	// maxLevels makes a full table take 8.6 MiB. With 200,000 keys, fewer than one in 10,000 finds no room.
+	maxLevels = 5
+)
 
-// Table holds the choices of one pool. It is safe for concurrent use.
+// Lifetime holds the times after a key's last request for which its entry is valid.
+type Lifetime struct {
+	Active time.Duration // the entry is never evicted
+	Kept   time.Duration // the entry stays unless a full table needs its place; at least Active
+}
+
+// Table holds the choices of one pool. The zero value is empty. It is safe for concurrent use.
 type Table struct {
-	buckets []bucket        // the length is a power of two
-	unsent  []atomic.Uint64 // bitmap of the buckets with unsent entries
+	levels [maxLevels]atomic.Pointer[level] // filled from the start
 
+	// Created is when the table began to record keys. It must not change once the table is in use.
+	Created int64
+	// FullAt is the last time at which a key found no room, or 0.
+	FullAt atomic.Int64
 	// ByTable is set while new keys must go to their home instead of the least busy node, because
 	// another balancer may have made choices that this one does not have.
 	ByTable atomic.Bool
 }
 
+type level struct {
+	buckets []bucket        // the length is a power of two
+	unsent  []atomic.Uint64 // bitmap of the buckets with unsent entries
+}
+
+func newLevel(buckets int) *level {
+	return &level{buckets: make([]bucket, buckets), unsent: make([]atomic.Uint64, (buckets+63)/64)}
+}
+
+func (l *level) indexOf(key uint64) int    { return int(key) & (len(l.buckets) - 1) }
+func (l *level) bucket(key uint64) *bucket { return &l.buckets[l.indexOf(key)] }
+
+// level returns the ith level, or nil if the table does not have that many.
+func (t *Table) level(i int) *level {
+	if i >= maxLevels {
+		return nil
+	}
+	return t.levels[i].Load()
+}
+
 // A bucket fills two cache lines.
 type bucket struct {
-	fullAt  atomic.Uint32 // the last tick at which a key found no room
+	fullAt  atomic.Uint32 // in the last level, the last tick at which a key found no room
 	_       [12]byte
 	entries [7]entry
 }
@@ -44,11 +84,15 @@ func (e *entry) load() state { return state(e.state.Load()) }
 // Node identifies the node of a choice.
 type Node struct {
 	Tag  uint32 // a hash of its name, which is the same on all balancers
-	Hint uint16 // its probable position in the roster
+	Hint uint8  // its probable position in the roster, modulo Hints
 }
 
-// state packs the time of the last request (32 bits), Node.Hint (16), the size of that request's
-// body in KiB (15), and whether the entry is unsent (1).
+// Hints is the number of values of Node.Hint.
+const Hints = 1 << 7
+
+// state packs the time of the last request (32 bits), the key's index bits that the first level does
+// not use (9), Node.Hint (7), the size of that request's body in KiB (15), and whether the entry is
+// unsent (1).
 type state uint64
 
 const (
@@ -56,13 +100,19 @@ const (
 	maxSize       = 1<<15 - 1
 )
 
-func newState(at tick, hint, size uint16) state {
-	return state(at)<<32 | state(hint)<<16 | state(min(size, maxSize))<<1
+func newState(at tick, key uint64, hint uint8, size uint16) state {
+	index := state(key&(1<<indexBits-1)) >> firstBits
+	return state(at)<<32 | index<<23 | state(hint%Hints)<<16 | state(min(size, maxSize))<<1
 }
 
 func (s state) at() tick     { return tick(s >> 32) }
-func (s state) hint() uint16 { return uint16(s >> 16) }
+func (s state) hint() uint8  { return uint8(s>>16) % Hints }
 func (s state) size() uint16 { return uint16(s) >> 1 }
+
+// index returns the lower bits of the key of an entry in the given bucket.
+func (s state) index(bucket int) uint16 {
+	return uint16(uint32(s)>>23)<<firstBits | uint16(bucket)&(1<<firstBits-1)
+}
 
 // tick is a Unix time in units of 67 ms. It wraps around after nine years, and 0 means never.
 type tick uint32
@@ -80,28 +130,22 @@ func (t tick) age(now tick) time.Duration {
 	return max(age, 0)
 }
 
-// New returns an empty table.
-func New() *Table { return newTable(buckets) }
-
-func newTable(buckets int) *Table {
-	return &Table{buckets: make([]bucket, buckets), unsent: make([]atomic.Uint64, (buckets+63)/64)}
-}
-
 // CopyKey returns a small table that treats one key as t does.
 func (t *Table) CopyKey(key uint64) *Table {
-	c := newTable(1)
-	from, to := t.bucket(key), c.bucket(key)
-	to.fullAt.Store(from.fullAt.Load())
-	for i := range from.entries {
-		to.entries[i].choice.Store(from.entries[i].choice.Load())
-		to.entries[i].state.Store(from.entries[i].state.Load())
-	}
+	c := &Table{Created: t.Created}
 	c.ByTable.Store(t.ByTable.Load())
+	for i := 0; t.level(i) != nil; i++ {
+		l := newLevel(1)
+		from, to := t.levels[i].Load().bucket(key), l.bucket(key)
+		to.fullAt.Store(from.fullAt.Load())
+		for j := range from.entries {
+			to.entries[j].choice.Store(from.entries[j].choice.Load())
+			to.entries[j].state.Store(from.entries[j].state.Load())
+		}
+		c.levels[i].Store(l)
+	}
 	return c
 }
-
-func (t *Table) indexOf(key uint64) int    { return int(key) & (len(t.buckets) - 1) }
-func (t *Table) bucket(key uint64) *bucket { return &t.buckets[t.indexOf(key)] }
 
 // Result describes what a Table holds about a key.
 type Result struct {
@@ -112,70 +156,135 @@ type Result struct {
 }
 
 // Get looks up a key.
-func (t *Table) Get(key uint64, lifetime time.Duration, now int64) Result {
-	b, at := t.bucket(key), tickOf(now)
-	e, found := b.find(key, lifetime, at)
-	if !found {
-		overflowed := tick(b.fullAt.Load()).age(at) < lifetime // the key may be one that found no room
-		return Result{Free: e != nil && !overflowed && !t.ByTable.Load()}
+func (t *Table) Get(key uint64, life Lifetime, now int64) Result {
+	at := tickOf(now)
+	if _, e := t.find(key, life, at); e != nil {
+		s := e.load()
+		return Result{Found: true, Node: Node{uint32(e.choice.Load()), s.hint()}, Age: s.at().age(at)}
 	}
-	s := e.load()
-	return Result{Found: true, Node: Node{uint32(e.choice.Load()), s.hint()}, Age: s.at().age(at)}
+	free := !t.ByTable.Load()
+	if last := t.levels[maxLevels-1].Load(); free && last != nil {
+		overflowed := tick(last.bucket(key).fullAt.Load()).age(at) < life.Active // the key may be one that found no room
+		_, _, s := t.oldest(key, life, at)
+		free = !overflowed && s.at().age(at) >= life.Active
+	}
+	return Result{Free: free}
 }
 
 // Put records that a request with a body of size bytes went to a node. It returns how many of those
 // bytes the node has not seen: a conversation sends its whole history with each turn, so these are
 // the bytes by which the body has grown since the last request to the same node.
-func (t *Table) Put(key uint64, node Node, size int64, lifetime time.Duration, now int64) (newBytes int64) {
+func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now int64) (newBytes int64) {
 	at, kib := tickOf(now), uint16(min(size>>10, maxSize))
 	choice := key&^tagMask | uint64(node.Tag)
-	e, found := t.bucket(key).claim(key, lifetime, at)
+	l, e := t.find(key, life, at)
 	if e == nil {
-		return size
-	}
-	if last := e.load(); found && e.choice.Load() == choice {
+		if l, e = t.claim(key, life, now); e == nil {
+			return size
+		}
+	} else if last := e.load(); e.choice.Load() == choice {
 		size = max(size-int64(last.size())<<10, 0)
 		// A frequent key is sent to the other balancers at most once a second.
-		if last.at().age(at) < min(time.Second, lifetime/4) && last.hint() == node.Hint {
-			e.state.CompareAndSwap(uint64(last), uint64(newState(last.at(), node.Hint, kib)|last&unsent))
+		if last.at().age(at) < min(time.Second, life.Active/4) {
+			if next := newState(last.at(), key, node.Hint, kib) | last&unsent; next != last {
+				e.state.CompareAndSwap(uint64(last), uint64(next))
+			}
 			return size
 		}
 	}
 	e.choice.Store(choice)
-	e.state.Store(uint64(newState(at, node.Hint, kib) | unsent))
-	index := t.indexOf(key)
-	t.unsent[index/64].Or(1 << (index % 64))
+	e.state.Store(uint64(newState(at, key, node.Hint, kib) | unsent))
+	l.markUnsent(key)
 	return size
 }
 
-// find returns the current entry of a key, or else an entry that is free, or nil.
-func (b *bucket) find(key uint64, lifetime time.Duration, now tick) (free *entry, found bool) {
-	for i := range b.entries {
-		switch e := &b.entries[i]; {
-		case e.load().at().age(now) >= lifetime:
-			if free == nil {
-				free = e
-			}
-		case e.choice.Load()^key <= tagMask:
-			return e, true
-		}
-	}
-	return free, false
+func (l *level) markUnsent(key uint64) {
+	index := l.indexOf(key)
+	l.unsent[index/64].Or(1 << (index % 64))
 }
 
-// claim is like find, but reserves a free entry. If there is none, it marks the bucket as full.
-// Current entries are never evicted, because their keys would look new and move to another node.
-func (b *bucket) claim(key uint64, lifetime time.Duration, now tick) (e *entry, found bool) {
-	for {
-		e, found = b.find(key, lifetime, now)
-		if e == nil {
-			b.fullAt.Store(uint32(now))
-		}
-		if e == nil || found {
-			return e, found
-		}
-		if s := e.load(); s.at().age(now) >= lifetime && e.state.CompareAndSwap(uint64(s), uint64(newState(now, 0, 0))) {
-			return e, false
+// find returns the valid entry of a key, or nil.
+func (t *Table) find(key uint64, life Lifetime, now tick) (*level, *entry) {
+	for n := 0; t.level(n) != nil; n++ {
+		l := t.level(n)
+		b := l.bucket(key)
+		for i := range b.entries {
+			e := &b.entries[i]
+			if e.choice.Load()^key > tagMask {
+				continue
+			}
+			if s := e.load(); s.index(int(key)) == uint16(key&(1<<indexBits-1)) && s.at().age(now) < life.Kept {
+				return l, e
+			}
 		}
 	}
+	return nil, nil
+}
+
+// oldest returns the first empty entry that a key could use, or else the oldest. It returns nil if
+// the table has no level.
+func (t *Table) oldest(key uint64, life Lifetime, now tick) (in *level, oldest *entry, was state) {
+	for n := 0; t.level(n) != nil; n++ {
+		l := t.level(n)
+		b := l.bucket(key)
+		for i := range b.entries {
+			s := b.entries[i].load()
+			if s.at().age(now) >= life.Kept {
+				return l, &b.entries[i], s
+			}
+			if oldest == nil || s.at().age(now) > was.at().age(now) {
+				in, oldest, was = l, &b.entries[i], s
+			}
+		}
+	}
+	return in, oldest, was
+}
+
+// claim reserves an entry for a key that has none. If there is no room, it records that and returns
+// nil. Active entries are never evicted, because their keys would look new and move to another node.
+func (t *Table) claim(key uint64, life Lifetime, now int64) (*level, *entry) {
+	for at := tickOf(now); ; {
+		levels := 0
+		for t.level(levels) != nil {
+			levels++
+		}
+		l, e, was := t.oldest(key, life, at)
+		switch age := was.at().age(at); {
+		case levels < maxLevels && (e == nil || age < life.Kept):
+			if t.levels[levels].Load() == nil {
+				t.levels[levels].CompareAndSwap(nil, newLevel(1<<min(firstBits+3*levels, indexBits)))
+			}
+		case age < life.Active:
+			t.levels[maxLevels-1].Load().bucket(key).fullAt.Store(uint32(at))
+			t.FullAt.Store(now)
+			return nil, nil
+		case e.state.CompareAndSwap(uint64(was), uint64(newState(at, key, 0, 0))):
+			return l, e
+		}
+	}
+}
+
+// entries yields each entry that is younger than maxAge, with the index of its bucket.
+func (t *Table) entries(maxAge time.Duration, now tick) iter.Seq2[int, *entry] {
+	return func(yield func(int, *entry) bool) {
+		for n := 0; t.level(n) != nil; n++ {
+			l := t.level(n)
+			for index := range l.buckets {
+				for i := range l.buckets[index].entries {
+					if e := &l.buckets[index].entries[i]; e.load().at().age(now) < maxAge && !yield(index, e) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// Count returns the number of keys that were seen within maxAge, by Node.Tag.
+func (t *Table) Count(maxAge time.Duration, now int64) map[uint32]int {
+	counts := map[uint32]int{}
+	for _, e := range t.entries(maxAge, tickOf(now)) {
+		counts[uint32(e.choice.Load())]++
+	}
+	return counts
 }

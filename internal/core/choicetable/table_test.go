@@ -1,13 +1,68 @@
 package choicetable
 
 import (
+	"math/rand/v2"
 	"testing"
+	"time"
 	"unsafe"
 )
 
-func TestTableTakesFourMiB(t *testing.T) {
-	table := New()
-	if size := len(table.buckets)*int(unsafe.Sizeof(bucket{})) + 8*len(table.unsent); size > 4<<20+8<<10 {
-		t.Errorf("a table takes %d bytes", size)
+const start = int64(1.7e18)
+
+func sessionLifetime() Lifetime { return Lifetime{Active: time.Minute, Kept: time.Hour} }
+
+func (t *Table) size() (bytes int) {
+	for n := 0; t.level(n) != nil; n++ {
+		l := t.level(n)
+		bytes += len(l.buckets)*int(unsafe.Sizeof(bucket{})) + 8*len(l.unsent)
+	}
+	return bytes
+}
+
+func TestTableGrowsWithItsKeys(t *testing.T) {
+	var table, replica Table
+	rnd, life := rand.New(rand.NewPCG(1, 1)), sessionLifetime()
+	var keys []uint64
+	for _, c := range []struct{ keys, kib, lost int }{{0, 0, 0}, {50, 9, 0}, {4000, 600, 0}, {100_000, 8800, 0}, {200_000, 8800, 19}} {
+		for len(keys) < c.keys {
+			keys = append(keys, rnd.Uint64())
+			table.Put(keys[len(keys)-1], Node{Tag: uint32(len(keys))}, 0, life, start)
+		}
+		replica.Merge(table.TakeUnsent(start), 0, false, life, start)
+		if full := table.FullAt.Load() != 0; full != (c.lost > 0) {
+			t.Errorf("with %d keys, full = %v", c.keys, full)
+		}
+		for _, table := range []*Table{&table, &replica} {
+			lost := 0
+			for i, key := range keys {
+				if table.Get(key, life, start).Node.Tag != uint32(i+1) {
+					lost++
+				}
+			}
+			if lost > c.lost || table.size() > c.kib<<10 {
+				t.Errorf("%d keys take %d KiB, %d found no room", c.keys, table.size()>>10, lost)
+			}
+		}
+	}
+}
+
+func TestIdleEntryStaysUntilAFullTableNeedsItsPlace(t *testing.T) {
+	const room = 7 * maxLevels
+	var table Table
+	life := sessionLifetime()
+	key := func(n int) uint64 { return uint64(n+1)<<32 | 7 } // all in the same buckets
+	for n := range room {
+		table.Put(key(n), Node{Tag: 1}, 0, life, start+int64(n)*int64(time.Second))
+	}
+	now := start + int64(10*time.Minute)
+	table.Put(key(0), Node{Tag: 1}, 0, life, now)
+	table.Put(key(room), Node{Tag: 1}, 0, life, now)
+	for n := range room + 1 {
+		if found := table.Get(key(n), life, now).Found; found != (n != 1) {
+			t.Errorf("key %d: found = %v, but only the oldest may be evicted", n, found)
+		}
+	}
+	if table.Get(key(2), life, start+int64(2*time.Hour)).Found || table.FullAt.Load() != 0 {
+		t.Error("an entry has outlived its lifetime, or the table was full")
 	}
 }

@@ -33,7 +33,7 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 	}
 	view.Table, view.Nodes = table, make([]core.NodeView, len(p.Nodes))
 	for i, told := range p.Nodes {
-		n := core.NodeView{ID: table.Roster[i].ID, Addr: told.Address, Unannounced: told.Unannounced}
+		n := core.NodeView{ID: table.Roster[i].ID, Addr: told.Address, Unannounced: told.Unannounced, Tag: table.CookieTag(table.Roster[i].ID)}
 		if was := left[n.ID]; was != nil {
 			n.Live, n.Addr = was.Live, cmp.Or(n.Addr, was.Addr)
 			delete(left, n.ID)

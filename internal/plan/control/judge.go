@@ -2,6 +2,7 @@ package control
 
 import (
 	"cmp"
+	"iter"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -46,6 +47,11 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 // tick, and advances their timers.
 func (w *World) judgeNodes(now int64) {
 	for _, p := range w.busyPools() {
+		for _, n := range p.nodes { // first, because a node is judged against all others
+			if n.listed {
+				w.readTraffic(now, p, n)
+			}
+		}
 		for _, n := range p.nodes {
 			if n.listed {
 				w.judgeTraffic(now, p, n)
@@ -56,16 +62,24 @@ func (w *World) judgeNodes(now int64) {
 	w.removedPools = slices.DeleteFunc(w.removedPools, func(p *pool) bool { p.dropUnusedNodes(); return !p.inUse() })
 }
 
-// judgeTraffic updates one node's health with the outcomes of its requests.
-func (w *World) judgeTraffic(now int64, p *pool, n *node) {
-	before, settings := n.health, p.healthSettings(n)
-	passive, doubled := n.readPassive()
+// readTraffic takes the outcomes of a node's requests since the last tick.
+func (w *World) readTraffic(now int64, p *pool, n *node) {
+	var doubled bool
+	n.passive, doubled = n.readPassive()
 	if doubled {
 		w.log(slog.LevelError, "request attempts were counted as finished twice: this is a bug in the data path", n.logAttrs(p)...)
 	}
+	if n.passive != (health.Passive{}) {
+		n.record.Add(now, &n.passive)
+	}
+}
+
+// judgeTraffic updates one node's health with the outcomes that readTraffic took.
+func (w *World) judgeTraffic(now int64, p *pool, n *node) {
+	before, settings, passive := n.health, p.healthSettings(n), n.passive
 	if passive != (health.Passive{}) {
 		trouble := passive.ConnectFail+passive.Broken > 0
-		silent := p.adjustPassive(&passive, settings)
+		silent := p.adjustPassive(now, n, &passive)
 		n.health.RequestsEnded(settings, now, passive)
 		n.deadByResponses = !silent && (n.deadByResponses || before.State != core.Unhealthy)
 		if trouble && before.State != core.Unhealthy && settings.Kind != core.HealthNone {
@@ -143,7 +157,9 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	was := n.counters
 	n.counters = readCounters(n.live)
 	passive = health.Passive{ConnectFail: n.counters.connectFail - was.connectFail, Broken: n.counters.broken - was.broken,
-		Errors: n.counters.errors - was.errors, Failing: takeKeys(&n.live.Failing), Served: takeKeys(&n.live.Served)}
+		Errors: n.counters.errors - was.errors, Served: takeKeys(&n.live.Served), ServedNew: takeFlag(&n.live.ServedNew),
+		Failing: health.Failures{Keys: takeKeys(&n.live.Failing), New: takeKeys(&n.live.FailingNew), Clients: takeKeys(&n.live.FailingClients),
+			NoKey: takeFlag(&n.live.FailingNoKey)}}
 	// The counters are not read atomically, so the failures may exceed the total for one tick.
 	bad := passive.ConnectFail + passive.Broken + passive.Errors
 	if ended := n.counters.requests - was.requests; ended > bad {
@@ -180,23 +196,37 @@ func takeKeys(from *atomic.Uint64) core.KeySet {
 	return core.KeySet(from.Swap(0))
 }
 
+func takeFlag(from *atomic.Bool) bool { return from.Load() && from.Swap(false) }
+
 // adjustPassive prepares a node's request outcomes for package health, and reports whether the node
 // was silent. A failed connection attempt counts as silence. A broken or timed-out connection may
 // be caused by a single function that crashes or hangs, so that case is left to the immediate probe
 // that follows.
-func (p *pool) adjustPassive(passive *health.Passive, settings *core.HealthSettings) (silent bool) {
+func (p *pool) adjustPassive(now int64, n *node, passive *health.Passive) (silent bool) {
 	if passive.Errors+passive.Broken == 0 {
 		return passive.ConnectFail > 0
 	}
-	probed := settings.Kind != core.HealthNone
+	probed := p.healthSettings(n).Kind != core.HealthNone
 	silent = passive.ConnectFail > 0 || passive.Broken > 0 && !probed
 	if !silent && p.countDeadByResponses() >= p.maxDeadByResponses() {
-		passive.Errors, passive.Broken, passive.Failing = 0, 0, 0
+		passive.Errors, passive.Broken, passive.Failing = 0, 0, health.Failures{}
 	}
-	for _, n := range p.nodes {
-		passive.Others |= n.health.Served()
+	for _, other := range p.nodes {
+		passive.Others |= other.health.Served()
 	}
+	passive.OthersServe = passive.Good == 0 && health.OthersServe(p.recordsBeside(n), n.health.FailingSince(now), now)
 	return silent
+}
+
+// recordsBeside yields the records of the nodes in service, other than n.
+func (p *pool) recordsBeside(n *node) iter.Seq[*health.Record] {
+	return func(yield func(*health.Record) bool) {
+		for _, other := range p.nodes {
+			if other != n && other.listed && other.health.State != core.Unhealthy && !yield(&other.record) {
+				return
+			}
+		}
+	}
 }
 
 // countDeadByResponses returns the number of nodes ejected only for bad responses.

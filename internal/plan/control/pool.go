@@ -45,6 +45,8 @@ type node struct {
 	live            *core.Live
 	counters        counters // last values read from live
 	health          health.Node
+	passive         health.Passive // outcomes of the requests in the current tick
+	record          health.Record
 	deadByResponses bool                     // unhealthy because of bad responses, not silence
 	passedAt        int64                    // time of the last probe if it passed, else 0
 	refuses         bool                     // the last probe failed, but the machine responded
@@ -66,7 +68,7 @@ func (w *World) poolOf(id core.PoolID) *pool { return w.poolsByID[id] }
 
 // assignPools sets w.pools to the state for confs, and retires the other pools. A pool that returns
 // after it was removed keeps its live counters.
-func (w *World) assignPools(confs []core.Pool) {
+func (w *World) assignPools(now int64, confs []core.Pool) {
 	w.activity.known = false
 	old := slices.Concat(w.removedPools, w.pools)
 	unused := make(map[core.PoolID]*pool, len(old))
@@ -81,7 +83,7 @@ func (w *World) assignPools(confs []core.Pool) {
 		}
 		delete(unused, confs[i].ID)
 		p.configure(&confs[i])
-		choices.Configure(p.live, p.conf.Settings.Remember, w.cluster.self.ID != "")
+		choices.Configure(p.live, p.conf.Settings.Remember, w.cluster.self.ID != "", now)
 		w.pools[i], w.poolsByID[p.conf.ID] = p, p
 	}
 	for _, p := range old {
@@ -243,6 +245,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 // reset clears n's health state, because the node is now a different process.
 func (n *node) reset(now int64) {
 	n.health = health.Node{Since: now}
+	n.record = health.Record{}
 	n.deadByResponses, n.refuses, n.serving, n.failure = false, false, false, failure{}
 	n.silence.from = 0
 	n.live.Lost.Store(0)
@@ -300,7 +303,7 @@ func countSlots(t *core.Table) (share []int, pins int) {
 func (p *pool) retire() {
 	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, core.PoolView{}, false, nil
 	p.mover = nil
-	choices.Configure(p.live, 0, false)
+	choices.Configure(p.live, 0, false, 0)
 	p.dropUnusedNodes()
 }
 
@@ -386,6 +389,9 @@ func (p *pool) buildView(now int64) {
 			x.Cut = true
 		case !p.table.Roster[i].Closed:
 			open++
+		}
+		if v.KeepsSessions() {
+			x.Tag = p.table.CookieTag(x.ID)
 		}
 		x.Weight = p.weight(now, n)
 		if x.Weight > 0 {

@@ -163,7 +163,7 @@ func (w *World) rebuild(now int64, cfg *core.Config, e *core.Edits, listings []c
 	w.cfg, w.edits, w.listings, w.nextDrainEnd = cfg, e, listings, firstDrainEnd(merged)
 	w.overridden, w.unknownPools = intent.Beat(all, e, sources), w.cluster.unknownPools(all)
 	w.installOrPropose(now, plans)
-	w.assignPools(merged[:len(cfg.Pools)])
+	w.assignPools(now, merged[:len(cfg.Pools)])
 	w.updatePools(now, plans, notes)
 	w.clearSuspects()
 	w.facts = nil

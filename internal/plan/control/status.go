@@ -65,6 +65,7 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 		Slots: t.Slots(), Homes: int(t.Policy.Homes), Pins: p.pins, Notes: p.notes, Panic: p.inPanic,
 		ListedHomes: int(overridden.Homes), BeatenPins: overridden.Pins}}
 	f.status.Minority = p.view.Minority
+	f.status.Keeps = p.conf.Settings.Keeps.String()
 	if p.mover != nil {
 		moves := *p.mover.status
 		moves.Paused, f.status.Moves = p.view.Pace.Paused, &moves

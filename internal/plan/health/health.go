@@ -23,10 +23,11 @@ type Node struct {
 	Reason string // why the node is unhealthy, degraded or on probation; empty if healthy
 	Since  int64  // time of the last verdict change in Unix nanoseconds; 0 if none
 
-	passes, failures int         // consecutive probe results
-	errorsInRow      uint64      // consecutive bad responses
-	failingKeys      core.KeySet // the keys of those responses
-	ejections        int         // recent ejections, at most maxDoublings
+	passes, failures int      // consecutive probe results
+	errorsInRow      uint64   // consecutive bad responses
+	failing          Failures // the requests that got those responses
+	failingSince     int64
+	ejections        int // recent ejections, at most maxDoublings
 	ejectedUntil     int64
 	returnedAt       int64 // when slow start began; 0 if it never did
 
@@ -67,7 +68,10 @@ type Probe struct {
 // Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
-	Failing, Served                   core.KeySet // keys of the Broken or Errors requests, and of the Good ones
+	Failing                           Failures    // the Broken or Errors requests
+	Served                            core.KeySet // keys of the Good requests
+	ServedNew                         bool        // a Good request had no key, or a new one
+	OthersServe                       bool        // see [OthersServe]
 	Others                            core.KeySet // keys with recent good responses from any node in the pool
 	LastReason                        string      // cause of a failure, for operators; may be empty
 }
@@ -106,7 +110,7 @@ func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed boo
 // the factor changed.
 //
 // A failed connection ejects the node immediately, because nothing is listening. So do cfg.Burst
-// consecutive bad responses, including broken connections, if the node and not the key is at fault
+// consecutive bad responses, including broken connections, if the node is at fault, and not a key or client
 // (see isAtFault). Outcomes within one call are unordered, so errors count as consecutive only
 // across calls without a good response. A node that fails every request is ejected within a call or
 // two.
@@ -114,38 +118,22 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now int64, p Passive) (ch
 	if n.State == core.Unhealthy {
 		return false // late requests, or those tried in panic, must not extend the ejection
 	}
+	n.failingSince = n.FailingSince(now)
 	n.errorsInRow += p.Broken + p.Errors
-	n.failingKeys |= p.Failing
+	n.failing.add(p.Failing)
 	n.served |= p.Served
 	if p.Good > 0 {
-		n.errorsInRow, n.failingKeys = 0, 0
+		n.errorsInRow, n.failing = 0, Failures{}
 	}
 	switch {
 	case p.ConnectFail > 0:
 		n.eject(cfg, now, cfg.Kind != core.HealthNone, reason(p, "a connection failed"))
-	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && n.isAtFault(cfg.Burst, p.Others):
+	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && n.isAtFault(cfg.Burst, &p):
 		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
 	case cfg.Kind == core.HealthNone && p.Good > 0:
 		n.setState(core.Healthy, "", now) // without probes, this is the best evidence
 	}
 	return n.changed(cfg, now)
-}
-
-// isAtFault reports whether the consecutive errors are due to the node. A buggy function fails
-// often and on any node, and ejecting its node would move all other keys that live there. So if the
-// node has recently served other keys, each failing key counts only once: burst keys must fail, or
-// the majority of the node's keys.
-//
-// Errors from a single key are blamed on the node only if the pool has no other key, as when a
-// whole site uses one key. Ejection then moves no other key, and the site may work elsewhere. If
-// one of many functions fails, the function is the likelier cause, and probes still detect a broken
-// node.
-func (n *Node) isAtFault(burst int, others core.KeySet) bool {
-	failing := n.failingKeys.Len()
-	if failing <= 1 {
-		return (others|n.Served())&^n.failingKeys == 0
-	}
-	return failing >= burst || failing > (n.Served()&^n.failingKeys).Len()
 }
 
 // Served returns the keys for which the node has recently returned good responses.
@@ -206,7 +194,7 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	default:
 		return
 	}
-	n.errorsInRow, n.failingKeys, n.returnedAt = 0, 0, now
+	n.errorsInRow, n.failing, n.returnedAt = 0, Failures{}, now
 }
 
 func (n *Node) setState(v core.Health, reason string, now int64) {

@@ -128,7 +128,7 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 		p := health.Passive{LastReason: reason}
 		for _, w := range words[2:] {
 			name, value, _ := strings.Cut(w, "=")
-			if set := map[string]*core.KeySet{"failing": &p.Failing, "served": &p.Served, "others": &p.Others}[name]; set != nil {
+			if set := map[string]*core.KeySet{"failing": &p.Failing.Keys, "served": &p.Served, "others": &p.Others}[name]; set != nil {
 				for _, letter := range value { // each is a key
 					*set |= core.KeySetOf(core.KeyHash(letter))
 				}
@@ -143,8 +143,8 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 				return "", err
 			}
 		}
-		if p.Failing == 0 { // each of its own key
-			p.Failing = 1<<min(63, p.Broken+p.Errors) - 1
+		if p.Failing.Keys == 0 { // each of its own key
+			p.Failing.Keys = 1<<min(63, p.Broken+p.Errors) - 1
 		}
 		changed = n.RequestsEnded(cfg, now, p)
 	default:

@@ -1,7 +1,6 @@
 package pick
 
 import (
-	"sync/atomic"
 	"time"
 
 	"roost/internal/core"
@@ -61,7 +60,7 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 	case o.Fault == core.NoFault && o.Busy && !o.ResponseStarted:
 		// Retry on another node if possible. Otherwise forward the node's response, which best
 		// tells the client when to retry.
-		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared
+		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session
 		may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
 		if mayTry && elsewhere && may && replay.Replayable && p.Live.Budget.Spend() {
 			return core.StepRetry
@@ -84,6 +83,9 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 	ended := o.Fault == core.FaultReset && !t.WasReset || o.Fault == core.FaultTimeout && p.Settings.RetryOnTimeout
 	t.WasReset = t.WasReset || o.Fault == core.FaultReset && o.Sent
 	if safe && (ended || !o.Sent) && p.Live.Budget.Spend() {
+		if t.Session && o.Fault == core.FaultReset {
+			t.AllowRepeat() // one of the node's workers may have crashed; if the node is gone, the next connect fails
+		}
 		return core.StepRetry
 	}
 	return core.StepFail
@@ -115,18 +117,20 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 		switch {
 		// Statuses above 599 are application-defined.
 		case o.Status < 500, o.Status > 599:
-			addKey(&l.Served, a.Key)
+			noteServed(l, a.Key, o)
 		// The client used an unsupported method or HTTP version.
 		case o.Status == 501, o.Status == 505:
 		case !o.Busy && !late:
-			addFailingKey(l, a.Key, l.Errors.Add(1))
+			noteFailing(l, a.Key, o)
+			l.Errors.Add(1)
 		}
 		addLatency(l, o.Nanos)
 	case o.Stage == core.StageConnect || o.Fault == core.FaultConnect:
 		l.ConnectFail.Add(1)
 		hold(p, l, now)
 	default:
-		addFailingKey(l, a.Key, l.Broken.Add(1))
+		noteFailing(l, a.Key, o)
+		l.Broken.Add(1)
 	}
 	l.Requests.Add(1)
 }
@@ -136,23 +140,6 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 func addLatency(l *core.Live, nanos int64) {
 	l.Latency.Add(nanos)
 	l.Nanos.Add(uint64(max(0, nanos)))
-}
-
-// addFailingKey records the key of a failed request. Each request without a key counts as a
-// distinct key.
-func addFailingKey(l *core.Live, k core.KeyHash, nth uint64) {
-	if k == 0 {
-		k = core.KeyHash(nth)
-	}
-	addKey(&l.Failing, k)
-}
-
-// addKey adds a key to a set. It skips the write if the key is already present, as most are, to
-// avoid invalidating other CPUs' caches.
-func addKey(to *atomic.Uint64, k core.KeyHash) {
-	if key := uint64(core.KeySetOf(k)); k != 0 && to.Load()&key == 0 {
-		to.Or(key)
-	}
 }
 
 func hold(p *core.PoolView, l *core.Live, now int64) {
@@ -180,6 +167,7 @@ func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, r
 		return false
 	}
 	s := search{pool: p, tried: t, now: now, total: nextLoad(p), ending: a.Live}
+	s.bySlot = k != nil && p.KeepsSessions() && p.Table.Exception(hashOf(p, k)) == nil
 	c := s.choose(k, rnd)
 	return c.refusal == core.NotRefused && c.why != core.WhyPanic
 }

@@ -565,11 +565,11 @@ func TestErrorsAreRecordedByKey(t *testing.T) {
 		if failing.Len() != 1 || served.Len() != 1 || failing == served {
 			t.Errorf("%v: failing %b, served %b", bad.Fault, failing, served)
 		}
-		for range 4 { // without a key each speaks for itself
+		for range 4 { // requests without a key count as one key
 			ask(nil, bad)
 			ask(nil, well)
 		}
-		if got := core.KeySet(l.Failing.Load()).Len(); got < 4 || core.KeySet(l.Served.Load()) != served {
+		if got := core.KeySet(l.Failing.Load()).Len(); got != 1 || !l.FailingNoKey.Swap(false) || core.KeySet(l.Served.Load()) != served {
 			t.Errorf("%v: %d keys fail", bad.Fault, got)
 		}
 	}

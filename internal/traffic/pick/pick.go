@@ -1,8 +1,9 @@
 // Package pick chooses the node for an attempt, and decides whether to retry when the attempt ends.
 //
-// It does not lock, allocate or block. A node at its limit is not chosen while a node below its
+// It does not lock or block, and allocates only the few times that a pool's memory grows.
+// A node at its limit is not chosen while a node below its
 // limit is available, and a node at its hard limit is never chosen. In an exclusive pool, a key
-// goes only to its owner.
+// goes only to its owner, and a session leaves its node only if that is gone.
 //
 // Every successful call to Begin must be matched by exactly one call to Finish or Release.
 package pick
@@ -40,11 +41,18 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 	}
 	if c.refusal != core.NotRefused {
 		decrementInFlight(p.Live, &a)
+		t.Full = core.NoNode
+		if c.insists {
+			t.Full = c.node
+		}
 		return core.Attempt{}, c.refusal
 	}
 	s.startAttempt(&a, c)
-	if p.Settings.Remember > 0 && s.bySlot {
-		remember(p, &a, k.Size, now)
+	t.Session = s.bySlot && p.KeepsSessions() && c.why != core.WhyHot
+	if t.Session {
+		t.Binds = startSession(p, &a, c.why, now)
+	} else if p.Settings.Remember > 0 && s.bySlot && !p.KeepsSessions() {
+		remember(p, &a, int64(k.Size), now)
 	}
 	return a, core.NotRefused
 }

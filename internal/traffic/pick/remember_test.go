@@ -14,7 +14,7 @@ import (
 func remembering(t testing.TB) (*core.PoolView, *core.Key, []core.NodeRef) {
 	p, k := pool(t, shared, equal(4)...), key("conversation")
 	p.Settings.Remember = time.Minute
-	choices.Configure(p.Live, time.Minute, false)
+	choices.Configure(p.Live, time.Minute, false, 0)
 	return p, k, order(p, k)
 }
 

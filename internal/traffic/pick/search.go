@@ -33,6 +33,7 @@ type choice struct {
 	why     core.Why
 	spilled bool // overflowed past the homes because of load
 	refusal core.Refusal
+	insists bool // the refusal is because of node, and no other node will do
 }
 
 func (s *search) choose(k *core.Key, rnd uint64) choice {
@@ -41,7 +42,7 @@ func (s *search) choose(k *core.Key, rnd uint64) choice {
 		return s.chooseWithoutKey(rnd)
 	}
 	if s.pool.Table.Policy.Owner == core.Shared {
-		return s.chooseHome(hashOf(s.pool, k), rnd)
+		return s.chooseHome(k, rnd)
 	}
 	return s.chooseOwner(hashOf(s.pool, k))
 }
@@ -85,10 +86,10 @@ func (s *search) available(ref core.NodeRef) bool {
 	return false
 }
 
-// chooseHome chooses one of a hot key's homes, or else a node by the pool's memory, or else the key's
-// first candidate that is below its limit, or else the least loaded candidate.
-func (s *search) chooseHome(k core.KeyHash, rnd uint64) choice {
-	p := s.pool
+// chooseHome chooses one of a hot key's homes, or else the node of a session or by the pool's memory,
+// or else the key's first candidate that is below its limit, or else the least loaded candidate.
+func (s *search) chooseHome(key *core.Key, rnd uint64) choice {
+	p, k := s.pool, hashOf(s.pool, key)
 	if s.bySlot {
 		o := orderOf(p.Table, k)
 		if homes := hotHomes(p, s.total, s.key); homes > 1 {
@@ -96,7 +97,11 @@ func (s *search) chooseHome(k core.KeyHash, rnd uint64) choice {
 				return choice{node: ref, why: core.WhyHot}
 			}
 		}
-		if p.Settings.Remember > 0 {
+		if p.KeepsSessions() {
+			if c, ok := s.chooseSession(&o, key); ok {
+				return c
+			}
+		} else if p.Settings.Remember > 0 {
 			if c := s.chooseRemembered(&o, k); c.node != core.NoNode {
 				return c
 			}
@@ -213,7 +218,7 @@ func (s *search) chooseOwner(k core.KeyHash) choice {
 	case tried:
 		return choice{refusal: core.RefusedOwner}
 	case s.full(n, p.Table.Roster[last].Share):
-		return choice{refusal: core.RefusedFull}
+		return choice{node: last, refusal: core.RefusedFull, insists: true}
 	}
 	return choice{node: last, why: lastWhy}
 }

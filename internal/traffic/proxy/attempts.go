@@ -155,6 +155,12 @@ func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	if refused != core.NotRefused {
 		return refused
 	}
+	x.start(a, now)
+	return core.NotRefused
+}
+
+// start makes a the current attempt.
+func (x *attempts) start(a core.Attempt, now int64) {
 	a.Port = x.Record.Route.Port
 	if a.Port != "" {
 		a.Addr = x.Pool.Nodes[a.Node].AddrOf(a.Port)
@@ -167,8 +173,11 @@ func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	}
 	r.Spilled = r.Spilled || a.Why == core.WhySpill || a.Why == core.WhyLeast
 	r.Panic = r.Panic || a.Why == core.WhyPanic
-	return core.NotRefused
 }
+
+// WaitsFor returns the node for which the request must wait after RefusedFull, or NoNode if any will
+// do.
+func (x *attempts) WaitsFor() core.NodeRef { return x.tried.Full }
 
 // Refresh switches to a newer snapshot. It may be called before Choose. If s no longer has the
 // pool, the old pool view stays in use.

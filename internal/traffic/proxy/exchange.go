@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"math"
 	"strings"
 
 	"roost/internal/core"
@@ -59,6 +60,7 @@ type Exchange struct {
 	reason   h1.Reason     // the parse error, for FaultClientFrames
 	status   uint16        // status of the node's response
 	interims uint8
+	fanOut   fanOut
 	flags    flags
 }
 
@@ -84,7 +86,8 @@ type flags struct {
 	probed         bool // see AppendProbe
 	sentAhead      bool // the first byte of the next status line was already sent to the client
 	challenge      bool // the local reply answers an ACME challenge
-	setsCookie     bool // the key was generated, and the response must carry it
+	setsCookie     bool // the response gets Roost's own cookie, whose value is Record.Key
+	keyGenerated   bool // the request came without a key, and is to get one
 	routeReplies   bool // the local reply is the route's own Reply
 	noBody         bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
 }
@@ -173,6 +176,12 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 	}
 	if rt.Reply != nil {
 		return x.routeReply(), false
+	}
+	if rt.SendToAll {
+		x.flags.upgrade = false
+		if h.Length > int64(x.Pool.Settings.ReplayBody) {
+			return badBodyReply(0), false
+		}
 	}
 	if rt.Rewrite != nil && !route.IsPlainPath(r) && !x.hasSafeTarget(rt.Rewrite) {
 		return unsafePathReply(), false
@@ -307,8 +316,17 @@ func (x *Exchange) mayUpgrade(token string) bool {
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
 func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
-	x.pool.Settings, x.Key.Size = x.Pool.Settings, max(x.head.Length, 0)
-	refused := x.choose(rnd, now)
+	x.pool.Settings = x.Pool.Settings
+	x.Key.Size = uint32(min(max(x.head.Length, 0), math.MaxUint32))
+	var refused core.Refusal
+	if x.Record.Route.SendToAll {
+		refused = x.chooseNext(now)
+	} else {
+		refused = x.choose(rnd, now)
+	}
+	if refused != core.RefusedUnknownKey && refused != core.RefusedUnknownNode {
+		x.Key.Recall, x.Key.AwaitNode = false, false // only the first choice waits for other balancers
+	}
 	if refused == core.NotRefused {
 		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false
 		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
@@ -325,6 +343,9 @@ func (x *Exchange) Settings() *core.PoolSettings { return &x.pool.Settings }
 // Refused returns the reply for when Choose starts no attempt. If an earlier attempt failed, the
 // reply describes that failure.
 func (x *Exchange) Refused(r core.Refusal) LocalReply {
+	if x.sendsToAll() && r == core.RefusedTried {
+		return x.fanOutReply()
+	}
 	if x.fault != core.NoFault {
 		return x.Failed()
 	}

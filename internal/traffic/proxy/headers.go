@@ -1,9 +1,7 @@
 package proxy
 
 import (
-	"bytes"
 	"encoding/binary"
-	"encoding/hex"
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
@@ -123,58 +121,6 @@ func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []core.Header
 	}
 	if ofRoute != nil {
 		dst = route.EditFields(dst, start, ofRoute, &f)
-	}
-	return dst
-}
-
-// findKey extends attempts.findKey by on_missing_key: set_cookie.
-func (x *Exchange) findKey(now int64) (reply LocalReply, ok bool) {
-	reply, ok = x.attempts.findKey(now)
-	if ok && !x.keyed && x.Record.Route.OnMissing == core.MissingSetCookie && !x.Switched {
-		random := x.randomBytes()
-		x.useValue(hex.AppendEncode(x.scratch[:0], random[:]), -1)
-		x.flags.setsCookie = true
-	}
-	return reply, ok
-}
-
-// appendCookie adds the generated key to the response's field lines in dst[start:]. It makes the
-// response private, because a shared cache would give all clients the same key.
-func (x *Exchange) appendCookie(dst []byte, start int) []byte {
-	end := len(dst)
-	dst = append(dst, "Cache-Control: private"...)
-	for line := range bytes.Lines(dst[start:end]) {
-		if name, value, _ := bytes.Cut(line, []byte(":")); route.SameField(name, "cache-control") {
-			dst = appendClientDirectives(dst, value)
-		}
-	}
-	dst = append(dst, "\r\n"...)
-	// CDNs prefer these fields to Cache-Control (RFC 9213).
-	shared := [...]core.HeaderRule{{Name: "cache-control"}, {Name: "cdn-cache-control"}, {Name: "cloudflare-cdn-cache-control"}, {Name: "surrogate-control"}}
-	dst = append(route.RemoveFields(dst[:end], start, shared[:]), dst[end:]...)
-
-	dst = append(append(append(dst, "Set-Cookie: "...), route.StickyCookie(x.Record.Route)...), '=')
-	dst = append(append(dst, x.Record.Key...), "; Path=/; HttpOnly; SameSite=Lax"...)
-	if x.cameByHTTPS() {
-		dst = append(dst, "; Secure"...)
-	}
-	return append(dst, "\r\n"...)
-}
-
-// appendClientDirectives appends the directives of a Cache-Control value, except those that concern
-// shared caches.
-func appendClientDirectives(dst, value []byte) []byte {
-	for len(value) > 0 {
-		end, quoted := 0, false
-		for ; end < len(value) && (quoted || value[end] != ','); end++ {
-			quoted = quoted != (value[end] == '"')
-		}
-		directive := bytes.TrimSpace(value[:end])
-		value = value[min(end+1, len(value)):]
-		name, _, _ := bytes.Cut(directive, []byte("="))
-		if len(name) > 0 && !route.SameField(name, "public") && !route.SameField(name, "private") && !route.SameField(name, "s-maxage") {
-			dst = append(append(dst, ", "...), directive...)
-		}
 	}
 	return dst
 }

@@ -114,6 +114,9 @@ func (x *Exchange) appendReplyFields(dst []byte, r LocalReply) []byte {
 		}
 		dst = append(strconv.AppendInt(append(dst, "Retry-After: "...), int64(after), 10), "\r\n"...)
 	}
+	if x.fanOut.sent > 0 {
+		dst = x.appendFanOut(dst)
+	}
 	if x.Record.Node != "" && x.listener.Settings.DebugHeader { // the last node that was tried
 		dst = h1.AppendField(dst, "Roost-Node", string(x.Record.Node))
 		dst = h1.AppendField(dst, "Roost-Why", x.Record.Why.String())

@@ -44,6 +44,10 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 			}
 		}
 	}
+	if x.Record.Route.SendToAll && h.Status != 101 {
+		x.end(core.StageHead, core.NoFault, now)
+		return Retry
+	}
 	if x.Switched {
 		if action := x.handleNodeUpgrade(h, text, now); action != Forward {
 			return action
@@ -53,6 +57,9 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		if !x.flags.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
 			x.status = 0   // do not count this as a response
 			return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
+		}
+		if x.Pool.KeepsSessions() {
+			x.keepSession(h, text, now)
 		}
 		x.end(core.StageDone, core.NoFault, now)
 		x.Record.Upgraded = true
@@ -65,6 +72,9 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	x.Close = x.Close || x.Uploading || x.unframed()
 	if x.retryBusy(now) {
 		return Retry
+	}
+	if x.Pool.KeepsSessions() {
+		x.keepSession(h, text, now)
 	}
 	x.dropSnapshot()
 	return Forward
@@ -254,13 +264,17 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int6
 		}
 	}
 	x.fault, x.Record.Fault = fault, fault
-	if x.Attempt.Ended {
-		if fault != core.NoFault {
-			return core.StepFail
-		}
-		return x.step
+	switch {
+	case !x.Attempt.Ended:
+		x.end(stage, fault, now)
+	case fault != core.NoFault:
+		return core.StepFail
 	}
-	return x.end(stage, fault, now)
+	if x.step == core.StepRetry && !x.Replayable && x.sendsToAll() && pick.NextOfAll(x.Pool, x.fanOut.next) != core.NoNode {
+		x.fault = core.FaultClientFrames // a chunked body has outgrown the buffer
+		return core.StepFail
+	}
+	return x.step
 }
 
 func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step {
@@ -269,7 +283,8 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 		until = now
 	}
 	o := core.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
-		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load}
+		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load,
+		NoKey: x.flags.keyGenerated, Client: x.Record.Client}
 	if o.Status == 0 && x.ResetStatus != 0 {
 		o.Status = x.ResetStatus
 		if x.ResetStatus < 500 {
@@ -280,7 +295,9 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 	if x.Trace != nil {
 		x.endAttemptSpan(fault, now)
 	}
-	if x.Excused {
+	if x.sendsToAll() {
+		x.step = x.endAtNode(&o, now)
+	} else if x.Excused {
 		x.step = pick.FinishExcused(x.Pool, &x.Attempt, &o, x.replay(), &x.tried)
 	} else {
 		x.step = pick.Finish(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
@@ -318,6 +335,9 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault 
 // hasAlternative reports whether the snapshot has another node, or another path to the node, for
 // the request.
 func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint64, now int64) bool {
+	if x.sendsToAll() {
+		return true // the next node
+	}
 	if limit := int64(x.Pool.Settings.HeadTimeout); limit > 0 && now-x.Record.Start > limit {
 		return false // the time for retries is used up
 	}
@@ -327,7 +347,7 @@ func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint
 			translateTried(&tried, x.Pool, p)
 			var k *core.Key
 			if x.keyed {
-				k = &core.Key{Bytes: x.Key.Bytes}
+				k = &core.Key{Bytes: x.Key.Bytes, Cookie: x.Key.Cookie}
 			}
 			return pick.HasAlternative(p, &x.Attempt, k, x.Sent, replay, &tried, rnd, now)
 		}

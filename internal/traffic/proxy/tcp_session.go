@@ -114,7 +114,10 @@ func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now in
 		x.reportDialError(fault)
 	}
 	x.fault, x.Record.Fault = fault, fault
-	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: now - x.began}
+	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: now - x.began, Client: x.Record.Client}
+	if fault == core.NoFault {
+		pick.Accepted(x.Pool, &x.Attempt, &x.tried, now)
+	}
 	x.Record.NodeNanos = o.Nanos
 	return pick.Finish(x.Pool, &x.Attempt, &o, core.Replay{Replayable: true}, &x.tried, now)
 }

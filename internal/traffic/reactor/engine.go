@@ -31,12 +31,13 @@ type Options struct {
 	Trace func(*core.Record, *core.Trace)
 	// Active, if not nil, is called up to ten times a second by each loop that has traffic, requests
 	// in progress or long connections. It must not block.
-	Active func()
-	Warm   *warm.Tracker    // records where keys are served; may be nil
-	Rates  *rate.Limiter    // enforces rate limits, with times relative to Engine.Started; may be nil
-	Log    *slog.Logger     // nil discards the log
-	Now    func() time.Time // nil means time.Now
-	Loops  int              // number of event loops; at least 1
+	Active   func()
+	Warm     *warm.Tracker    // records where keys are served; may be nil
+	Rates    *rate.Limiter    // enforces rate limits, with times relative to Engine.Started; may be nil
+	Recaller Recaller         // may be nil
+	Log      *slog.Logger     // nil discards the log
+	Now      func() time.Time // nil means time.Now
+	Loops    int              // number of event loops; at least 1
 	// The capacity of Permits limits how many TLS handshakes may use the CPU at once. Nil means 1.
 	Permits chan struct{}
 	// Relay, if not nil, connects to a node through a peer balancer. An error that wraps

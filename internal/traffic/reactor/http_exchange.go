@@ -168,6 +168,12 @@ func (l *loop) rejectRequest(ex *exchange, reply proxy.LocalReply) {
 // attempt chooses a node and connects to it. input holds the client's unconsumed bytes.
 func (l *loop) attempt(ex *exchange, input []byte) {
 	refusal := l.chooseNode(ex)
+	for refusal == core.RefusedUnknownKey || refusal == core.RefusedUnknownNode {
+		if l.awaitSession(ex, refusal, input) {
+			return
+		}
+		refusal = l.chooseNode(ex)
+	}
 	if refusal == core.NotRefused {
 		l.connectNode(ex, input)
 		return
@@ -187,8 +193,8 @@ func (l *loop) chooseNode(ex *exchange) core.Refusal {
 	switch {
 	case ex.Record.Tries > 0:
 		ex.Refresh(l.engine.opts.Snapshot.Load()) // the last attempt may have taken long
-	case ex.Pool.Live.Waiting.Load() > 0:
-		return core.RefusedFull // queued requests have priority
+	case ex.Pool.Live.Waiting.Load() > 0 && !ex.Pool.WaitsForNodes():
+		return core.RefusedFull // queued requests have priority, because they can use any node
 	}
 	return ex.Choose(l.random(), l.now)
 }

@@ -33,6 +33,8 @@ const (
 	phaseKeyInMessage              // reading the first WebSocket message (key_message.go)
 	phaseKeyInBody                 // searching the request body for the key (key_body.go)
 	phaseKeyLookup                 // looking up the key's group (key_lookup.go)
+	phaseRecall                    // asking other balancers for the session (key_recall.go)
+	phaseUnknownNode               // the session's node may be in a table that has yet to arrive (key_recall.go)
 	phaseQueued                    // all nodes are full (http_queue.go)
 	phaseParked                    // the balancers have yet to agree on the owner's health, or to find a path to it (park)
 	phaseThrottled                 // in a node's backlog of new long connections (move_throttle.go)
@@ -50,6 +52,11 @@ const (
 )
 
 func (p phase) hasAttempt() bool { return phaseConnecting <= p && p < phaseFlushing }
+
+// ownsDeadline reports whether the client's deadline times the wait, rather than unsent output.
+func (p phase) ownsDeadline() bool {
+	return p.readsKey() || p == phaseUnknownNode || p == phaseQueued || p == phaseResolving
+}
 
 // readsKey reports whether the client has yet to send the key.
 func (p phase) readsKey() bool { return p == phaseKeyInMessage || p == phaseKeyInBody }
@@ -72,6 +79,8 @@ func (l *loop) clientTimeout(ex *exchange) {
 		}
 	case phaseKeyInMessage, phaseKeyLookup:
 		l.endWait(ex, ex.MessageLate(false))
+	case phaseRecall, phaseUnknownNode:
+		l.chooseAgain(ex)
 	case phaseQueued:
 		l.endWait(ex, ex.Refused(core.RefusedFull))
 	case phaseResolving:

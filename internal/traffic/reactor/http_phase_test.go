@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/choices"
 )
 
 // phaseCase brings an exchange into a phase, and describes how it times out there.
@@ -34,6 +35,16 @@ func phaseCases() map[phase]phaseCase {
 	const partialPost = "POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n{"
 	keyInJSON := func(s waitLoop) {
 		s.view.Routes[0].Keys[0].Ops[0] = core.KeyOp{From: core.FromJSON, Name: "org"}
+	}
+	withCookie := func(value string) string { return "GET /k HTTP/1.1\r\nHost: h\r\nCookie: s=" + value + "\r\n\r\n" }
+	keyInCookie := func(s waitLoop) {
+		s.view.FieldNames = []string{"cookie"}
+		s.view.Routes[0].Keys[0].Ops[0] = core.KeyOp{From: core.FromCookie, Name: "s"}
+		s.view.Routes[0].OnMissing = core.MissingSetCookie
+		s.pool.Settings.Keeps = core.KeepsSessions
+		s.pool.Settings.Remember = time.Hour
+		choices.Configure(s.pool.Live, time.Hour, true, 0)
+		s.loop.engine.opts.Recaller = silentBalancers{}
 	}
 	connectTimeout := func(s waitLoop) {
 		s.pool.Settings.ConnectTimeout = shortTimeout
@@ -91,6 +102,13 @@ func phaseCases() map[phase]phaseCase {
 			prepare: func(s waitLoop) { s.view.Settings.BodyTimeout = shortTimeout }},
 		phaseFlushing: {respond: "HTTP/1.1 200 OK\r\nContent-Length: 2000\r\n\r\n" + strings.Repeat("a", 2000), status: 200,
 			prepare: func(s waitLoop) { s.view.Settings.SendTimeout = shortTimeout }},
+		phaseUnknownNode: {request: withCookie(strings.Repeat("0", 24) + ".123456789abc"), after: awaitNodeFor + shortTimeout,
+			status: 504, reason: "node_timeout", fault: core.FaultTimeout, prepare: func(s waitLoop) {
+				keyInCookie(s)
+				s.pool.Settings.HeadTimeout = shortTimeout
+			}},
+		// A recall has its own deadline, which the tests of package remember cover.
+		phaseRecall: {request: withCookie("new"), after: noTimeout, prepare: keyInCookie},
 		// The lookup has its own deadline, which the tests of package lookup cover.
 		phaseKeyLookup: {after: noTimeout, prepare: func(s waitLoop) {
 			s.view.Routes[0].Keys[0].Lookup = &core.Lookup{URL: s.silentService(), Timeout: time.Hour}
@@ -99,6 +117,12 @@ func phaseCases() map[phase]phaseCase {
 }
 
 const noTimeout = -1
+
+// silentBalancers never responds to a recall.
+type silentBalancers struct{}
+
+func (silentBalancers) HasOthers() bool                               { return true }
+func (silentBalancers) Recall(core.PoolID, core.KeyHash, func()) bool { return true }
 
 // inEachPhase calls f with a client whose exchange waits in the phase of the case.
 func inEachPhase(t *testing.T, f func(t *testing.T, s waitLoop, client *fakeFD, c phaseCase)) {

@@ -8,7 +8,8 @@ import (
 )
 
 // When every node of a pool is at its limit, requests wait in a queue. Each loop has one queue per
-// pool. Queues cost nothing while the pool has capacity.
+// pool. Queues cost nothing while the pool has capacity. A session, or a key with an owner, waits for
+// its own node, and requests for other nodes pass it.
 //
 //	enqueue      all nodes are full (attempt, http_exchange.go)
 //	wakeQueue    an attempt has ended: admit a request on this or another loop
@@ -32,7 +33,7 @@ func (l *loop) enqueue(ex *exchange) bool {
 	l.queues[pool] = append(l.queues[pool], ex)
 	l.arm(ex.client, settings.QueueTimeout)
 	l.wakeBy(l.mono + int64(queueCheckEvery))
-	if len(l.queues[pool]) == 1 {
+	if len(l.queues[pool]) == 1 || ex.Pool.WaitsForNodes() {
 		l.admitNext(pool) // capacity may have become available meanwhile
 	}
 	return true
@@ -58,9 +59,12 @@ func (l *loop) dequeue(ex *exchange) {
 // queue, the more likely that loop is to get it.
 func (l *loop) wakeQueue(pool *core.PoolLive) {
 	mine, all := int64(len(l.queues[pool])), pool.Waiting.Load()
-	if mine >= all || mine > 0 && int64(l.random()%uint64(all)) < mine {
-		l.admitNext(pool)
+	first := mine >= all || mine > 0 && int64(l.random()%uint64(all)) < mine
+	if first && (l.admitNext(pool) || mine >= all) {
 		return
+	}
+	if mine > 0 && l.queues[pool] != nil && l.queues[pool][0].Pool.WaitsForNodes() && !first {
+		l.post(func(l *loop) { l.admitNext(pool) }) // the other loops may be waiting for other nodes
 	}
 	for _, o := range l.engine.loops {
 		if o != l {
@@ -69,18 +73,34 @@ func (l *loop) wakeQueue(pool *core.PoolLive) {
 	}
 }
 
-func (l *loop) admitNext(pool *core.PoolLive) {
-	for len(l.queues[pool]) > 0 {
-		ex := l.queues[pool][0]
+// admitNext reports whether it has admitted a request.
+func (l *loop) admitNext(pool *core.PoolLive) (admitted bool) {
+	var buf [8]core.NodeRef
+	full := buf[:0] // nodes that need not be checked again
+	for i := 0; i < len(l.queues[pool]); {
+		ex := l.queues[pool][i]
+		if slices.Contains(full, ex.WaitsFor()) {
+			i++
+			continue
+		}
 		ex.Refresh(l.engine.opts.Snapshot.Load())
 		refusal := ex.Choose(l.random(), l.now)
-		if refusal == core.RefusedFull {
-			l.wakeBy(l.mono + int64(queueCheckEvery))
-			return
+		if refusal != core.RefusedFull {
+			l.dequeue(ex)
+			l.admitted(ex, refusal) // may change the queue
+			admitted = true
+			continue
 		}
-		l.dequeue(ex)
-		l.admitted(ex, refusal)
+		l.wakeBy(l.mono + int64(queueCheckEvery))
+		if !ex.Pool.WaitsForNodes() {
+			break
+		}
+		if len(full) < cap(full) {
+			full = append(full, ex.WaitsFor())
+		}
+		i++
 	}
+	return admitted
 }
 
 // admitted continues where attempt (http_exchange.go) left off.

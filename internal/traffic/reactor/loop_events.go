@@ -60,7 +60,7 @@ func (l *loop) flushed(c *conn) bool {
 			l.endExchange(ex)
 			return false
 		}
-		if ex.phase.readsKey() {
+		if ex.phase.ownsDeadline() {
 			break // keep the current deadline
 		}
 		l.arm(c, 0)

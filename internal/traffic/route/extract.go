@@ -60,6 +60,11 @@ func runProgram(p *core.KeyProgram, r *core.Request, dst []byte, now int64) (key
 			dst = decodeFrom(dst, start)
 		}
 	}
+	return finishKey(p, dst)
+}
+
+// finishKey applies the options of p to the concatenated parts in dst.
+func finishKey(p *core.KeyProgram, dst []byte) (key []byte, ok bool) {
 	if p.Regexp != nil {
 		dst = append(dst[:0], findGroup(p.Regexp, dst)...)
 	}
@@ -101,11 +106,30 @@ func toLower(key []byte) []byte {
 	return out
 }
 
+// CookieOf returns the name of the cookie that a key consists of, or "". A key with a look_up is a
+// group, and so not the cookie.
+func CookieOf(p *core.KeyProgram) string {
+	if len(p.Ops) == 1 && p.Ops[0].From == core.FromCookie && p.Lookup == nil {
+		return p.Ops[0].Name
+	}
+	return ""
+}
+
+// CookieKey returns the key of a request that has the given value in the cookie CookieOf(p). The key
+// is appended to scratch[:0].
+func CookieKey(p *core.KeyProgram, value string, scratch []byte) (key []byte, ok bool) {
+	key, _ = appendText(scratch[:0], value)
+	if p.Decode {
+		key = decodeFrom(key, 0)
+	}
+	return finishKey(p, key)
+}
+
 // StickyCookie returns the name of the cookie that on_missing_key: set_cookie sets, or "". It is
 // the first key that consists of a whole cookie.
 func StickyCookie(rt *core.Route) string {
 	for i := range rt.Keys {
-		if k := &rt.Keys[i]; len(k.Ops) == 1 && k.Ops[0].From == core.FromCookie && k.Regexp == nil && k.Lookup == nil {
+		if k := &rt.Keys[i]; CookieOf(k) != "" && k.Regexp == nil {
 			return k.Ops[0].Name
 		}
 	}

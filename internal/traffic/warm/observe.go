@@ -10,8 +10,10 @@ type visit struct {
 	why  core.Why // WhyNone for a connection that is still open, rather than a request
 }
 
-// byMemory reports whether the pool's memory chose the node, and not its table.
-func (v *visit) byMemory() bool { return v.why == core.WhyRemembered || v.why == core.WhyLeastBusy }
+// byMemory reports whether the pool's memory or a cookie chose the node, and not the table.
+func (v *visit) byMemory() bool {
+	return v.why == core.WhyRemembered || v.why == core.WhyLeastBusy || v.why == core.WhyCookie
+}
 
 // maxName is the number of bytes kept of a busy key. It is more than fits on a line of output.
 const maxName = 128

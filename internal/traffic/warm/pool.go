@@ -117,7 +117,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 
 // isNewHome reports whether the visited node has replaced home as the key's home.
 func (p *pool) isNewHome(v *visit, home core.NodeRef, since int64) bool {
-	if p.view.Settings.Remember > 0 && p.view.Table.Exception(v.key) == nil {
+	if (p.view.Settings.Remember > 0 || p.view.KeepsSessions()) && p.view.Table.Exception(v.key) == nil {
 		return v.byMemory() || p.unavailableCause(home, since) != ""
 	}
 	return v.node == p.preferredNode(v, since)

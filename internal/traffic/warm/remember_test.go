@@ -14,7 +14,7 @@ func TestRememberedKeysComeHomeToTheirOwnNode(t *testing.T) {
 	w := newWorld(t, 4, keys)
 	w.change(func(p *core.PoolView) {
 		p.Settings.Remember = time.Hour
-		choices.Configure(p.Live, time.Hour, false)
+		choices.Configure(p.Live, time.Hour, false, 0)
 	})
 	busy := func(n int64) {
 		for _, node := range w.pool().Nodes[:3] {

@@ -1,0 +1,202 @@
+package remember
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"roost/internal/cluster/gossip"
+	"roost/internal/core"
+	"roost/internal/core/choices"
+)
+
+// Updates reach the other balancers within a tenth of a second, but the request after a login comes
+// sooner. So a balancer asks the others about a session that it does not know. The balancer that
+// learned the session did so before it sent the response, and thus before it is asked.
+
+const (
+	// maxRecalls limits the waiting requests. Further ones go by the table at once.
+	maxRecalls = 4096
+	// recallTimeout limits one round of questions. It covers an upgrade, in which a balancer has no
+	// gossip for up to 0.4 s.
+	recallTimeout = time.Second
+	// recallEvery is the least time from the start of one round to the next. Each question takes two
+	// TCP connections, so clients with made-up cookies could otherwise use up the local ports.
+	recallEvery = 10 * time.Millisecond
+	// askAgainAfter is the pause after a balancer was unreachable.
+	askAgainAfter = 25 * time.Millisecond
+	// returnsWithin is how long a missing balancer is expected back, as after an upgrade.
+	returnsWithin = 2 * time.Second
+)
+
+// recall is a request that waits for the node of its key.
+type recall struct {
+	pool core.PoolID
+	key  core.KeyHash
+	done func()
+}
+
+// HasOthers reports whether other balancers or processes may know sessions. It takes no lock.
+func (k *Keys) HasOthers() bool {
+	return k.hasPeers.Load() || k.successor.Load() != nil || k.o.Older.Exist() || !k.o.ReachesAll()
+}
+
+// Recall asks the others for a key. It calls done when one of them has the key, all have responded,
+// or the time is up. If too many keys are waiting, it returns false instead. It does not block.
+func (k *Keys) Recall(pool core.PoolID, key core.KeyHash, done func()) bool {
+	select {
+	case k.recalls <- recall{pool, key, done}:
+		return true
+	default:
+		return false
+	}
+}
+
+// runRecalls handles the waiting requests in rounds until ctx is done. A request cannot join a round
+// that has begun, because its session may be newer than the responses.
+func (k *Keys) runRecalls(ctx context.Context) {
+	for {
+		var round []recall
+		select {
+		case <-ctx.Done():
+			return
+		case r := <-k.recalls:
+			round = append(round, r)
+		}
+		next := time.NewTimer(recallEvery)
+		for len(k.recalls) > 0 && len(round) < maxRecalls {
+			round = append(round, <-k.recalls)
+		}
+		k.recallRound(ctx, round, true)
+		select {
+		case <-ctx.Done():
+		case <-next.C:
+		}
+	}
+}
+
+// recallRound asks for the keys of a round, and calls each done. Linked processes are asked only if
+// linked is set.
+func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
+	ctx, cancel := context.WithTimeout(ctx, recallTimeout)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	var question recallQuestion
+	for _, r := range round {
+		question.add(r.pool, r.key)
+	}
+	answers := make(chan [][]byte)
+	pending := 0
+	ask := func(f func() [][]byte) {
+		pending++
+		asking.Go(func() {
+			select {
+			case answers <- f():
+			case <-ctx.Done():
+			}
+		})
+	}
+	if linked {
+		for _, l := range k.links() {
+			ask(func() [][]byte { return callProcess(ctx, l, processRequest{Recall: question}) })
+		}
+	}
+	asked := map[core.MemberID]bool{}
+	tick := time.NewTicker(askAgainAfter)
+	defer tick.Stop()
+	for len(round) > 0 && ctx.Err() == nil {
+		peers, complete := k.reachablePeers()
+		for _, m := range peers {
+			if !asked[m.ID] {
+				asked[m.ID] = true
+				ask(func() [][]byte { return k.askPeer(ctx, m.ID, question) })
+			}
+		}
+		if pending == 0 && complete {
+			break
+		}
+		select {
+		case batches := <-answers:
+			pending--
+			k.merge(batches, false)
+			round = slices.DeleteFunc(round, k.finishIfKnown)
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+	for _, r := range round {
+		r.done()
+	}
+}
+
+func (k *Keys) finishIfKnown(r recall) (known bool) {
+	k.withSharer(func(s *choices.Sharer, now int64) {
+		m, ok := s.Memory(r.pool)
+		known = !ok || m.Get(r.key, now).Found
+	})
+	if known {
+		r.done()
+	}
+	return known
+}
+
+// reachablePeers returns the balancers to ask. complete is false while another is expected back.
+func (k *Keys) reachablePeers() (_ []core.Member, complete bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.successor.Load() != nil {
+		return nil, true // the successor has the gossip port, and asks them
+	}
+	return k.balancers, k.o.ReachesAll() || time.Since(k.membersAt) > returnsWithin
+}
+
+// recallQuestion lists keys by pool.
+type recallQuestion map[core.PoolID][]core.KeyHash
+
+func (q *recallQuestion) add(pool core.PoolID, key core.KeyHash) {
+	if *q == nil {
+		*q = recallQuestion{}
+	}
+	(*q)[pool] = append((*q)[pool], key)
+}
+
+// askPeer returns a balancer's choices for the keys, as encoded batches.
+func (k *Keys) askPeer(ctx context.Context, peer core.MemberID, question recallQuestion) (batches [][]byte) {
+	for pool, keys := range question {
+		for {
+			body, err := k.sender.Ask(ctx, peer, choices.Request{Pool: pool, Keys: keys})
+			if err == nil {
+				batches = append(batches, body)
+			}
+			if err == nil || errors.Is(err, gossip.ErrRefused) { // it does not remember keys in the pool
+				break
+			}
+			select {
+			case <-ctx.Done():
+				return batches
+			case <-time.After(askAgainAfter):
+			}
+		}
+	}
+	return batches
+}
+
+// merge adds encoded batches to the memories. With adopt, they are passed on to the other balancers.
+func (k *Keys) merge(batches [][]byte, adopt bool) {
+	k.withSharer(func(s *choices.Sharer, now int64) {
+		for _, encoded := range batches {
+			b, err := choices.Decode(encoded)
+			m, ok := s.Memory(b.Pool)
+			switch {
+			case err != nil || !ok:
+			case adopt:
+				m.Adopt(b, now)
+			default:
+				m.Merge(b, 0, now)
+			}
+		}
+	})
+}

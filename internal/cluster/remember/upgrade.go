@@ -1,0 +1,130 @@
+package remember
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"roost/internal/core/choices"
+	"roost/internal/machine/upgrade"
+)
+
+// For a while after an upgrade, two processes serve requests, and each learns sessions. Each asks the
+// other about keys that it does not know, and the older one also sends its new choices.
+
+// processRequest is the body of a call between the processes. The reply is a JSON list of encoded
+// batches, with the choices for Recall.
+type processRequest struct {
+	Recall recallQuestion `json:"recall,omitempty"`
+	Adopt  [][]byte       `json:"adopt,omitempty"` // encoded batches
+}
+
+// links returns the links to the other processes of this balancer.
+func (k *Keys) links() []*upgrade.Link {
+	if l := k.successor.Load(); l != nil {
+		return []*upgrade.Link{l}
+	}
+	return k.o.Older.Answering()
+}
+
+func callProcess(ctx context.Context, l *upgrade.Link, r processRequest) (batches [][]byte) {
+	request, _ := json.Marshal(r) // numbers and strings always marshal
+	if reply, err := l.Call(ctx, request); err == nil && json.Unmarshal(reply, &batches) == nil {
+		return batches
+	}
+	return nil // the process has exited, or is of a release that does not reply
+}
+
+// AnswerProcess replies to a call of another process of this balancer. An older process has no
+// gossip, so the peers are asked for it.
+func (k *Keys) AnswerProcess(request []byte) []byte {
+	var r processRequest
+	if json.Unmarshal(request, &r) != nil {
+		return nil
+	}
+	k.merge(r.Adopt, true)
+	var round []recall
+	for pool, keys := range r.Recall {
+		for _, key := range keys {
+			if r := (recall{pool, key, func() {}}); !k.finishIfKnown(r) {
+				round = append(round, r)
+			}
+		}
+	}
+	if len(round) > 0 {
+		k.recallRound(context.Background(), round, false) // has its own timeout
+	}
+	var batches [][]byte
+	k.withSharer(func(s *choices.Sharer, now int64) {
+		for pool, keys := range r.Recall {
+			if m, ok := s.Memory(pool); ok {
+				batches = append(batches, m.Select(keys, now).Encode())
+			}
+		}
+	})
+	reply, _ := json.Marshal(batches)
+	return reply
+}
+
+// askOlder merges what older processes know about the keys that a peer has asked for.
+func (k *Keys) askOlder(ctx context.Context, r choices.Request) {
+	ctx, cancel := context.WithTimeout(ctx, recallTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	for _, l := range k.o.Older.Answering() {
+		asking.Go(func() { k.merge(callProcess(ctx, l, processRequest{Recall: recallQuestion{r.Pool: r.Keys}}), true) })
+	}
+	asking.Wait()
+}
+
+// Replaced must be called when an upgrade has succeeded, with the link to the new process.
+func (k *Keys) Replaced(successor *upgrade.Link) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.successor.Store(successor)
+	close(k.replaced)
+}
+
+// handOver sends new choices to the successor, from the upgrade until ctx is done.
+func (k *Keys) handOver(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-k.replaced:
+	}
+	tick := time.NewTicker(choices.Interval)
+	defer tick.Stop()
+	for {
+		k.SendToSuccessor()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// SendToSuccessor sends the choices that the successor lacks. Call it before a replaced process
+// exits.
+func (k *Keys) SendToSuccessor() {
+	k.handing.Lock()
+	defer k.handing.Unlock()
+	var r processRequest
+	k.withSharer(func(s *choices.Sharer, now int64) {
+		for _, m := range s.Memories() {
+			b := m.TakeUnsent(now)
+			if !k.handedOver { // choices since the file was saved may have gone only to the peers
+				b = m.Recent(time.Since(k.savedAt)+2*time.Second, now)
+			}
+			if b.Len() > 0 {
+				r.Adopt = append(r.Adopt, b.Encode())
+			}
+		}
+	})
+	k.handedOver = true
+	if r.Adopt != nil {
+		request, _ := json.Marshal(r)
+		k.successor.Load().Notify(request) // fails only if the successor has exited or is stopped
+	}
+}

@@ -1,0 +1,44 @@
+package config
+
+import (
+	"strings"
+	"time"
+
+	"roost/internal/core"
+)
+
+// maxCookieAge is the longest lifetime that browsers accept (RFC 6265bis, 5.5).
+const maxCookieAge = 400 * 24 * time.Hour
+
+// readCookie declares the attributes of Roost's own cookie. on_missing_key must be read first.
+func (r *routeDraft) readCookie(d *decoder, v value) {
+	if r.rt.OnMissing != core.MissingSetCookie && d.collect == nil {
+		if v.written() && !d.hasErrorIn(r.onMissing) {
+			d.fail(v, CodeConflict, "write on_missing_key: set_cookie, or leave it out", "cookie applies only to the cookie that Roost sets itself")
+		}
+		return
+	}
+	c := &r.rt.Cookie
+	d.section(v,
+		choice(d, "same_site", "lax", []string{"lax", "strict", "none"}, []core.SameSite{core.SameSiteLax, core.SameSiteStrict, core.SameSiteNone}, &c.SameSite,
+			"The attribute `SameSite`. Use `none` if visitors return from a login or payment site by POST, or if the site runs in a frame of another. It adds `Secure`, and so needs HTTPS."),
+		setting{name: "domain", kind: "host", read: func(v value) {
+			if text, ok := d.text(v); ok {
+				c.Domain = lowerASCII(strings.TrimPrefix(strings.Trim(text, spaces), "."))
+				if at, why := hostnameProblem(c.Domain); why != "" {
+					d.fail(v.atOffset(at), CodeValue, "write for example example.com", "%s is not a valid domain: %s", quoted(text), why)
+				}
+			}
+		}, doc: "The attribute `Domain`, which shares the cookie with all subdomains. By default only the host that set the cookie gets it."},
+		setting{name: "path", kind: "path", def: "/", read: func(v value) {
+			text, ok := d.text(v)
+			if ok && (!strings.HasPrefix(text, "/") || len(text) > 1024 || strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' || c > '~' || c == ';' })) {
+				d.fail(v, CodeValue, "write for example /app", "%s is not a path of up to 1024 visible ASCII characters without a semicolon", quoted(text))
+			} else if text != "/" {
+				c.Path = text
+			}
+		}, doc: "The attribute `Path`. Give two applications on one host different paths, or different names for their cookies."},
+		d.durationOrOff("max_age", off, time.Second, maxCookieAge, &c.MaxAge,
+			"How long a browser keeps the cookie. In a pool that keeps sessions, Roost renews a cookie that is in use after half of this time. With `off` it lasts until the browser is closed."),
+	)
+}

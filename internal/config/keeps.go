@@ -1,0 +1,165 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/format/human"
+	"roost/internal/traffic/route"
+)
+
+// The defaults of remember.
+const (
+	// sessionIdle is the time after which Java servers end a session, and a little more than PHP's.
+	sessionIdle = 30 * time.Minute
+	// conversationIdle is longer than most pauses between turns. A server evicts its cache soon after.
+	conversationIdle = 10 * time.Minute
+)
+
+// keepsValues holds the settings of a pool that depend on keeps.
+type keepsValues struct{ keeps, spread, remember value }
+
+func (p *poolDraft) keepsSetting(d *decoder) setting {
+	s := choice(d, "keeps", "", []string{"cache", "sessions", "conversations", "rooms"},
+		[]core.Keeps{core.KeepsCache, core.KeepsSessions, core.KeepsConversations, core.KeepsRooms}, &p.conf.Settings.Keeps,
+		"What the nodes keep for a key, which decides when a key may leave its node; see [KEEPS.md](KEEPS.md). It chooses the defaults of `spread`, `remember` and `owner`. By default a pool keeps `sessions` if its key is a cookie, `conversations` if its keys include `conversation`, and `rooms` if it has an `owner`. Otherwise, or if it sets `remember`, `owner: none` or `spread: true`, it keeps a `cache`.")
+	read := s.reader()
+	s.nested = true
+	s.read = func(v value) {
+		if p.keeps = v; v.written() {
+			read(v)
+		}
+	}
+	return s
+}
+
+// ownerForRooms gives the owner setting the default of a pool that keeps rooms.
+func (p *poolDraft) ownerForRooms(s setting) setting {
+	read := s.reader()
+	s.read = func(v value) {
+		read(v)
+		if v.preset && p.conf.Settings.Keeps == core.KeepsRooms {
+			p.conf.Intent.Policy.Owner = core.Available
+			v.setEffective("available")
+		}
+	}
+	return s
+}
+
+// keyDecides reports whether the pool leaves it to its key what it keeps.
+func (p *poolDraft) keyDecides() bool {
+	return !p.keeps.written() && !p.owner.isExplicit() && !p.remember.isExplicit() && (!p.spread.isExplicit() || p.conf.Settings.NoSpread)
+}
+
+// applyKeeps sets the defaults that follow from keeps. implied is what the pool's key implies.
+func (p *poolDraft) applyKeeps(implied core.Keeps) {
+	s := &p.conf.Settings
+	switch {
+	case p.keyDecides():
+		imply(&p.conf, implied)
+	case p.conf.Intent.Policy.Owner != core.Shared:
+		if !p.keeps.written() {
+			s.Keeps = core.KeepsRooms
+		}
+	default:
+		if !p.remember.isExplicit() {
+			s.Remember = defaultRemember(s.Keeps)
+		}
+		if !p.spread.isExplicit() {
+			s.NoSpread = s.Keeps == core.KeepsSessions
+		}
+	}
+	p.keeps.setEffective(s.Keeps.String())
+	p.spread.setEffective(fmt.Sprint(!s.NoSpread))
+	if s.Remember > 0 {
+		p.remember.setEffective(human.DurationExact(s.Remember))
+	}
+}
+
+// imply makes a pool keep what its key implies.
+func imply(p *core.Pool, keeps core.Keeps) {
+	s := &p.Settings
+	p.Implied = core.Implied{Keeps: keeps != core.KeepsCache, NoSpread: keeps == core.KeepsSessions && !s.NoSpread}
+	s.Keeps = keeps
+	s.Remember = defaultRemember(keeps)
+	s.NoSpread = s.NoSpread || p.Implied.NoSpread
+}
+
+func defaultRemember(keeps core.Keeps) time.Duration {
+	switch keeps {
+	case core.KeepsSessions:
+		return sessionIdle
+	case core.KeepsConversations:
+		return conversationIdle
+	}
+	return 0
+}
+
+// impliedBy returns what the keys of a route imply. ok is false if its requests have no key, so that
+// the route suits any pool.
+func impliedBy(rt *core.Route) (_ core.Keeps, ok bool) {
+	switch {
+	case rt.Reads(core.FromConversation):
+		return core.KeepsConversations, true
+	case rt.OnMissing == core.MissingSetCookie, len(rt.Keys) > 0 && route.CookieOf(&rt.Keys[0]) != "":
+		return core.KeepsSessions, true
+	}
+	return core.KeepsCache, len(rt.Keys) > 0 || rt.OnMissing == core.MissingClientIP
+}
+
+// resolveKeeps decides what each pool keeps, and which cookies its routes learn.
+func (d *decoder) resolveKeeps(f *configDraft) {
+	routesOf := map[core.PoolID][]*routeDraft{}
+	for _, r := range f.routes {
+		if r.answer == "" {
+			routesOf[r.rt.PoolID] = append(routesOf[r.rt.PoolID], r)
+		}
+	}
+	for _, p := range f.pools {
+		routes := routesOf[p.conf.ID]
+		p.applyKeeps(d.impliedByAll(p, routes))
+		var cookies []core.KeyProgram
+		for _, r := range routes {
+			cookies = appendCookieKeys(cookies, &p.conf, &r.rt)
+		}
+		for _, r := range routes {
+			r.rt.Learns = cookies
+		}
+	}
+}
+
+// impliedByAll returns what the routes of a pool imply. If they disagree, that is a cache.
+func (d *decoder) impliedByAll(p *poolDraft, routes []*routeDraft) (implied core.Keeps) {
+	var first *routeDraft
+	for _, r := range routes {
+		switch keeps, ok := impliedBy(&r.rt); {
+		case !ok:
+		case first == nil:
+			first = r
+			implied = keeps
+		case keeps != implied:
+			if p.keyDecides() && !d.found.Failed() {
+				d.warn(p.at, CodeKeeps, fmt.Sprintf("give the routes the same key, or write keeps: %v or keeps: %v in the pool", implied, keeps),
+					"the key of route %s implies keeps: %v, and that of route %s keeps: %v, so the pool keeps a cache and its keys may move",
+					quoted(first.rt.Name), implied, quoted(r.rt.Name), keeps)
+			}
+			return core.KeepsCache
+		}
+	}
+	return implied
+}
+
+// appendCookieKeys appends the keys of rt that are cookies, if its pool keeps sessions.
+func appendCookieKeys(cookies []core.KeyProgram, p *core.Pool, rt *core.Route) []core.KeyProgram {
+	for _, k := range rt.Keys {
+		same := func(other core.KeyProgram) bool {
+			return route.CookieOf(&other) == route.CookieOf(&k) && other.Decode == k.Decode && other.Lower == k.Lower && fmt.Sprint(other.Regexp) == fmt.Sprint(k.Regexp)
+		}
+		if p.Settings.Keeps == core.KeepsSessions && route.CookieOf(&k) != "" && !slices.ContainsFunc(cookies, same) {
+			cookies = append(cookies, k)
+		}
+	}
+	return cookies
+}

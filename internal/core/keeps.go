@@ -1,0 +1,64 @@
+package core
+
+import "time"
+
+// Keeps is the kind of state that a pool's nodes hold for a key. It decides when a key may leave its
+// node. Package config derives the defaults of other settings from it.
+type Keeps uint8
+
+const (
+	KeepsCache         Keeps = iota // a key moves for load, and follows the table
+	KeepsSessions                   // a key moves only if its node is gone
+	KeepsConversations              // a new key takes an idle node, and rarely moves
+	KeepsRooms                      // a key has one owner on all balancers
+)
+
+func (k Keeps) String() string { return [...]string{"cache", "sessions", "conversations", "rooms"}[k] }
+
+// Implied records which settings of a pool follow from its key. Earlier releases do not
+// derive them, so the cluster digest leaves them out.
+type Implied struct {
+	Keeps    bool // together with Remember
+	NoSpread bool
+}
+
+// KeepsSessions reports whether the keys of p are sessions. An owner takes precedence.
+func (p *PoolView) KeepsSessions() bool {
+	return p.Settings.Keeps == KeepsSessions && p.Table.Policy.Owner == Shared
+}
+
+// WaitsForNodes reports whether a queued request of p may be waiting for one particular node.
+func (p *PoolView) WaitsForNodes() bool {
+	return p.Settings.Keeps == KeepsSessions || p.Table.Policy.Owner != Shared
+}
+
+// CookieTag identifies a node in Roost's own cookie. It has CookieTagBits bits.
+type CookieTag uint64
+
+// CookieTagBits is enough that two nodes of a pool never have the same tag in practice.
+const CookieTagBits = 48
+
+// CookieTag returns the tag of a node. It cannot be reversed, and is the same in all tables of a
+// cluster.
+func (t *Table) CookieTag(id NodeID) CookieTag {
+	return CookieTag(t.Hash.Sum([]byte("\x00cookie\x00"+id)) >> (64 - CookieTagBits))
+}
+
+// Cookie holds the attributes of the cookie that on_missing_key: set_cookie sets.
+type Cookie struct {
+	SameSite SameSite      `setting:"same_site,words=lax|strict|none"`
+	Domain   string        `setting:"domain"`      // "" for only the host of the request
+	Path     string        `setting:"path,zero=/"` // "" for /
+	MaxAge   time.Duration `setting:"max_age"`     // 0 for the browser session
+}
+
+// SameSite selects which cross-site requests carry a cookie.
+type SameSite uint8
+
+const (
+	SameSiteLax    SameSite = iota // only navigations with a safe method
+	SameSiteStrict                 // none
+	SameSiteNone                   // all
+)
+
+func (s SameSite) String() string { return [...]string{"Lax", "Strict", "None"}[s] }

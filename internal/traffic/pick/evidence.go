@@ -1,0 +1,59 @@
+package pick
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"sync/atomic"
+
+	"roost/internal/core"
+)
+
+// The functions in this file record whose requests a node serves and fails. Package health decides
+// from that whether errors are the fault of the node, of a key or of a client.
+
+// replaceKnownEvery is the number of requests after which a new key replaces a known one. It is
+// prime, so that clients that cycle through their keys get each of them in.
+const replaceKnownEvery = 13
+
+func noteServed(l *core.Live, k core.KeyHash, o *core.Outcome) {
+	if k != 0 && !o.NoKey {
+		addKey(&l.Served, k)
+		if l.Known.Has(k) {
+			return
+		}
+		l.Known.Add(k, l.Requests.Load()%replaceKnownEvery == 0)
+	}
+	if !l.ServedNew.Load() {
+		l.ServedNew.Store(true)
+	}
+}
+
+func noteFailing(l *core.Live, k core.KeyHash, o *core.Outcome) {
+	if k == 0 || o.NoKey {
+		l.FailingNoKey.Store(true)
+		return
+	}
+	if !l.Known.Has(k) {
+		addKey(&l.FailingClients, clientKey(o.Client))
+		addKey(&l.FailingNew, k)
+	}
+	addKey(&l.Failing, k)
+}
+
+// clientKey returns a key that stands for a client. An IPv6 client has a whole /64 network.
+func clientKey(client netip.Addr) core.KeyHash {
+	b := client.As16()
+	n := binary.BigEndian.Uint64(b[:8])
+	if client.Unmap().Is4() {
+		n = binary.BigEndian.Uint64(b[8:])
+	}
+	return core.KeyHash(n*0x9e3779b97f4a7c15>>58) | 64 // the upper bits of the product are the best mixed
+}
+
+// addKey adds a key to a set. It skips the write if the key is already present, as most are, to
+// avoid invalidating other CPUs' caches.
+func addKey(to *atomic.Uint64, k core.KeyHash) {
+	if key := uint64(core.KeySetOf(k)); k != 0 && to.Load()&key == 0 {
+		to.Or(key)
+	}
+}

@@ -1,0 +1,136 @@
+package pick
+
+import (
+	"roost/internal/core"
+	"roost/internal/core/choices"
+	"roost/internal/traffic/sticky"
+)
+
+// chooseSession chooses the node that has a session, however busy it is. That is the node that
+// Roost's cookie names, or else the remembered one.
+//
+// A key without such a node goes by the table. It may be a session from before this balancer's
+// memory, and all its concurrent requests must agree. ok is false if no node is available.
+func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
+	p := s.pool
+	m, remembers := choices.Of(p)
+	own := core.NoNode
+	tag, named := core.CookieTag(0), false
+	if k.Cookie {
+		tag, named = sticky.Node(k.Bytes)
+	}
+	if named {
+		own = s.findTag(o, tag)
+		if k.AwaitNode && s.isUnknown(own) {
+			return choice{refusal: core.RefusedUnknownNode}, true
+		}
+		if s.hasSessions(own) && !(remembers && draining(p, own) && m.Idle(m.Get(k.Hash, s.now), s.now)) {
+			return s.insist(own, core.WhyCookie), true
+		}
+	}
+	if remembers {
+		c := m.Get(k.Hash, s.now)
+		switch {
+		case !c.Found && !named && k.Recall:
+			return choice{refusal: core.RefusedUnknownKey}, true
+		case c.Found && k.AwaitNode && s.isUnknown(c.Node):
+			return choice{refusal: core.RefusedUnknownNode}, true
+		case s.hasSessions(c.Node) && !(draining(p, c.Node) && m.Idle(c, s.now)):
+			return s.insist(c.Node, core.WhyRemembered), true
+		case own == core.NoNode:
+			own = c.Node
+		}
+	}
+	if named {
+		if ref := s.leastBusy(o); ref != core.NoNode {
+			return choice{node: ref, why: core.WhyLeastBusy}, true
+		}
+	}
+	w := p.Table.Walk(k.Hash)
+	for i := 0; ; i++ {
+		ref, home := w.Next()
+		if ref == core.NoNode {
+			break
+		}
+		if takesRequests(p, ref) && s.hasSessions(ref) {
+			return s.insist(ref, why(&w, i, home, false)), true
+		}
+	}
+	// If all nodes seem to have failed, the checks may be wrong. The session must then not be lost.
+	if own != core.NoNode && !p.Settings.RefuseUnhealthy && s.isListed(own) && !s.wasTried(own) {
+		return s.insist(own, core.WhyPanic), true
+	}
+	return choice{}, false
+}
+
+// findTag returns the node with a tag, or NoNode.
+func (s *search) findTag(o *order, tag core.CookieTag) core.NodeRef {
+	nodes := s.pool.Nodes
+	if home := o.row[0]; home != core.NoNode && nodes[home].Tag == tag {
+		return home // the usual case; see sticky.AppendValue
+	}
+	for ref := range nodes {
+		if nodes[ref].Tag == tag {
+			return core.NodeRef(ref)
+		}
+	}
+	return core.NoNode
+}
+
+// isUnknown reports whether a session's node may have been added so recently that this balancer
+// lacks the table or the address. Removed nodes stay in the table.
+func (s *search) isUnknown(ref core.NodeRef) bool {
+	return ref == core.NoNode || s.pool.Table.Roster[ref].Share > 0 && s.pool.Nodes[ref].Addr == ""
+}
+
+// isListed reports whether a node is up or draining.
+func (s *search) isListed(ref core.NodeRef) bool {
+	n := &s.pool.Nodes[ref]
+	return s.pool.Table.Roster[ref].Share > 0 && n.Addr != "" && n.AdminState != core.AdminDown && !n.Unannounced
+}
+
+// hasSessions reports whether the sessions of a node can be served there.
+func (s *search) hasSessions(ref core.NodeRef) bool {
+	if ref == core.NoNode || !s.isListed(ref) || s.wasTried(ref) || s.pool.Liveness.IsDead(ref) {
+		return false
+	}
+	n := &s.pool.Nodes[ref]
+	return n.Via != nil || n.Health != core.Unhealthy && n.Live.HoldUntil.Load() <= s.now
+}
+
+// insist chooses a node, or makes the request wait for it if it is at its hard limit.
+func (s *search) insist(ref core.NodeRef, why core.Why) choice {
+	if s.full(&s.pool.Nodes[ref], s.pool.Table.Roster[ref].Share) {
+		return choice{node: ref, refusal: core.RefusedFull, insists: true}
+	}
+	return choice{node: ref, why: why}
+}
+
+// startSession records the use of a session at the start of an attempt. It reports whether Accepted
+// must do so instead.
+//
+// A key is bound to a new node only when that node responds. Otherwise a short outage of all nodes
+// would bind each session to the last node that was tried. A key whose cookie names a node is bound
+// at once, so that its concurrent requests agree. That is safe because the cookie takes precedence.
+func startSession(p *core.PoolView, a *core.Attempt, why core.Why, now int64) (binds bool) {
+	if why != core.WhyRemembered && why != core.WhyLeastBusy {
+		return true
+	}
+	Bind(p, a.Key, a.Node, now)
+	return false
+}
+
+// Bind makes a node the node of a session, if p remembers keys.
+func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now int64) {
+	if m, ok := choices.Of(p); ok {
+		m.Put(k, node, 0, now)
+	}
+}
+
+// Accepted must be called when the node of an attempt has responded, unless it was busy, or has
+// accepted a raw connection. p must be the view that was passed to Begin.
+func Accepted(p *core.PoolView, a *core.Attempt, t *core.Tried, now int64) {
+	if t.Session && t.Binds {
+		Bind(p, a.Key, a.Node, now)
+	}
+}

@@ -1,0 +1,141 @@
+package proxy
+
+import (
+	"bytes"
+	"encoding/hex"
+	"strings"
+
+	"roost/internal/core"
+	"roost/internal/traffic/h1"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/route"
+	"roost/internal/traffic/sticky"
+)
+
+// findKey extends attempts.findKey by sessions, and by on_missing_key: set_cookie.
+func (x *Exchange) findKey(now int64) (reply LocalReply, ok bool) {
+	reply, ok = x.attempts.findKey(now)
+	rt := x.Record.Route
+	switch {
+	case !ok:
+	case x.keyed:
+		if x.Pool.KeepsSessions() {
+			x.Key.AwaitNode = true
+			x.Key.Recall = x.program > 0 && route.CookieOf(&rt.Keys[x.program-1]) != ""
+			x.Key.Cookie = x.Key.Recall && rt.OnMissing == core.MissingSetCookie
+		}
+	case rt.OnMissing == core.MissingSetCookie && !x.Switched && !x.mayHaveCookie():
+		x.flags.setsCookie = true
+		x.flags.keyGenerated = true
+		if !x.Pool.KeepsSessions() { // otherwise the cookie is made once the node is known
+			random := x.randomBytes()
+			x.useValue(hex.AppendEncode(x.scratch[:0], random[:]), -1)
+		}
+	}
+	return reply, ok
+}
+
+// mayHaveCookie reports whether the client's browser may have withheld the route's cookie. A new
+// cookie would then replace the one that names the session's node.
+func (x *Exchange) mayHaveCookie() bool {
+	r := sticky.Request{Method: x.Request.Method, Host: route.Hostname(x.Request.Host),
+		Site: fieldValue(x.head, x.text, "sec-fetch-site"), Dest: fieldValue(x.head, x.text, "sec-fetch-dest")}
+	r.Origin = fieldValue(x.head, x.text, "origin")
+	if _, authority, ok := strings.Cut(r.Origin, "://"); ok {
+		r.Origin = route.Hostname(authority)
+	}
+	return sticky.Withheld(r, x.Record.Route.Cookie.SameSite)
+}
+
+// keepSession binds keys to the node that has sent the response head h: the request's key, and those
+// that the response sets as cookies. It also decides whether the response gets Roost's own cookie.
+// The pool must keep sessions.
+func (x *Exchange) keepSession(h *h1.Head, text string, now int64) {
+	if x.flags.busy {
+		x.flags.setsCookie = false
+		return
+	}
+	pick.Accepted(x.Pool, &x.Attempt, &x.tried, now)
+	x.flags.setsCookie = x.flags.setsCookie || x.cookieIsStale(now)
+	for i := range h.Fields {
+		if name := h.Fields[i].Name; name.Len() == len("set-cookie") && equalFold(name.In(text), "set-cookie") {
+			x.learn(h.Fields[i].Value.In(text), now)
+		}
+	}
+	if x.flags.setsCookie {
+		x.Record.Key = sticky.AppendValue(x.spare(), x.Pool, x.Attempt.Node, x.Env.Random(), now)
+		pick.Bind(x.Pool, x.Pool.Table.Hash.Sum(x.Record.Key), x.Attempt.Node, now) // so that a drain waits for it
+	}
+}
+
+// cookieIsStale reports whether the request has a cookie of Roost's that names another node than
+// the one that has responded, or that is past half of its lifetime.
+func (x *Exchange) cookieIsStale(now int64) bool {
+	maxAge := x.Record.Route.Cookie.MaxAge
+	if !x.Key.Cookie || !x.tried.Session || x.Attempt.Why == core.WhyCookie && maxAge == 0 {
+		return false
+	}
+	tag, named := sticky.Node(x.Key.Bytes)
+	return named && (tag != x.Pool.Nodes[x.Attempt.Node].Tag || maxAge > 0 && sticky.Age(x.Key.Bytes, now) >= maxAge/2)
+}
+
+// learn binds the value in a Set-Cookie field to the node, if that cookie is a key of the pool.
+func (x *Exchange) learn(field string, now int64) {
+	rt := x.Record.Route
+	name, value := sticky.ParseSetCookie(field)
+	for i := range rt.Learns {
+		if route.CookieOf(&rt.Learns[i]) != name {
+			continue
+		}
+		if key, ok := route.CookieKey(&rt.Learns[i], value, x.spare()); ok {
+			pick.Bind(x.Pool, x.Pool.Table.Hash.Sum(key), x.Attempt.Node, now)
+		}
+	}
+	if x.flags.setsCookie && name == route.StickyCookie(rt) {
+		x.flags.setsCookie = false // ours would overwrite the application's
+	}
+}
+
+// spare returns the empty part of the scratch buffer, after the key.
+func (x *Exchange) spare() []byte {
+	used := min(int(x.valueLen)+len(x.Key.Bytes), cap(x.scratch))
+	return x.scratch[used:used]
+}
+
+// appendCookie adds the cookie with the value Record.Key to the response's field lines in dst[start:]. It makes the
+// response private, because a shared cache would give all clients the same key.
+func (x *Exchange) appendCookie(dst []byte, start int) []byte {
+	end := len(dst)
+	dst = append(dst, "Cache-Control: private"...)
+	for line := range bytes.Lines(dst[start:end]) {
+		if name, value, _ := bytes.Cut(line, []byte(":")); route.SameField(name, "cache-control") {
+			dst = appendClientDirectives(dst, value)
+		}
+	}
+	dst = append(dst, "\r\n"...)
+	// CDNs prefer these fields to Cache-Control (RFC 9213).
+	shared := [...]core.HeaderRule{{Name: "cache-control"}, {Name: "cdn-cache-control"}, {Name: "cloudflare-cdn-cache-control"}, {Name: "surrogate-control"}}
+	dst = append(route.RemoveFields(dst[:end], start, shared[:]), dst[end:]...)
+
+	dst = append(append(append(dst, "Set-Cookie: "...), route.StickyCookie(x.Record.Route)...), '=')
+	dst = sticky.AppendAttributes(append(dst, x.Record.Key...), &x.Record.Route.Cookie, x.cameByHTTPS())
+	return append(dst, "\r\n"...)
+}
+
+// appendClientDirectives appends the directives of a Cache-Control value, except those that concern
+// shared caches.
+func appendClientDirectives(dst, value []byte) []byte {
+	for len(value) > 0 {
+		end, quoted := 0, false
+		for ; end < len(value) && (quoted || value[end] != ','); end++ {
+			quoted = quoted != (value[end] == '"')
+		}
+		directive := bytes.TrimSpace(value[:end])
+		value = value[min(end+1, len(value)):]
+		name, _, _ := bytes.Cut(directive, []byte("="))
+		if len(name) > 0 && !route.SameField(name, "public") && !route.SameField(name, "private") && !route.SameField(name, "s-maxage") {
+			dst = append(append(dst, ", "...), directive...)
+		}
+	}
+	return dst
+}

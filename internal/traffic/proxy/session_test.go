@@ -1,0 +1,296 @@
+package proxy
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/choices"
+	"roost/internal/machine/budgettest"
+	"roost/internal/plan/place"
+	"roost/internal/traffic/h1"
+)
+
+const sessionIdle = 30 * time.Minute
+
+// site is a pool of three nodes that keeps sessions, with the key cookie:s.
+type site struct {
+	*world
+	pool *core.PoolView
+	now  int64
+}
+
+func newSite(t testing.TB, onMissing core.OnMissing) *site {
+	s := &site{world: newWorld(t), now: noon}
+	s.pool = &s.snap.Pools[0]
+	s.pool.Settings.Keeps = core.KeepsSessions
+	s.pool.Settings.NoSpread = true
+	s.pool.Settings.Remember = sessionIdle
+	choices.Configure(s.pool.Live, sessionIdle, false, noon)
+	in := place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}}
+	for _, id := range []core.NodeID{"a", "b", "c"} {
+		in.Nodes = append(in.Nodes, core.Node{ID: id, Weight: core.WeightOne})
+	}
+	table, err := place.Build(nil, in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.pool.Table = table
+	s.pool.Nodes = nil
+	for _, n := range table.Roster {
+		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: core.WeightOne, Live: &core.Live{}, Tag: table.CookieTag(n.ID)})
+	}
+	s.pool.ActiveNodes = 3
+	s.pool.Weight = 3 * core.WeightOne
+	s.snap.Listeners[0].FieldNames = []string{"cookie"}
+	rt := s.route()
+	rt.Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "s"}}}}
+	rt.Learns = rt.Keys
+	rt.OnMissing = onMissing
+	return s
+}
+
+// begin accepts a request with the given cookie, if any, and starts its first attempt.
+func (s *site) begin(cookie string, fields ...string) core.Refusal {
+	s.t.Helper()
+	if cookie != "" {
+		fields = append(fields, "Cookie: other=1; s="+cookie)
+	}
+	text := lines(append([]string{"GET / HTTP/1.1", "Host: h"}, fields...)...)
+	parse(s.t, h1.Request, text, &s.req)
+	if r, ok := s.x.Accept(s.snap, &s.peer, &s.req, text, s.now, s.now); !ok {
+		s.t.Fatalf("refused with %+v", r)
+	}
+	s.x.Key.Recall, s.x.Key.AwaitNode = false, false // as the engine of a lone balancer does
+	return s.choose()
+}
+
+func (s *site) choose() core.Refusal { return s.x.Choose(s.x.Env.Random(), s.now) }
+
+// finish ends the attempt with a response. It returns the node, and the value of the cookie that the
+// client gets, if any.
+func (s *site) finish(fields ...string) (node core.NodeRef, cookie string) {
+	s.t.Helper()
+	text := lines(append([]string{"HTTP/1.1 200 OK", "Content-Length: 0"}, fields...)...)
+	parse(s.t, h1.Response, text, &s.res)
+	s.x.HandleResponse(&s.res, text, s.now)
+	for _, m := range regexp.MustCompile(`Set-Cookie: s=([^;\r]*)`).FindAllSubmatch(s.x.AppendResponse(nil, &s.res, text, s.now), -1) {
+		cookie = string(m[1])
+	}
+	s.x.End(core.StageDone, core.NoFault, nil, s.now)
+	return s.x.Attempt.Node, cookie
+}
+
+func (s *site) visit(cookie string) (node core.NodeRef, newCookie string) {
+	s.t.Helper()
+	if r := s.begin(cookie); r != core.NotRefused {
+		s.t.Fatalf("refused: %v", r)
+	}
+	return s.finish()
+}
+
+func (s *site) wantVisit(cookie string, want core.NodeRef) {
+	s.t.Helper()
+	if node, set := s.visit(cookie); node != want || set != "" {
+		s.t.Errorf("the session went to node %d and got the cookie %q, want node %d", node, set, want)
+	}
+}
+
+func (s *site) setNode(ref core.NodeRef, state core.AdminState, health core.Health) {
+	n := &s.pool.Nodes[ref]
+	n.AdminState = state
+	n.Health = health
+	n.Weight = 0
+	if state == core.AdminUp && health != core.Unhealthy {
+		n.Weight = core.WeightOne
+	}
+}
+
+// eachKindOfSession runs f with a session of Roost's own cookie, and with one of the application's.
+func eachKindOfSession(t *testing.T, f func(t *testing.T, s *site, node core.NodeRef, cookie string)) {
+	t.Run("own cookie", func(t *testing.T) {
+		s := newSite(t, core.MissingSetCookie)
+		node, cookie := s.visit("")
+		f(t, s, node, cookie)
+	})
+	t.Run("learned cookie", func(t *testing.T) {
+		s := newSite(t, core.MissingBalance)
+		s.begin("")
+		node, cookie := s.finish("Set-Cookie: s=token; Path=/")
+		f(t, s, node, cookie)
+	})
+}
+
+func TestSessionStaysOnABusyNodeAndWaitsForAFullOne(t *testing.T) {
+	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
+		s.pool.Nodes[node].Live.InFlight.Store(1000)
+		s.wantVisit(cookie, node)
+		s.pool.Settings.MaxInFlight = 1000
+		if r := s.begin(cookie); r != core.RefusedFull || s.x.WaitsFor() != node {
+			t.Errorf("got %v, waiting for node %d; want it to wait for %d", r, s.x.WaitsFor(), node)
+		}
+	})
+}
+
+func TestSessionStaysOnADrainingNodeUntilItIsIdle(t *testing.T) {
+	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
+		s.setNode(node, core.AdminDraining, core.Healthy)
+		for range 3 {
+			s.now += int64(sessionIdle - time.Minute)
+			s.wantVisit(cookie, node)
+		}
+		s.now += int64(sessionIdle + time.Minute)
+		if moved, _ := s.visit(cookie); moved == node {
+			t.Error("an idle session has returned to the draining node")
+		}
+	})
+}
+
+func TestIdleSessionStaysOnItsNode(t *testing.T) {
+	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
+		s.now += int64(12 * time.Hour)
+		s.wantVisit(cookie, node)
+		if why := s.x.Attempt.Why; why != core.WhyCookie && why != core.WhyRemembered {
+			t.Errorf("the node was chosen as %v", why)
+		}
+	})
+}
+
+func TestSessionOfAFailedNodeMovesOnceAndStaysThere(t *testing.T) {
+	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
+		s.setNode(node, core.AdminUp, core.Unhealthy)
+		moved, set := s.visit(cookie)
+		if own := s.route().OnMissing == core.MissingSetCookie; moved == node || own != (set != "") {
+			t.Fatalf("the session went from node %d to %d, with the cookie %q", node, moved, set)
+		}
+		s.pool.Nodes[moved].Live.InFlight.Store(100)
+		if again, _ := s.visit(cookie); again != moved {
+			t.Errorf("a concurrent request went to node %d, want %d", again, moved)
+		}
+		if set != "" {
+			cookie = set
+		}
+		s.setNode(node, core.AdminUp, core.Healthy)
+		s.wantVisit(cookie, moved)
+	})
+}
+
+func TestSessionSurvivesAnOutageOfAllNodes(t *testing.T) {
+	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
+		s.begin(cookie)
+		for s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) == core.StepRetry && s.choose() == core.NotRefused {
+		}
+		s.wantVisit(cookie, node) // all are on hold
+		for ref := range core.NodeRef(3) {
+			s.setNode(ref, core.AdminUp, core.Unhealthy)
+		}
+		s.wantVisit(cookie, node)
+	})
+}
+
+func TestSessionIsNotRetriedElsewhereWhileItsNodeRuns(t *testing.T) {
+	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
+		s.begin(cookie)
+		if action, _ := s.respond(lines("HTTP/1.1 503 Busy", "Retry-After: 1", "Content-Length: 0")); action != Forward {
+			t.Errorf("a 503 gives the action %v", action)
+		}
+		s.begin(cookie)
+		s.x.Sent = true
+		if s.x.End(core.StageHead, core.FaultReset, nil, s.now) != core.StepRetry || s.choose() != core.NotRefused || s.x.Attempt.Node != node {
+			t.Fatalf("after a reset the request went to node %d, want %d", s.x.Attempt.Node, node)
+		}
+		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NotRefused || s.x.Attempt.Node == node {
+			t.Error("the request did not leave a node that refuses connections")
+		}
+	})
+}
+
+func TestLearnedCookieIsReadLikeTheKey(t *testing.T) {
+	s := newSite(t, core.MissingBalance)
+	key := &s.route().Keys[0]
+	key.Decode = true
+	key.Lower = true
+	key.Regexp = regexp.MustCompile(`^s:([^.]+)`)
+	for i := range 50 {
+		s.begin("s%3Aguest") // a login replaces the value
+		node, _ := s.finish("Set-Cookie: theme=dark", fmt.Sprintf(`set-cookie: s="s%%3AUser%d.signature"; HttpOnly`, i))
+		s.wantVisit(fmt.Sprintf("s:user%d.other", i), node)
+	}
+}
+
+func TestUnknownSessionGoesByTheTableAndMayBeRecalled(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.pool.Nodes[0].Live.InFlight.Store(100)
+	for i := range 30 {
+		released := fmt.Sprintf("%032x", i) // the form of release 7803a147
+		s.wantVisit(released, s.pool.Table.Homes(nil, s.pool.Table.Hash.Sum([]byte(released)), nil)[0])
+	}
+	for cookie, want := range map[string]core.Refusal{"unknown": core.RefusedUnknownKey, strings.Repeat("0", 24) + ".123456789abc": core.RefusedUnknownNode} {
+		text := lines("GET / HTTP/1.1", "Host: h", "Cookie: s="+cookie)
+		parse(t, h1.Request, text, &s.req)
+		s.x.Accept(s.snap, &s.peer, &s.req, text, s.now, s.now)
+		if got := s.choose(); got != want {
+			t.Errorf("%s: got %v, want %v", cookie, got, want)
+		}
+	}
+}
+
+func TestForgedCookieReachesOnlyNodesInService(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.setNode(0, core.AdminDown, core.Healthy)
+	s.setNode(1, core.AdminUp, core.Unhealthy)
+	for i, tag := range []core.CookieTag{s.pool.Nodes[0].Tag, s.pool.Nodes[1].Tag, 0, 1} {
+		if node, set := s.visit(fmt.Sprintf("%024x.%012x", i, tag)); node != 2 || set == "" {
+			t.Errorf("tag %x reached node %d, and got the cookie %q", tag, node, set)
+		}
+	}
+}
+
+func TestOwnCookieOverwritesNoOther(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.begin("", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: iframe")
+	if _, set := s.finish(); set != "" {
+		t.Errorf("a cross-site request got the cookie %s", set)
+	}
+	s.begin("")
+	node, set := s.finish("Set-Cookie: s=mine")
+	if set != "mine" {
+		t.Errorf("the application's cookie was replaced by %s", set)
+	}
+	s.wantVisit("mine", node)
+}
+
+func TestCookieWithALifetimeIsRenewedWhileInUse(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.route().Cookie.MaxAge = time.Hour
+	node, cookie := s.visit("")
+	s.now += int64(29 * time.Minute)
+	s.wantVisit(cookie, node)
+	s.now += int64(2 * time.Minute)
+	again, renewed := s.visit(cookie)
+	if again != node || renewed == "" {
+		t.Fatalf("node %d became %d, with the cookie %q", node, again, renewed)
+	}
+	s.wantVisit(renewed, node)
+}
+
+func TestSessionsAllocateNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
+	s := newSite(t, core.MissingSetCookie)
+	_, cookie := s.visit("")
+	buf := make([]byte, 0, 4096)
+	for name, c := range map[string][2]string{
+		"own cookie":     {lines("GET / HTTP/1.1", "Host: h", "Cookie: s="+cookie), anAnswer},
+		"new session":    {lines("GET / HTTP/1.1", "Host: h"), anAnswer},
+		"learned cookie": {lines("GET / HTTP/1.1", "Host: h", "Cookie: s="+cookie), lines("HTTP/1.1 204 OK", "Set-Cookie: s=token")},
+	} {
+		if n := testing.AllocsPerRun(50, func() { s.keepAlive(c[0], c[1], buf) }); n != 0 {
+			t.Errorf("%s: %v allocations", name, n)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package reactor
+
+import (
+	"time"
+
+	"roost/internal/core"
+)
+
+// The next request of a session may reach this balancer within milliseconds of a response through
+// another one. That balancer may know the session, or the session's node, before this one does. So
+// such a request waits until the others have been asked, or until a newer table has arrived. Its
+// client is not read meanwhile.
+
+// Recaller asks other balancers for sessions. Its methods must not block.
+type Recaller interface {
+	// HasOthers reports whether there is another balancer or process to ask.
+	HasOthers() bool
+	// Recall calls done from another goroutine, within a few seconds, once the pool's memory has all
+	// that the others know about the key. It returns false instead if too many keys are waiting.
+	Recall(pool core.PoolID, key core.KeyHash, done func()) bool
+}
+
+const (
+	// awaitNodeFor is how long a request waits for a table that has its session's node. A new table
+	// usually reaches all balancers within a tenth of that.
+	awaitNodeFor   = 2 * time.Second
+	awaitNodeEvery = 20 * time.Millisecond
+)
+
+// awaitSession handles RefusedUnknownKey and RefusedUnknownNode. It reports whether the exchange now
+// waits. Otherwise the next choice is final.
+func (l *loop) awaitSession(ex *exchange, refusal core.Refusal, input []byte) bool {
+	others := l.engine.opts.Recaller
+	switch {
+	case others == nil || !others.HasOthers():
+		ex.Key.Recall, ex.Key.AwaitNode = false, false
+		return false
+	case refusal == core.RefusedUnknownKey:
+		ex.Key.Recall = false
+		if !l.recall(ex) {
+			return false
+		}
+		ex.phase = phaseRecall
+	case l.now-ex.start >= int64(awaitNodeFor):
+		ex.Key.AwaitNode = false
+		return false
+	default:
+		ex.phase = phaseUnknownNode
+		l.arm(ex.client, awaitNodeEvery)
+	}
+	l.saveInput(ex.client, input)
+	return true
+}
+
+func (l *loop) recall(ex *exchange) bool {
+	t := ex.client.token()
+	return l.engine.opts.Recaller.Recall(ex.Pool.ID, ex.Key.Hash, func() {
+		l.post(func(l *loop) {
+			// If the exchange ended early, the connection has accepted no further request.
+			if c := l.slab.find(t); c != nil && c.exchange != nil && c.exchange.phase == phaseRecall && !l.engine.ended.Load() {
+				defer l.recoverPanic(c)
+				l.chooseAgain(c.exchange)
+			}
+		})
+	})
+}
+
+// chooseAgain ends a wait of awaitSession.
+func (l *loop) chooseAgain(ex *exchange) {
+	ex.phase = phaseStarting
+	ex.Refresh(l.engine.opts.Snapshot.Load())
+	l.attempt(ex, l.input(ex.client))
+}

@@ -1,0 +1,119 @@
+package sticky
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/plan/place"
+)
+
+const now = int64(0x6b33_0000) * 1e9
+
+func newPool(t *testing.T, nodes int) *core.PoolView {
+	in := place.Input{Pool: "p", Hash: place.HashFor("roost"), Policy: core.Policy{Homes: 3}}
+	for i := range nodes {
+		in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("10.0.0.%d:80", i+1)), Weight: core.WeightOne})
+	}
+	table, err := place.Build(nil, in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &core.PoolView{Table: table}
+	for _, n := range table.Roster {
+		p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Tag: table.CookieTag(n.ID)})
+	}
+	return p
+}
+
+func TestValueNamesItsNodeAndHashesToIt(t *testing.T) {
+	p, rnd := newPool(t, 100), rand.New(rand.NewPCG(1, 1))
+	for ref := range core.NodeRef(len(p.Nodes)) {
+		value := AppendValue(nil, p, ref, rnd.Uint64(), now)
+		if tag, ok := Node(value); !ok || tag != p.Nodes[ref].Tag {
+			t.Errorf("%s names the tag %x, want %x", value, tag, p.Nodes[ref].Tag)
+		}
+		if home := p.Table.Homes(nil, p.Table.Hash.Sum(value), nil)[0]; home != ref {
+			t.Errorf("an earlier release sends %s to node %d, want %d", value, home, ref)
+		}
+		if age := Age(value, now+int64(time.Hour)); age != time.Hour {
+			t.Errorf("%s is %v old after an hour", value, age)
+		}
+	}
+}
+
+// Browsers keep cookies across upgrades.
+func TestFormatIsStable(t *testing.T) {
+	const want = "6b330000" + "0123456789abcdef" + ".TAG"
+	if got := string(AppendValue(nil, newPool(t, 1), 0, 0x0123456789abcdef, now)); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func FuzzNode(f *testing.F) {
+	for _, value := range []string{"6b3300000123456789abcdef.0123456789ab", "6b3300000123456789abcdef.0123456789aG", strings.Repeat("a", 32)} {
+		f.Add(value)
+	}
+	f.Fuzz(func(t *testing.T, value string) {
+		tag, ok := Node([]byte(value))
+		digits := value[min(len(value), dotAt+1):]
+		want, err := strconv.ParseUint(digits, 16, 64)
+		valid := len(value) == Len && value[dotAt] == '.' && err == nil && digits == strings.ToLower(digits)
+		if ok != valid || ok && uint64(tag) != want {
+			t.Errorf("%q gives %x, %v", value, tag, ok)
+		}
+	})
+}
+
+func FuzzParseSetCookie(f *testing.F) {
+	for _, field := range []string{"PHPSESSID=abc; path=/", ` s = "a=b" ;Secure`, "s=", "s", "=v"} {
+		f.Add(field)
+	}
+	f.Fuzz(func(t *testing.T, field string) {
+		name, value := ParseSetCookie(field)
+		c, err := http.ParseSetCookie(field)
+		if err == nil && !strings.ContainsAny(field, "\r\n") && (name != c.Name || strings.Trim(value, ` "`) != strings.Trim(c.Value, " ")) {
+			t.Errorf("%q gives %q=%q, but net/http reads %q=%q", field, name, value, c.Name, c.Value)
+		}
+	})
+}
+
+func TestAttributes(t *testing.T) {
+	for want, c := range map[string]core.Cookie{
+		"; Path=/; HttpOnly; SameSite=Lax":                                        {},
+		"; Path=/; HttpOnly; SameSite=None; Secure":                               {SameSite: core.SameSiteNone},
+		"; Domain=example.com; Path=/a; Max-Age=3600; HttpOnly; SameSite=Strict": {SameSite: core.SameSiteStrict, Domain: "example.com", Path: "/a", MaxAge: time.Hour},
+	} {
+		if got := string(AppendAttributes(nil, &c, false)); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestWithheldFollowsTheRulesOfBrowsers(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		r           Request
+		lax, strict bool
+	}{
+		{"a program", Request{Method: "POST"}, false, false},
+		{"a typed address", Request{Method: "GET", Site: "none", Dest: "document"}, false, false},
+		{"a form of the site", Request{Method: "POST", Site: "same-site", Origin: "www.shop.example"}, false, false},
+		{"a link from elsewhere", Request{Method: "GET", Site: "cross-site", Dest: "document"}, false, true},
+		{"an image elsewhere", Request{Method: "GET", Site: "cross-site", Dest: "image"}, true, true},
+		{"a return from a payment", Request{Method: "POST", Site: "cross-site", Dest: "document"}, true, true},
+		{"the same in clear text", Request{Method: "POST", Origin: "pay.test"}, true, true},
+		{"the same after a redirect", Request{Method: "POST", Origin: "null"}, true, true},
+		{"a form of a subdomain in clear text", Request{Method: "POST", Origin: "WWW.Shop.example"}, false, false},
+	} {
+		c.r.Host = "api.shop.example"
+		if Withheld(c.r, core.SameSiteLax) != c.lax || Withheld(c.r, core.SameSiteStrict) != c.strict || Withheld(c.r, core.SameSiteNone) {
+			t.Errorf("%s: want %v for Lax, %v for Strict and false for None", c.name, c.lax, c.strict)
+		}
+	}
+}
