@@ -25,6 +25,9 @@ type Case struct {
 	Post  int     `json:"post,omitempty"` // request body size in bytes; 0 for a GET
 	// Agent posts agentBody to pathAgent, and compares keys from that body with a key from a header.
 	Agent bool `json:"agent,omitempty"`
+	// Sessions is the number of keys that the requests use in turn. The case compares Roost's own
+	// cookie with a key from a header.
+	Sessions int `json:"sessions,omitempty"`
 	// Streams is the number of concurrent HTTP/2 requests per connection. If it is 0, clients use
 	// HTTP/1.1.
 	Streams int `json:"streams,omitempty"`
@@ -179,6 +182,10 @@ var cases = []Case{
 
 	{Name: "apps-300", About: "100 B keep-alive GET of 300 applications, each with its host, route and pool, 300 connections, one core", Pinned: true,
 		Threads: 1, Conns: 300, Path: pathSmall, Apps: 300, Goal: Goal{CPU, 1.10, 1.05}},
+	{Name: "cookie-10k", About: "100 B keep-alive GET of 10,000 sessions, by Roost's cookie or by a header, 64 connections, one core", Pinned: true,
+		Threads: 1, Conns: 64, Path: pathSmall, Sessions: 10_000, Goal: Goal{CPU, 1.05, 1.05}},
+	{Name: "cookie-100k", About: "100 B keep-alive GET of 100,000 sessions, by Roost's cookie or by a header, 64 connections, one core", Pinned: true,
+		Threads: 1, Conns: 64, Path: pathSmall, Sessions: 100_000, Goal: Goal{CPU, 1.05, 1.05}},
 	{Name: "body-key", About: "400 KB POST of a coding agent with its key in a header or in the body, 32 connections, one core", Pinned: true,
 		Threads: 1, Conns: 32, Path: pathAgent, Agent: true, Goal: Goal{CPU, 1.30, 1.30}},
 	{Name: "body-key-tls", About: "400 KB POST of a coding agent over TLS 1.3 with its key in a header or in the body, 32 connections, one core",

@@ -16,6 +16,7 @@ type contestant struct {
 	bin       string
 	apps      int      // number of applications; 0 means one, for any host
 	keys      string   // the keys of the route for pathAgent, in YAML
+	cookie    bool     // the key is Roost's own cookie instead of X-Key
 	ask       []string // arguments that make it print its version and features
 	// start returns its arguments, the files to write first (by path), and its environment.
 	start func(s setup) (args []string, files map[string]string, env []string)
@@ -28,17 +29,18 @@ type contestant struct {
 
 // setup holds the parameters for one start of a contestant.
 type setup struct {
-	dir   string // private directory, removed afterwards
-	port  int    // loopback port to listen on
-	nodes []int  // ports of the upstream's servers
-	c     Case
-	keys  string // see contestant
-	tuned bool
-	root  bool // running as root, so nginx would switch to a user without access to dir
-	files int  // descriptor limit per process
-	said  string
-	tls   certificate
-	self  string // path of the bench binary
+	dir    string // private directory, removed afterwards
+	port   int    // loopback port to listen on
+	nodes  []int  // ports of the upstream's servers
+	c      Case
+	keys   string // see contestant
+	cookie bool   // see contestant
+	tuned  bool
+	root   bool // running as root, so nginx would switch to a user without access to dir
+	files  int  // descriptor limit per process
+	said   string
+	tls    certificate
+	self   string // path of the bench binary
 
 	member int    // index of this balancer in gossip
 	gossip []int  // gossip ports of all balancers, in a case with Members

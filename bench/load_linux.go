@@ -20,6 +20,8 @@ type Load struct {
 	Warm    float64
 	PIDs    []int // the proxy's processes, whose CPU time is measured
 	Ours    []int // other bench processes, excluded from Sample.Others
+
+	Sessions string // path of a file with a key on each line; if empty, each connection has its own key
 }
 
 const (
@@ -54,6 +56,9 @@ type loader struct {
 	open   int   // connections established
 	body   []byte
 	buf    [256 << 10]byte
+
+	sessions [][]byte // if not nil, the requests that the connections send in turn
+	sent     int      // number of those sent so far
 }
 
 func (l *Load) target() target { return l.Case.target(l.Port, nil) }
@@ -89,6 +94,10 @@ func runLoader(load Load) (s Sample, err error) {
 		return s, err
 	}
 	l := &loader{load: load, poll: p, conns: make([]loadConn, load.Case.Conns), body: body(bodySize(load.Case.Path))}
+	l.sessions, err = load.sessionRequests()
+	if err != nil {
+		return s, err
+	}
 	return l.run()
 }
 

@@ -51,6 +51,10 @@ func (l *loader) send(i int, due time.Duration) {
 			return
 		}
 	}
+	if l.sessions != nil {
+		c.req = l.sessions[l.sent%len(l.sessions)]
+		l.sent++
+	}
 	c.busy, c.since, c.toSend = true, due, c.req
 	c.answer.begin()
 	l.push(c)

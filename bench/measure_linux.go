@@ -84,6 +84,8 @@ func (h *harness) entrants(c Case) []found {
 		return h.apps
 	case c.Agent:
 		return h.keys
+	case c.Sessions > 0:
+		return h.cookies
 	}
 	return slices.DeleteFunc(slices.Clone(h.found), func(f found) bool { return !f.enters(c) })
 }
@@ -234,6 +236,7 @@ func (l *Load) limit() time.Duration {
 // load runs the load generator against a contestant once.
 func (h *harness) load(ctx context.Context, load Load, r *runner, cpu int, ours ...int) (Sample, error) {
 	load.Port, load.PIDs, load.Ours, load.Case.Apps = r.target.port, r.pids, ours, r.apps
+	load.Sessions = r.sessions
 	arg, err := json.Marshal(load)
 	if err != nil {
 		return Sample{}, fmt.Errorf("send the job to the child process: %w", err)

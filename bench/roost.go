@@ -31,6 +31,8 @@ func roost(s setup) ([]string, map[string]string, []string) {
 `, appPrefix, key, hsts)
 	case s.c.Agent:
 		fmt.Fprintf(&b, "routes: [ { match: { path: %s }, key: [ %s ], on_missing_key: reject }, { key: %q } ]\n", pathAgent, s.keys, key)
+	case s.cookie:
+		fmt.Fprintf(&b, "routes: [ { key: \"cookie:%s\", on_missing_key: set_cookie } ]\n", cookieName)
 	case s.c.Pools > 0:
 		b.WriteString("routes:\n")
 		for i, p := range s.pools() {

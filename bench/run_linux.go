@@ -56,6 +56,7 @@ type harness struct {
 	services []found                          // contestants for cases with a Program
 	apps     []found                          // contestants for cases with Apps
 	keys     []found                          // contestants for cases with Agent
+	cookies  []found                          // contestants for cases with Sessions
 	most     float64                          // the slowest peer's requests/s in the saturation case; 0 until measured
 	note     func(format string, args ...any) // prints a progress message
 }
@@ -133,6 +134,12 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Agent }) {
 		h.keys, err = h.findOurs(ctx, keyContestants)
+		if err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Sessions > 0 }) {
+		h.cookies, err = h.findOurs(ctx, cookieContestants)
 		if err != nil {
 			return err
 		}

@@ -13,13 +13,14 @@ import (
 // runner is a running contestant.
 type runner struct {
 	found
-	setup   setup
-	target  target
-	process *process
-	pids    []int         // its process tree
-	startup time.Duration // from its start until its first response
-	row     int           // index in Result.Rows
-	logged  int64         // size of the access log after the last run
+	setup    setup
+	target   target
+	process  *process
+	pids     []int         // its process tree
+	startup  time.Duration // from its start until its first response
+	row      int           // index in Result.Rows
+	logged   int64         // size of the access log after the last run
+	sessions string        // see Load
 }
 
 // checked starts a contestant and verifies that it does the required work.
@@ -31,7 +32,11 @@ func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu
 	if c.Program != "" { // a local service has no affinity or forwarding to check
 		return r, nil
 	}
-	err = check(ctx, r.target, c.Front)
+	if c.Sessions > 0 {
+		err = r.openSessions(ctx)
+	} else {
+		err = check(ctx, r.target, c.Front)
+	}
 	if err == nil && c.Realistic {
 		err = r.awaitHealthChecks(ctx)
 	}
@@ -70,7 +75,7 @@ func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 		return setup{}, fmt.Errorf("make a directory: %w", err)
 	}
 	port, err := freePort()
-	return setup{dir: dir, port: port, nodes: ports, c: c, keys: f.keys, tuned: f.tuned, root: os.Geteuid() == 0,
+	return setup{dir: dir, port: port, nodes: ports, c: c, keys: f.keys, cookie: f.cookie, tuned: f.tuned, root: os.Geteuid() == 0,
 		files: h.files, said: f.said, tls: h.tls, self: h.self}, err
 }
 
