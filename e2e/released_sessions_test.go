@@ -1,0 +1,202 @@
+package e2e
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"roost/internal/machine/waittest"
+)
+
+// lastWithoutKeeps is the last release that placed sessions by the hash of their cookie alone.
+const lastWithoutKeeps = "7803a147"
+
+// releasedSessionsConfig follows the recipes of lastWithoutKeeps: Roost's cookie under /own, and the application's under /app.
+const releasedSessionsConfig = `
+listeners: { web: { address: "%s", debug_header: true } }
+pools: { default: { spread: off, nodes: [ %s ] } }
+gossip: %s
+store: "%s"
+admin: { listen: "%s" }
+routes:
+  - { match: { path: /own/* }, key: "cookie:lb", on_missing_key: set_cookie }
+  - { match: { path: /app/* }, key: "cookie:session" }
+%s`
+
+// echoWithLogin is like echo, but sets a new session cookie at /app/login.
+func echoWithLogin(name string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/app/login" {
+			http.SetCookie(w, &http.Cookie{Name: "session", Value: rand.Text(), Path: "/"})
+		}
+		echo(name).ServeHTTP(w, r)
+	})
+}
+
+// cookieSession is a client with one cookie.
+type cookieSession struct {
+	client *http.Client
+	path   string
+	cookie string
+	node   string
+}
+
+// openSessions logs in 30 times at a path through one balancer. A session's node is that of its second request, because
+// lastWithoutKeeps does not learn which node has set a cookie.
+func openSessions(t testing.TB, shared *http.Client, m *member, prefix string) (sessions []cookieSession) {
+	t.Helper()
+	for range 30 {
+		client := *shared
+		client.Jar, _ = cookiejar.New(nil) // cookies ignore ports, so the balancers count as one site
+		login, _ := get(t, &client, m.url(prefix+"/login"))
+		if len(login.Cookies()) != 1 {
+			t.Fatalf("%s: %s/login set the cookies %v, want one", m.name, prefix, login.Cookies())
+		}
+		page, _ := get(t, &client, m.url(prefix+"/page"))
+		sessions = append(sessions, cookieSession{&client, prefix + "/page", login.Cookies()[0].Value, page.Header.Get("Node")})
+	}
+	return sessions
+}
+
+// whileSessionsStay runs change under load, and then uses each session through each balancer. No request may fail or reach
+// another node.
+func whileSessionsStay(t *testing.T, when string, sessions []cookieSession, ms []*member, change func()) {
+	t.Helper()
+	l := startLoad(t, 400, func(ctx context.Context, c *call) {
+		c.key = c.n / len(ms) % len(sessions)
+		s := sessions[c.key]
+		exchange(ctx, s.client, ms[c.n%len(ms)].url(s.path), nil, c)
+	})
+	l.begun(t, 30)
+	change()
+	l.begun(t, len(ms)*len(sessions))
+	errs := few{t: t}
+	defer errs.close()
+	for _, c := range l.finish(t) {
+		if s := sessions[c.key]; c.failed() || c.node != s.node {
+			errs.Errorf("%s: cookie %s of %s on %s, through %s: %v", when, s.cookie, s.path, s.node, ms[c.n%len(ms)].name, c)
+		}
+	}
+}
+
+func TestUpgradeFromHashedSessionsMovesNone(t *testing.T) {
+	t.Parallel()
+	forReleases(t, []string{lastWithoutKeeps}, testUpgradeMovesNoSession)
+}
+
+func testUpgradeMovesNoSession(t *testing.T, old string) {
+	var nodes []string
+	for _, name := range []string{"n1", "n2", "n3", "n4"} {
+		nodes = append(nodes, newNode(t, echoWithLogin(name)))
+	}
+	ms := newMembers(t, "sqlite", nodeList(nodes[:3]...))
+	for _, m := range ms {
+		m.config = releasedSessionsConfig
+		m.bin = filepath.Join(shortDir(t), "roost")
+		install(t, old, m.bin)
+	}
+	boot(t, ms...)
+	agree(t, ms)
+	upgrade := func(m *member) {
+		install(t, roostBinary(t), m.bin)
+		m.upgrade(t)
+		agree(t, ms)
+	}
+	client := newClient(t, false)
+	client.Transport.(*http.Transport).IdleConnTimeout = idleAtMost
+
+	sessions := append(openSessions(t, client, ms[0], "/own"), openSessions(t, client, ms[1], "/app")...)
+	whileSessionsStay(t, "first upgrade", sessions, ms, func() { upgrade(ms[0]) })
+	wantSameConfiguration(t, ms)
+
+	// Both versions now issue cookies.
+	sessions = append(sessions, openSessions(t, client, ms[0], "/own")...)
+	sessions = append(sessions, openSessions(t, client, ms[1], "/own")...)
+	client.CloseIdleConnections() // so that the replaced process ends
+	whileSessionsStay(t, "mixed cluster", sessions, ms, func() {})
+	whileSessionsStay(t, "other upgrades", sessions, ms, func() {
+		upgrade(ms[1])
+		upgrade(ms[2])
+		for _, m := range ms {
+			m.awaitOld(t, 1)
+		}
+	})
+
+	// Each session has been used since the upgrade, so the balancers remember its node.
+	whileSessionsStay(t, "node added", sessions, ms, func() {
+		ms[1].must(t, "nodes", "add", "n4="+nodes[3], "--wait")
+		agree(t, ms)
+		for _, m := range ms {
+			waittest.Until(t, func() string {
+				if !slices.ContainsFunc(openSessions(t, client, m, "/own"), func(s cookieSession) bool { return s.node == "n4" }) {
+					return m.name + " sends no new session to n4"
+				}
+				return ""
+			})
+		}
+	})
+}
+
+// configurationDiffers is in the summary of a cluster whose balancers have different files.
+const configurationDiffers = "routes or pools"
+
+func wantSameConfiguration(t testing.TB, ms []*member) {
+	t.Helper()
+	for _, m := range ms {
+		if summary := m.status(t).Members.Summary; strings.Contains(summary, configurationDiffers) {
+			t.Errorf("%s reports, with the same file: %s", m.name, summary)
+		}
+	}
+}
+
+func TestImpliedKeepsIsNoDifferenceInAMixedCluster(t *testing.T) {
+	t.Parallel()
+	forReleases(t, []string{lastWithoutKeeps}, testImpliedKeepsInMixedCluster)
+}
+
+func testImpliedKeepsInMixedCluster(t *testing.T, old string) {
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 2)...))
+	ms[1].bin = old
+	for _, m := range ms {
+		m.config = `
+listeners: { web: { address: "%[1]s" } }
+pools:
+  own: { nodes: [ %[2]s ] }
+  app: { nodes: [ %[2]s ] }
+  remembered: { remember: 5m, nodes: [ %[2]s ] }
+  chat: { nodes: [ %[2]s ] }
+  rooms: { owner: available, nodes: [ %[2]s ] }
+gossip: %[3]s
+store: "%[4]s"
+admin: { listen: "%[5]s" }
+routes:
+  - { match: { path: /own/* }, pool: own, key: "cookie:lb", on_missing_key: set_cookie }
+  - { match: { path: /app/* }, pool: app, key: "cookie:%[6]s" }
+  - { match: { path: /remembered/* }, pool: remembered, key: "cookie:session" }
+  - { match: { path: /chat/* }, pool: chat, key: conversation }
+  - { match: { path: /rooms/* }, pool: rooms, key: path }`
+		m.more = "session"
+	}
+	boot(t, ms...)
+	agree(t, ms)
+	wantSameConfiguration(t, ms)
+
+	// A real difference is still reported, by both versions.
+	ms[2].more = "another"
+	ms[2].write(t)
+	ms[2].must(t, "reload")
+	for _, m := range ms {
+		waittest.Until(t, func() string {
+			if summary := m.status(t).Members.Summary; !strings.Contains(summary, configurationDiffers) {
+				return fmt.Sprintf("%s reports, with different files: %s", m.name, summary)
+			}
+			return ""
+		})
+	}
+}
