@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"roost/internal/machine/porttest"
+)
+
+// purgingVCL takes the address of the origin.
+const purgingVCL = `vcl 4.1;
+backend origin { .host = "%s"; }
+sub vcl_recv {
+	if (req.method == "PURGE") { return (purge); }
+	if (req.method == "BAN") {
+		ban("req.url ~ " + req.url);
+		return (synth(200));
+	}
+}
+`
+
+func TestVarnishExamplePurgesAllCaches(t *testing.T) {
+	t.Parallel()
+	varnishd := program(t, "varnishd")
+	var version atomic.Int64
+	origin := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=3600")
+		fmt.Fprint(w, version.Load())
+	}))
+	vcl := files(t.TempDir()).write(t, "default.vcl", fmt.Appendf(nil, purgingVCL, origin))
+	config := strings.Replace(readText(t, "../examples/varnish.yaml"), `":8080"`, `"127.0.0.1:0"`, 1)
+	var caches []*child
+	var addrs []string
+	for i := range 3 {
+		addr := porttest.Free(t)
+		caches = append(caches, start(t, exec.Command(varnishd, "-F", "-j", "none", "-T", "none", "-a", addr, "-f", vcl, "-n", shortDir(t),
+			"-s", "malloc,8m", "-p", "vsl_space=1m", "-p", "thread_pool_min=10")))
+		addrs = append(addrs, addr)
+		config = strings.Replace(config, fmt.Sprintf("10.0.0.%d:6081", 11+i), addr, 1)
+	}
+	if strings.Contains(config, ":6081\"") {
+		t.Fatalf("the example has a cache that this test did not start:\n%s", config)
+	}
+	for i, c := range caches {
+		c.listens(t, addrs[i])
+	}
+
+	// All requests name one host, which is part of Varnish's cache key.
+	client := newClient(t, false)
+	send := func(method, addr string) (*http.Response, string) {
+		t.Helper()
+		client := *client
+		client.Transport = withHost{client.Transport, "shop.example"}
+		resp, body, err := do(&client, method, "http://"+addr+"/news", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp, body
+	}
+	wantCached := func(when string, want int64) {
+		t.Helper()
+		for _, addr := range addrs {
+			if _, got := send(http.MethodGet, addr); got != fmt.Sprint(want) {
+				t.Errorf("%s: the cache at %s has version %q, want %d", when, addr, got, want)
+			}
+		}
+	}
+	wantCached("at first", 0) // as for a hot page
+	b := serveConfig(t, 1, config+`admin: { listen: "ADMIN" }`)
+	for _, method := range []string{"PURGE", "BAN"} {
+		next := version.Add(1)
+		wantCached("before "+method, next-1)
+		if resp, body := send(method, b.addr); resp.StatusCode != http.StatusOK || resp.Header.Get("Roost-Nodes") != "3" {
+			t.Errorf("%s: %s %v\n%s", method, resp.Status, resp.Header, body)
+		}
+		wantCached("after "+method, next)
+	}
+
+	caches[1].kill()
+	addrs = []string{addrs[0], addrs[2]}
+	next := version.Add(1)
+	if resp, body := send("PURGE", b.addr); resp.StatusCode != http.StatusBadGateway || resp.Header.Get("Roost-Failed") != "1" {
+		t.Errorf("PURGE with one cache down: %s %v\n%s", resp.Status, resp.Header, body)
+	}
+	wantCached("after PURGE with one cache down", next)
+}
+
+// withHost sets the Host of all requests.
+type withHost struct {
+	http.RoundTripper
+	host string
+}
+
+func (w withHost) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Host = w.host
+	return w.RoundTripper.RoundTrip(r)
+}
