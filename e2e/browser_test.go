@@ -93,9 +93,23 @@ type tab struct {
 // newTab opens an empty tab in front of the others, until the test ends. It keeps the events of Page, Runtime, Network and Log.
 func (c *chromium) newTab(t testing.TB) *tab {
 	t.Helper()
+	return c.createTab(t, cdp{"url": "about:blank"})
+}
+
+// newPrivateTab is like newTab, but the tab shares its cookies and connections with no other.
+func (c *chromium) newPrivateTab(t testing.TB) *tab {
+	t.Helper()
+	var made struct{ BrowserContextID string }
+	whole := &tab{t: t, browser: c}
+	whole.call("Target.createBrowserContext", nil, &made)
+	return c.createTab(t, cdp{"url": "about:blank", "browserContextId": made.BrowserContextID})
+}
+
+func (c *chromium) createTab(t testing.TB, target cdp) *tab {
+	t.Helper()
 	var made struct{ TargetID, SessionID string }
 	whole := &tab{t: t, browser: c}
-	whole.call("Target.createTarget", cdp{"url": "about:blank"}, &made)
+	whole.call("Target.createTarget", target, &made)
 	t.Cleanup(func() { whole.try("Target.closeTarget", cdp{"targetId": made.TargetID}, nil) })
 	whole.call("Target.attachToTarget", cdp{"targetId": made.TargetID, "flatten": true}, &made)
 	p := &tab{t, c, made.SessionID}

@@ -56,3 +56,30 @@ func TestChromiumKeepsTheStickyCookie(t *testing.T) {
 		p.await(`document.cookie == ""`) // HttpOnly
 	}
 }
+
+// A visitor returns from a payment site by POST, and the browser withholds the cookie.
+func TestCrossSitePostDoesNotOverwriteTheStickyCookie(t *testing.T) {
+	t.Parallel()
+	b := serveConfig(t, 1, fmt.Sprintf(`
+listeners: { web: { address: "127.0.0.1:0" } }
+routes: [ { key: "cookie:lb", on_missing_key: set_cookie } ]
+pools: { shop: { nodes: [ %q, %q ] } }
+admin: { listen: "ADMIN" }`, newNode(t, inspect("n1")), newNode(t, inspect("n2"))))
+	p := startChromium(t).newTab(t).open(b.url("/first"))
+	var before, post, after seen
+	p.await(`document.body.innerText.includes("/first")`)
+	p.eval(`fetch("/cart").then(r => r.json())`, &before)
+
+	p.open(fmt.Sprintf(`data:text/html,<form method="post" action=%q><button>Pay</button></form>`, b.url("/paid")))
+	p.click("button")
+	p.await(`document.body.innerText.includes("/paid")`)
+	p.eval(`JSON.parse(document.querySelector("pre").textContent)`, &post)
+	if post.Method != http.MethodPost || post.Header.Get("Cookie") != "" {
+		t.Fatalf("the form sent a %s with cookies %q, want a POST without any", post.Method, post.Header["Cookie"])
+	}
+
+	p.eval(`fetch("/cart").then(r => r.json())`, &after)
+	if was, is := before.Header.Get("Cookie"), after.Header.Get("Cookie"); was == "" || is != was || after.Node != before.Node {
+		t.Errorf("the cookie was %q on %s, and after the POST is %q on %s", was, before.Node, is, after.Node)
+	}
+}
