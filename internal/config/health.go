@@ -24,7 +24,7 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 		d.count("rise", "2", 1, 100, &h.Rise, "The number of passed health checks in a row that make a node healthy again. A single pass could be chance."),
 		d.count("fall", "3", 1, 100, &h.Fall, "The number of failed health checks in a row that make a node unhealthy. One or two may fail through packet loss."),
 		d.duration("slow_start", "10s", 0, time.Hour, &h.SlowStart, "How long a recovered node takes to rise from a tenth of its weight to its full weight, while its caches warm up. `0s` gives it the full weight at once."),
-		d.count("burst", "5", 0, 1000, &h.Burst, "The number of responses with status 500 to 599 in a row that eject a node at once. If the node serves several keys, each key counts once, so that one failing function does not eject the node. `0` means never."),
+		d.count("burst", "5", 0, 1000, &h.Burst, "The number of responses with status 500 to 599 in a row that eject a node at once. If the node serves several keys, each key counts once, so that one failing function does not eject the node. Requests without a key count as one key, and so do the new keys of one client, unless the other nodes serve such requests. `0` means never."),
 		d.duration("eject", "10s", 0, time.Hour, &h.Eject, "How long a node stays ejected after such a burst. After that, health checks decide whether it comes back; without them, it gets requests again on trial. If it keeps failing the time doubles, up to 32 times the setting."),
 	)
 	if d.collect != nil {

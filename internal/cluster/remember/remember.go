@@ -1,7 +1,6 @@
 // Package remember keeps the keys that pools remember beyond one process. It shares them with the
 // other balancers, and saves them for the next start. It also asks the others for unknown sessions.
-// Package choices holds the keys, and decides
-// what to send and fetch.
+// Package choices holds the keys, and decides what to send and fetch.
 package remember
 
 import (

@@ -14,6 +14,7 @@ import (
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/machine/upgrade"
 	"roost/internal/machine/waittest"
 )
 
@@ -28,7 +29,7 @@ func newOptions(t *testing.T, state string) (Options, choices.Memory) {
 		Table: &core.Table{Roster: []core.RosterNode{{ID: "a"}, {ID: "b"}}}}}}
 	choices.Configure(s.Pools[0].Live, time.Hour, true, 0)
 	o := Options{Snapshot: new(atomic.Pointer[core.Snapshot]), Peers: peers.New(peers.Options{Config: &core.Config{}}),
-		ReachesAll: func() bool { return true }, State: state, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+		Older: new(upgrade.OlderProcesses), ReachesAll: func() bool { return true }, State: state, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	o.Snapshot.Store(s)
 	m, _ := choices.Of(&s.Pools[0])
 	return o, m

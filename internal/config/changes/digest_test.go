@@ -1,0 +1,26 @@
+package changes
+
+import "testing"
+
+// Releases without keeps read these files as a cache, or as a pool with an owner.
+func TestDigestLeavesOutWhatAKeyImplies(t *testing.T) {
+	for _, c := range []struct {
+		key, one, other string
+		same            bool
+	}{
+		{"cookie:id", "", "keeps: cache", true},
+		{"cookie:id", "spread: off", "keeps: cache, spread: off", true},
+		{"conversation", "", "keeps: cache", true},
+		{"path", "keeps: rooms", "owner: available", true},
+		{"cookie:id", "", "spread: off", false},
+		{"path", "", "keeps: sessions", false},
+		{"path", "remember: 10m", "keeps: conversations", false},
+	} {
+		file := func(settings string) string {
+			return `{ routes: [ { key: "` + c.key + `" } ], pools: { app: { nodes: [ "10.0.0.1:80" ], ` + settings + " } } }"
+		}
+		if same := ClusterDigest(parse(t, file(c.one))) == ClusterDigest(parse(t, file(c.other))); same != c.same {
+			t.Errorf("key %s with %q and %q: same digest = %t, want %t", c.key, c.one, c.other, same, c.same)
+		}
+	}
+}

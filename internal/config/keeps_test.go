@@ -1,0 +1,129 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+// describeKeeps lists the settings that keeps decides.
+func describeKeeps(p *core.Pool) string {
+	s := &p.Settings
+	return fmt.Sprintf("%v spread=%t remember=%v owner=%t", s.Keeps, !s.NoSpread, s.Remember, p.Intent.Policy.Owner != core.Shared)
+}
+
+const (
+	keepsCache         = "cache spread=true remember=0s owner=false"
+	keepsSessions      = "sessions spread=false remember=30m0s owner=false"
+	keepsConversations = "conversations spread=true remember=10m0s owner=false"
+	keepsRooms         = "rooms spread=true remember=0s owner=true"
+)
+
+func fileWith(routes, pool string) string {
+	return fmt.Sprintf("routes: [ %s ]\npools: { app: { nodes: [ \"10.0.0.1:80\" ], %s } }", routes, pool)
+}
+
+func TestKeepsChoosesDefaults(t *testing.T) {
+	const (
+		cookie = `{ key: "cookie:id" }`
+		header = `{ key: "header:X-Id" }`
+	)
+	for _, c := range []struct{ name, routes, pool, want string }{
+		{"a header", header, "", keepsCache},
+		{"a cookie", cookie, "", keepsSessions},
+		{"Roost's cookie", `{ key: "cookie:lb", on_missing_key: set_cookie }`, "", keepsSessions},
+		{"a cookie before another key", `{ key: [ "cookie:id", client_ip ] }`, "", keepsSessions},
+		{"a conversation among the keys", `{ key: [ "header:X-Id", conversation ] }`, "", keepsConversations},
+		{"a route without a key suits any pool", `{ match: { path: /static/* }, key: none }, ` + cookie, "", keepsSessions},
+		{"a cookie with spread: off", cookie, "spread: off", keepsSessions},
+		{"a cookie with spread: true", cookie, "spread: true", keepsCache},
+		{"a cookie with remember", cookie, "remember: 5m", "cache spread=true remember=5m0s owner=false"},
+		{"a cookie with an owner", cookie, "owner: available", keepsRooms},
+		{"a cookie with keeps: cache", cookie, "keeps: cache", keepsCache},
+		{"sessions", header, "keeps: sessions", keepsSessions},
+		{"conversations", header, "keeps: conversations", keepsConversations},
+		{"rooms", header, "keeps: rooms", keepsRooms},
+		{"remember wins", header, "keeps: sessions, remember: 8h", "sessions spread=false remember=8h0m0s owner=false"},
+		{"spread wins", header, "keeps: conversations, spread: off", "conversations spread=false remember=10m0s owner=false"},
+		{"owner wins", header, "keeps: rooms, owner: none", "rooms spread=true remember=0s owner=false"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			cfg := readTwice(t, testWorld(t), fileWith(c.routes, c.pool))
+			if got := describeKeeps(&cfg.Pools[0]); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+			if word, _, _ := strings.Cut(c.want, " "); !strings.Contains(string(cfg.Effective), "keeps: "+word) {
+				t.Errorf("the effective configuration lacks keeps: %s\n%s", word, cfg.Effective)
+			}
+		})
+	}
+}
+
+func TestRoutesThatDisagreeKeepACacheAndGetAWarning(t *testing.T) {
+	const routes = `{ match: { path: /api/* }, key: "header:X-Id" }, { key: "cookie:id" }`
+	cfg, diags := parse("roost.yaml", []byte(fileWith(routes, "")), testWorld(t))
+	if got := describeKeeps(&cfg.Pools[0]); got != keepsCache || len(diags) != 1 || diags[0].Code != CodeKeeps {
+		t.Errorf("got %s and %v, want a cache and one warning", got, diags)
+	}
+	if _, diags := parse("roost.yaml", []byte(fileWith(routes, "keeps: sessions")), testWorld(t)); len(diags) > 0 {
+		t.Errorf("with keeps: %v", diags)
+	}
+}
+
+// A login may be on a route that has no key.
+func TestAllRoutesOfAPoolLearnItsCookies(t *testing.T) {
+	cfg := read(t, fileWith(`{ match: { path: /login }, key: none }, { match: { path: /a }, key: "cookie:id" }, { key: [ "cookie:id", "cookie:old" ] }`, ""))
+	for _, rt := range cfg.Routes {
+		var got []string
+		for _, k := range rt.Learns {
+			got = append(got, k.Text)
+		}
+		if !slices.Equal(got, []string{"cookie:id", "cookie:old"}) {
+			t.Errorf("route %s learns %q", rt.Name, got)
+		}
+	}
+}
+
+func TestKeyOfAnAnnouncedServiceImpliesWhatItKeeps(t *testing.T) {
+	for _, c := range []struct{ pool, key, want string }{
+		{"{}", "path", keepsCache},
+		{"{}", "cookie:id", keepsSessions},
+		{"{ limits: { head_timeout: 5m } }", "conversation", keepsConversations},
+		{"{ keeps: cache }", "cookie:id", keepsCache},
+		{"{ keeps: sessions }", "header:X-Id", keepsSessions},
+	} {
+		text := strings.Replace(announcingConfig, `{ domains: "*.internal", listener: inner }`, `{ domains: "*.internal", listener: inner, pool: `+c.pool+" }", 1)
+		pools := baseOf(t, text).Extend(announcers("1 shop shop.internal key=" + c.key)).Config().Pools
+		if got := describeKeeps(&pools[len(pools)-1]); got != c.want {
+			t.Errorf("pool %s, key %s: got %s, want %s", c.pool, c.key, got, c.want)
+		}
+	}
+}
+
+func TestCookieAttributesAreRead(t *testing.T) {
+	cfg := readTwice(t, testWorld(t), fileWith(`{ key: "cookie:lb", on_missing_key: set_cookie, cookie: { same_site: none, domain: .Example.com, path: /app, max_age: 12h } }`, ""))
+	want := core.Cookie{SameSite: core.SameSiteNone, Domain: "example.com", Path: "/app", MaxAge: 12 * time.Hour}
+	if got := cfg.Routes[0].Cookie; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestMistakesInSessionAndPurgeRoutesAreReported(t *testing.T) {
+	const sticky = `key: "cookie:lb", on_missing_key: set_cookie, `
+	for route, want := range map[string]Code{
+		`key: "cookie:lb", cookie: { path: /app }`:   CodeConflict,
+		sticky + `cookie: { path: "/a; Secure" }`:    CodeValue,
+		sticky + `cookie: { path: app }`:             CodeValue,
+		sticky + `cookie: { domain: "a.com; b" }`:    CodeValue,
+		`send_to: all, allow: 10.0.0.0/8, key: path`: CodeConflict,
+		`send_to: all`: CodeOpenRoute,
+	} {
+		if _, diags := parse("roost.yaml", []byte(fileWith("{ "+route+" }", "")), testWorld(t)); len(diags) != 1 || diags[0].Code != want {
+			t.Errorf("%s: got %v, want %v", route, diags, want)
+		}
+	}
+}

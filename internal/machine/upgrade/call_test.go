@@ -1,0 +1,63 @@
+package upgrade
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"testing"
+)
+
+// serveCalls receives from l until it ends, at the latest with the test.
+func serveCalls(t *testing.T, l *Link, answer AnswerFunc) {
+	var receiving sync.WaitGroup
+	receiving.Go(func() {
+		for {
+			if _, err := l.Receive(answer); err != nil {
+				return
+			}
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		receiving.Wait()
+	})
+}
+
+func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
+	older, latest := twoEnds(t)
+	serveCalls(t, older, bytes.ToUpper)
+	serveCalls(t, latest, bytes.ToUpper)
+	var calling sync.WaitGroup
+	for i := range 20 {
+		calling.Go(func() {
+			n := strconv.Itoa(i)
+			if reply, err := []*Link{older, latest}[i%2].Call(t.Context(), []byte("call "+n)); string(reply) != "CALL "+n {
+				t.Errorf("call %d: got %q, %v", i, reply, err)
+			}
+		})
+	}
+	calling.Wait()
+}
+
+func TestCallEndsWhenTheOtherProcessExits(t *testing.T) {
+	older, latest := twoEnds(t)
+	serveCalls(t, latest, nil)
+	serveCalls(t, older, func([]byte) []byte {
+		older.Close()
+		return nil
+	})
+	if _, err := latest.Call(t.Context(), nil); !errors.Is(err, errLinkEnded) {
+		t.Errorf("got %v, want %v", err, errLinkEnded)
+	}
+}
+
+func TestUnansweredCallEndsWithItsContext(t *testing.T) {
+	_, latest := twoEnds(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := latest.Call(ctx, nil); !errors.Is(err, context.Canceled) || len(latest.calls.pending) > 0 {
+		t.Errorf("got %v, with %d calls pending", err, len(latest.calls.pending))
+	}
+}
