@@ -1,0 +1,153 @@
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// keepsTable is the table of docs/KEEPS.md: the effect of each event on the keys of each kind of pool. The column for sessions
+// applies both to Roost's own cookie and to a cookie that the application sets.
+var keepsTable = []struct {
+	event                                 keepsEvent
+	cache, sessions, conversations, rooms keepsOutcome
+}{
+	// event, cache, sessions, conversations, rooms
+	{burstOf60, leavesForLoad, stays, onlyBusyKeyLeaves, stays},
+	{hotKey, leavesForLoad, stays, onlyBusyKeyLeaves, stays},
+	{fullNodes, leavesForLoad, stays, staysUntilFull, stays},
+	{nodeAdded, newNodeTakesShare, newNodeGetsNewKeys, newNodeGetsNewKeys, newNodeTakesShare},
+	{nodeDrained, movesOnce, stays, movesOnce, movesOnce},
+	{drainUntilIdle, movesOnce, movesOnce, movesOnce, movesOnce},
+	{drainDeadline, movesOnce, movesOnce, movesOnce, movesOnce},
+	{nodeKilled, movesOnce, movesOnce, movesOnce, movesOnce},
+	{nodeReturns, movesAndReturns, movesOnce, movesOnce, movesAndReturns},
+	{nodeRestartsUnused, stays, stays, stays, stays},
+	{reloaded, stays, stays, stays, stays},
+	{upgraded, stays, stays, stays, stays},
+	{balancersRestarted, stays, stays, stays, stays},
+	{balancersKilled, stays, stays, stays, stays},
+}
+
+// The balancers are real processes, because neither an upgrade nor the engine's sockets work in virtual time.
+func TestKeepsTable(t *testing.T) {
+	t.Parallel()
+	roostBinary(t)
+	var sizes sync.WaitGroup
+	defer sizes.Wait()
+	for _, balancers := range []int{1, 3} {
+		sizes.Go(func() {
+			t.Run(fmt.Sprint("balancers=", balancers), func(t *testing.T) { runKeepsTable(t, balancers) })
+		})
+	}
+}
+
+// runKeepsTable gives each event its own balancers. Events mostly wait for timers, so more of them overlap than -parallel would allow.
+func runKeepsTable(t *testing.T, balancers int) {
+	running := make(chan struct{}, 4)
+	var events sync.WaitGroup
+	defer events.Wait()
+	for _, row := range keepsTable {
+		if row.event.needsPeers && balancers == 1 {
+			continue
+		}
+		want := map[string]keepsOutcome{"cache": row.cache, "sessions": row.sessions, "conversations": row.conversations, "rooms": row.rooms}
+		running <- struct{}{}
+		events.Go(func() {
+			defer func() { <-running }()
+			t.Run(row.event.name, func(t *testing.T) {
+				s := newKeepsSite(t, balancers, row.event.settings)
+				row.event.run(s)
+				s.finish()
+				for _, p := range s.pools {
+					t.Run(p.name, func(t *testing.T) { p.check(t, want[p.keeps]) })
+				}
+			})
+		})
+	}
+}
+
+// keepsOutcome describes where the keys that existed before an event go. A path lists the nodes that have served a key since the
+// event began, without repetitions in a row.
+type keepsOutcome struct {
+	text string
+	all  func(v *keepsVisitor, path []string) bool // must hold for every key; may be nil
+	some func(v *keepsVisitor, path []string) bool // must hold for at least one key; may be nil
+	// newKeysOn is a node that must get at least one of the keys that begin after the event.
+	newKeysOn string
+}
+
+var (
+	stays = keepsOutcome{text: "every key stays on its node", all: pathStays}
+
+	leavesForLoad = keepsOutcome{text: "the busy key also uses other nodes",
+		some: func(v *keepsVisitor, path []string) bool { return v.busy && !pathStays(v, path) }}
+
+	onlyBusyKeyLeaves = keepsOutcome{text: "the busy key begins on its node, and all others stay",
+		all: func(v *keepsVisitor, path []string) bool { return v.busy && path[0] == v.node || pathStays(v, path) }}
+
+	staysUntilFull = keepsOutcome{text: "the busy key begins on its node, and leaves when that is full",
+		some: func(v *keepsVisitor, path []string) bool { return v.busy && path[0] == v.node && len(path) > 1 }}
+
+	newNodeTakesShare = keepsOutcome{text: "some keys move to the new node, and the others stay", newKeysOn: addedNode,
+		all:  func(v *keepsVisitor, path []string) bool { return pathStays(v, path) || pathIs(path, addedNode) },
+		some: func(_ *keepsVisitor, path []string) bool { return pathIs(path, addedNode) }}
+
+	newNodeGetsNewKeys = keepsOutcome{text: "every key stays, and the new node gets new keys", newKeysOn: addedNode, all: pathStays}
+
+	movesOnce = keepsOutcome{text: "each key of " + leavingNode + " moves to one other node, and the others stay",
+		all: func(v *keepsVisitor, path []string) bool {
+			if v.node != leavingNode {
+				return pathStays(v, path)
+			}
+			return len(path) == 1 && path[0] != leavingNode
+		}}
+
+	movesAndReturns = keepsOutcome{text: "each key of " + leavingNode + " moves to one other node and back, and the others stay",
+		all: func(v *keepsVisitor, path []string) bool {
+			if v.node != leavingNode {
+				return pathStays(v, path)
+			}
+			return len(path) == 2 && path[1] == leavingNode
+		}}
+)
+
+func pathIs(path []string, node string) bool { return len(path) == 1 && path[0] == node }
+
+func pathStays(v *keepsVisitor, path []string) bool { return pathIs(path, v.node) }
+
+// check compares the paths of a pool's keys with an outcome. Whatever the outcome, no request may fail, and a new key must stay on
+// its first node, which must be in service.
+func (p *keepsPool) check(t *testing.T, want keepsOutcome) {
+	errs := few{t: t}
+	defer errs.close()
+	for _, v := range slices.Concat(p.visitors, p.newcomers) {
+		for _, err := range v.failures() {
+			errs.Errorf("%s: %v", v.key, err)
+		}
+	}
+	found := want.some == nil
+	for _, v := range p.visitors {
+		path := v.path()
+		if len(path) == 0 || want.all != nil && !want.all(v, path) {
+			errs.Errorf("%s was on %s and went to %v; want: %s", v.key, v.node, path, want.text)
+			continue
+		}
+		found = found || want.some(v, path)
+	}
+	if !found {
+		errs.Errorf("no key did as expected; want: %s", want.text)
+	}
+	reached := want.newKeysOn == ""
+	for _, v := range p.newcomers {
+		path := v.path()
+		if len(path) != 1 || path[0] == p.site.outOfService {
+			errs.Errorf("the new key %s went to %v; want one node that is in service", v.key, path)
+		}
+		reached = reached || pathIs(path, want.newKeysOn)
+	}
+	if !reached {
+		errs.Errorf("%s got none of %d new keys", want.newKeysOn, len(p.newcomers))
+	}
+}
