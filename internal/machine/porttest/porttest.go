@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"syscall"
 	"testing"
 )
 
@@ -32,6 +33,7 @@ func Reserve() (string, error) {
 		return "", err
 	}
 	defer ln.Close()
+	defer stopListening(ln.(*net.TCPListener))
 	client, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		return "", err
@@ -44,4 +46,12 @@ func Reserve() (string, error) {
 	server.Close() // the side that closes first enters TIME_WAIT
 	io.Copy(io.Discard, client)
 	return ln.Addr().String(), nil
+}
+
+// stopListening frees the port even if a child that a parallel test has forked holds a copy of the
+// socket until it calls exec. Only Linux supports this, so errors are ignored.
+func stopListening(ln *net.TCPListener) {
+	if raw, err := ln.SyscallConn(); err == nil {
+		raw.Control(func(fd uintptr) { syscall.Shutdown(int(fd), syscall.SHUT_RD) })
+	}
 }
