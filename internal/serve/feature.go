@@ -32,6 +32,9 @@ type feature struct {
 	// save stores state for the next process. It is called before an upgrade, which may still fail,
 	// and at shutdown after the drain.
 	save func(context.Context)
+	// replacing is called when the new process of an upgrade is ready, before it accepts traffic.
+	// The upgrade can still fail if that process exits at once.
+	replacing func()
 	// replaced is called when an upgrade has succeeded. The new process now owns all files, while
 	// this one still serves its connections.
 	replaced func()
@@ -102,6 +105,14 @@ func (all features) save(ctx context.Context) {
 	for _, f := range all {
 		if f.save != nil {
 			f.save(ctx)
+		}
+	}
+}
+
+func (all features) replacing() {
+	for _, f := range all {
+		if f.replacing != nil {
+			f.replacing()
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (b *Balancer) newFeatures() features {
 		{name: "node sources", published: b.sources.HealthMayHaveChanged, run: b.sources.FollowHealth,
 			describe: func(s *core.Status) { b.sources.Describe(s.Pools) }},
 		{name: "remembered keys", published: keys.PoolsChanged, start: keys.Start, run: keys.Run, describe: keys.Describe, save: keys.Save,
-			replaced: func() { keys.Replaced(b.successor) }, handedOver: keys.SendToSuccessor},
+			replacing: keys.Replacing, replaced: func() { keys.Replaced(b.successor) }, handedOver: keys.SendToSuccessor},
 		{name: "announced services", describe: b.announced.Describe},
 		{name: "local services", replaced: b.services.Leave, describe: func(s *core.Status) { s.Services = b.services.Known() }},
 		{name: "render", installed: b.rendered.Configure, run: b.runRender, replaced: b.rendered.Stop,

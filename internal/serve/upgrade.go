@@ -97,7 +97,8 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	o.Files, o.Env = handover.Files, slices.Concat(o.Env, []string{handover.Env}, b.services.Environment())
 	var theirs func() []upgrade.Open
 	o.Older, theirs = b.older.Links()
-	o.Open = func() upgrade.Message {
+	o.Open = func() upgrade.Message { // called just before the new process is allowed to serve
+		b.features.replacing()
 		open := upgrade.StillOpen(b.snapshot.Load(), b.listenerStatus(), b.engine.Census())
 		return upgrade.Message{Open: &open, Older: theirs()}
 	}

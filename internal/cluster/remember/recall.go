@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/machine/upgrade"
 )
 
 // Updates reach the other balancers within a tenth of a second, but the request after a login comes
@@ -40,7 +42,7 @@ type recall struct {
 
 // HasOthers reports whether other balancers or processes may know sessions. It takes no lock.
 func (k *Keys) HasOthers() bool {
-	return k.hasPeers.Load() || k.successor.Load() != nil || k.o.Older.Exist() || !k.o.ReachesAll()
+	return k.hasPeers.Load() || k.replacingAt.Load() != nil || k.successor.Load() != nil || k.o.Older.Exist() || !k.o.ReachesAll()
 }
 
 // Recall asks the others for a key. It calls done when one of them has the key, all have responded,
@@ -99,33 +101,36 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 			}
 		})
 	}
-	if linked {
-		for _, l := range k.links() {
-			ask(func() [][]byte { return callProcess(ctx, l, processRequest{Recall: question}) })
-		}
-	}
+	called := map[*upgrade.Link]bool{}
 	asked := map[core.MemberID]bool{}
 	tick := time.NewTicker(askAgainAfter)
 	defer tick.Stop()
 	for len(round) > 0 && ctx.Err() == nil {
+		awaitsSuccessor := linked && k.awaitsSuccessor()
 		peers, complete := k.reachablePeers()
+		for _, l := range k.links() {
+			if linked && !called[l] {
+				called[l] = true
+				ask(func() [][]byte { return callProcess(ctx, l, processRequest{Recall: question}) })
+			}
+		}
 		for _, m := range peers {
 			if !asked[m.ID] {
 				asked[m.ID] = true
 				ask(func() [][]byte { return k.askPeer(ctx, m.ID, question) })
 			}
 		}
-		if pending == 0 && complete {
+		if pending == 0 && complete && !awaitsSuccessor {
 			break
 		}
 		select {
 		case batches := <-answers:
 			pending--
 			k.merge(batches, false)
-			round = slices.DeleteFunc(round, k.finishIfKnown)
 		case <-tick.C:
 		case <-ctx.Done():
 		}
+		round = slices.DeleteFunc(round, k.finishIfKnown) // an update may also have brought a key
 	}
 	for _, r := range round {
 		r.done()
@@ -150,7 +155,7 @@ func (k *Keys) reachablePeers() (_ []core.Member, complete bool) {
 	if k.successor.Load() != nil {
 		return nil, true // the successor has the gossip port, and asks them
 	}
-	return k.balancers, k.o.ReachesAll() || time.Since(k.membersAt) > returnsWithin
+	return k.balancers, !k.missesPeer && k.o.ReachesAll() || time.Since(k.membersAt) > returnsWithin
 }
 
 // recallQuestion lists keys by pool.
@@ -171,7 +176,7 @@ func (k *Keys) askPeer(ctx context.Context, peer core.MemberID, question recallQ
 			if err == nil {
 				batches = append(batches, body)
 			}
-			if err == nil || errors.Is(err, gossip.ErrRefused) { // it does not remember keys in the pool
+			if err == nil || isFinal(err) {
 				break
 			}
 			select {
@@ -182,6 +187,12 @@ func (k *Keys) askPeer(ctx context.Context, peer core.MemberID, question recallQ
 		}
 	}
 	return batches
+}
+
+// isFinal reports whether a peer would refuse the question again, as it does if it remembers no keys
+// in the pool. Only the text of a peer's error arrives.
+func isFinal(err error) bool {
+	return errors.Is(err, gossip.ErrRefused) && !strings.HasSuffix(err.Error(), errReplaced.Error())
 }
 
 // merge adds encoded batches to the memories. With adopt, they are passed on to the other balancers.

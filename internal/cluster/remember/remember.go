@@ -32,14 +32,15 @@ type Options struct {
 
 // Keys shares and saves the remembered keys of all pools.
 type Keys struct {
-	o         Options
-	sender    peers.Sender
-	file      *atomicfile.State
-	changed   chan struct{} // signaled when pools, members or their announcements have changed
-	recalls   chan recall
-	hasPeers  atomic.Bool
-	successor atomic.Pointer[upgrade.Link] // nil until this process is replaced
-	replaced  chan struct{}                // closed when successor is set
+	o           Options
+	sender      peers.Sender
+	file        *atomicfile.State
+	changed     chan struct{} // signaled when pools, members or their announcements have changed
+	recalls     chan recall
+	hasPeers    atomic.Bool                  // a peer is reachable, or missesPeer is set
+	replacingAt atomic.Pointer[time.Time]    // when a new process was last allowed to serve
+	successor   atomic.Pointer[upgrade.Link] // nil until this process is replaced
+	replaced    chan struct{}                // closed when successor is set
 
 	handing    sync.Mutex // serializes SendToSuccessor, and guards handedOver
 	handedOver bool
@@ -48,8 +49,11 @@ type Keys struct {
 	sharer    choices.Sharer
 	snapshot  *core.Snapshot // that sharer follows
 	balancers []core.Member
-	membersAt time.Time // when balancers last changed, or else the start
-	savedAt   time.Time
+	// missesPeer is !ReachesAll as of balancers. ReachesAll itself changes a moment before balancers
+	// has a peer that has returned.
+	missesPeer bool
+	membersAt  time.Time // when balancers last changed, or else the start
+	savedAt    time.Time
 }
 
 // New registers a topic with o.Peers, which runs the exchange.
@@ -67,6 +71,7 @@ func (k *Keys) Start(ctx context.Context) {
 	k.file.Load(k.restore)
 	k.mu.Lock()
 	k.membersAt = time.Now()
+	k.setMissesPeer()
 	k.mu.Unlock()
 	k.o.Peers.WaitAtStart(ctx, func() (started bool) {
 		k.withSharer(func(s *choices.Sharer, _ int64) { started = s.Started() })

@@ -116,6 +116,9 @@ func (k *Keys) fetch(ctx context.Context, f choices.Fetch) {
 
 func (k *Keys) answer(ctx context.Context, r choices.Request) (body []byte, err error) {
 	if r.Keys != nil {
+		if k.awaitsSuccessor() || k.successor.Load() != nil {
+			return nil, errReplaced
+		}
 		k.askOlder(ctx, r)
 	}
 	var batch choices.Batch
@@ -152,8 +155,14 @@ func (k *Keys) setBalancers(balancers []core.Member, changed bool) {
 		if changed {
 			k.membersAt = time.Now()
 		}
+		k.setMissesPeer()
 		s.SetPeers(ids)
 	})
-	k.hasPeers.Store(len(balancers) > 0)
 	k.PoolsChanged() // also if the balancers are the same, because ReachesAll may have changed
+}
+
+// setMissesPeer updates missesPeer and hasPeers. The caller holds mu.
+func (k *Keys) setMissesPeer() {
+	k.missesPeer = !k.o.ReachesAll()
+	k.hasPeers.Store(len(k.balancers) > 0 || k.missesPeer)
 }

@@ -3,6 +3,7 @@ package remember
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"sync"
 	"time"
 
@@ -76,6 +77,23 @@ func (k *Keys) askOlder(ctx context.Context, r choices.Request) {
 		asking.Go(func() { k.merge(callProcess(ctx, l, processRequest{Recall: recallQuestion{r.Pool: r.Keys}}), true) })
 	}
 	asking.Wait()
+}
+
+// errReplaced makes a peer repeat its question until the successor has the gossip port.
+var errReplaced = errors.New("this process is being replaced, and may lack the newest sessions")
+
+// Replacing must be called before a new process is allowed to serve. That process may learn sessions
+// before Replaced provides the link to it.
+func (k *Keys) Replacing() {
+	now := time.Now()
+	k.replacingAt.Store(&now)
+}
+
+// awaitsSuccessor reports whether a new process may be serving that cannot be asked yet. If Replaced
+// does not follow soon, the upgrade has failed.
+func (k *Keys) awaitsSuccessor() bool {
+	at := k.replacingAt.Load()
+	return at != nil && k.successor.Load() == nil && time.Since(*at) < returnsWithin
 }
 
 // Replaced must be called when an upgrade has succeeded, with the link to the new process.
