@@ -182,7 +182,7 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	switch {
 	case refusal == core.RefusedOwnerInDoubt && l.park(ex.ownDial(), ex.Pool):
 		// The key's owner is unreachable. runWaiter will retry.
-	case refusal == core.RefusedFull && ex.Record.Tries == 0 && l.enqueue(ex):
+	case refusal == core.RefusedFull && l.enqueue(ex):
 		// All nodes are full. admitNext continues when one has capacity.
 	default:
 		l.sendLocalReply(ex, ex.Refused(refusal))
@@ -353,8 +353,8 @@ func (l *loop) endAttempt(ex *exchange, stage core.Stage, fault core.Fault, err 
 		l.restartRequest(ex)
 		l.attempt(ex, l.input(ex.client))
 		if pool.Waiting.Load() > 0 {
-			// Wake the queue only after the retry has chosen a node. Queued requests can wait, but
-			// the retry would fail if they took the capacity.
+			// Wake the queue only after the retry has chosen a node, because the retry is older than
+			// the queued requests.
 			l.wakeQueue(pool)
 		}
 	default:

@@ -9,7 +9,8 @@ import (
 
 // When every node of a pool is at its limit, requests wait in a queue. Each loop has one queue per
 // pool. Queues cost nothing while the pool has capacity. A session, or a key with an owner, waits for
-// its own node, and requests for other nodes pass it.
+// its own node, and requests for other nodes pass it. They also pass a retry, which cannot use the
+// nodes that it has tried.
 //
 //	enqueue      all nodes are full (attempt, http_exchange.go)
 //	wakeQueue    an attempt has ended: admit a request on this or another loop
@@ -50,7 +51,7 @@ func (l *loop) dequeue(ex *exchange) {
 	}
 	ex.phase = phaseStarting
 	ex.queue = nil
-	ex.Record.Queued = l.mono - ex.queuedAt
+	ex.Record.Queued += l.mono - ex.queuedAt
 	pool.Waiting.Add(-1)
 	l.arm(ex.client, 0)
 }
@@ -92,10 +93,11 @@ func (l *loop) admitNext(pool *core.PoolLive) (admitted bool) {
 			continue
 		}
 		l.wakeBy(l.mono + int64(queueCheckEvery))
-		if !ex.Pool.WaitsForNodes() {
-			break
-		}
-		if len(full) < cap(full) {
+		switch {
+		case ex.Record.Tries > 0 && ex.WaitsFor() == core.NoNode: // a node that it has tried may have room
+		case !ex.Pool.WaitsForNodes():
+			return admitted
+		case len(full) < cap(full):
 			full = append(full, ex.WaitsFor())
 		}
 		i++
