@@ -31,6 +31,8 @@ const (
 	shortGrace   = "moves: { grace: 1s }"
 )
 
+var twoAtOnce = map[string]string{"": "limits: { in_flight: 2 }, queue: { timeout: 1m }"}
+
 var burstOf60 = keepsEvent{name: "burst", run: func(s *keepsSite) {
 	h := s.holdBusyKeys(60)
 	s.visitOthers()
@@ -49,25 +51,24 @@ var hotKey = keepsEvent{name: "hot key", run: func(s *keepsSite) {
 
 // fullNodes first lets one key overfill its node. The requests of the other keys must then pass those in the queue, until all nodes are
 // full.
-var fullNodes = keepsEvent{name: "full nodes", settings: map[string]string{"": "limits: { in_flight: 2 }, queue: { timeout: 1m }"},
-	run: func(s *keepsSite) {
-		h := s.holdBusyKeys(4 * len(s.balancers))
-		for _, p := range s.pools {
-			for _, v := range p.visitors {
-				for _, m := range s.balancers {
-					h.send(v, m)
-				}
+var fullNodes = keepsEvent{name: "full nodes", settings: twoAtOnce, run: func(s *keepsSite) {
+	h := s.holdBusyKeys(4 * len(s.balancers))
+	for _, p := range s.pools {
+		for _, v := range p.visitors {
+			for _, m := range s.balancers {
+				h.send(v, m)
 			}
 		}
-		h.await()
-		s.awaitPools(func(_ *keepsPool, status core.PoolStatus) string {
-			if status.InFlight != 2*int64(len(status.Nodes)) || status.Waiting == 0 {
-				return fmt.Sprintf("%d requests are in flight and %d are queued; want all nodes full", status.InFlight, status.Waiting)
-			}
-			return ""
-		})
-		h.release()
-	}}
+	}
+	h.await()
+	s.awaitPools(func(_ *keepsPool, status core.PoolStatus) string {
+		if status.InFlight != 2*int64(len(status.Nodes)) || status.Waiting == 0 {
+			return fmt.Sprintf("%d requests are in flight and %d are queued; want all nodes full", status.InFlight, status.Waiting)
+		}
+		return ""
+	})
+	h.release()
+}}
 
 var nodeAdded = keepsEvent{name: "node added", settings: map[string]string{"": fastRecovery}, run: func(s *keepsSite) {
 	s.change("nodes", fmt.Sprintf(`{"name": %q, "address": %q}`, addedNode, s.startNode(addedNode).addr))
@@ -103,6 +104,20 @@ var nodeKilled = keepsEvent{name: "node killed", settings: map[string]string{"ro
 	s.killNode()
 	s.visitAll(s.balancers...)
 	s.awaitRoomsLeft()
+}}
+
+// fullNodeKilled retries the requests of the killed node while the other nodes are full.
+var fullNodeKilled = keepsEvent{name: "full node killed", settings: twoAtOnce, run: func(s *keepsSite) {
+	h := s.newHold()
+	for _, p := range s.pools {
+		for _, v := range p.visitors {
+			h.send(v, s.balancers[0])
+		}
+	}
+	h.await()
+	s.killNode()
+	s.awaitNode(leavingNode, "unhealthy", isUnhealthy)
+	h.release()
 }}
 
 // nodeReturns uses only one balancer during the failure, so the others must learn the new nodes from it.
@@ -220,7 +235,7 @@ func (s *keepsSite) killNode() {
 
 // restartNode starts the killed node again once all balancers have noticed its failure.
 func (s *keepsSite) restartNode() {
-	s.awaitNode(leavingNode, "unhealthy", func(n core.NodeStatus) bool { return n.Health == "unhealthy" })
+	s.awaitNode(leavingNode, "unhealthy", isUnhealthy)
 	s.outOfService = ""
 	s.nodes[leavingNode].start(s)
 	s.awaitNode(leavingNode, "in service", inService)

@@ -260,6 +260,8 @@ func inService(n core.NodeStatus) bool {
 	return n.Health == "healthy" && n.AdminState == "up" && n.Effective == n.Weight
 }
 
+func isUnhealthy(n core.NodeStatus) bool { return n.Health == "unhealthy" }
+
 // keepsNode is a node that can stop and start again at the same address.
 type keepsNode struct {
 	name, addr string

@@ -22,6 +22,7 @@ var keepsTable = []struct {
 	{drainUntilIdle, movesOnce, movesOnce, movesOnce, movesOnce},
 	{drainDeadline, movesOnce, movesOnce, movesOnce, movesOnce},
 	{nodeKilled, movesOnce, movesOnce, movesOnce, movesOnce},
+	{fullNodeKilled, usesOtherNodes, movesOnce, usesOtherNodes, movesOnce},
 	{nodeReturns, movesAndReturns, movesOnce, movesOnce, movesAndReturns},
 	{nodeRestartsUnused, stays, stays, stays, stays},
 	{reloaded, stays, stays, stays, stays},
@@ -103,6 +104,9 @@ var (
 			}
 			return len(path) == 1 && path[0] != leavingNode
 		}}
+
+	usesOtherNodes = keepsOutcome{text: "any node but " + leavingNode + " serves the key",
+		all: func(_ *keepsVisitor, path []string) bool { return !slices.Contains(path, leavingNode) }}
 
 	movesAndReturns = keepsOutcome{text: "each key of " + leavingNode + " moves to one other node and back, and the others stay",
 		all: func(v *keepsVisitor, path []string) bool {
