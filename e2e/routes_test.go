@@ -19,6 +19,7 @@ const acceptHTML = "text/html,application/xhtml+xml,*/*;q=0.8"
 
 var (
 	randomID  = regexp.MustCompile(`^[0-9a-f]{32}$`)
+	ownCookie = regexp.MustCompile(`^[0-9a-f]{24}\.[0-9a-f]{12}$`)
 	shortHash = regexp.MustCompile(`^#[0-9a-f]{8}$`)
 )
 
@@ -143,7 +144,7 @@ func checkEdgeKeys(t *testing.T, c *siteClient) {
 func checkEdgeCookie(t *testing.T, c *siteClient) {
 	first := c.get("/").expect(200, "Cache-Control", "private, max-age=60")
 	cookie, err := http.ParseSetCookie(first.Header.Get("Set-Cookie"))
-	if err != nil || cookie.Name != "lb" || !randomID.MatchString(cookie.Value) || cookie.Path != "/" || !cookie.HttpOnly || !cookie.Secure ||
+	if err != nil || cookie.Name != "lb" || !ownCookie.MatchString(cookie.Value) || cookie.Path != "/" || !cookie.HttpOnly || !cookie.Secure ||
 		cookie.SameSite != http.SameSiteLaxMode {
 		t.Fatalf("Set-Cookie: %s", first.Header.Get("Set-Cookie"))
 	}
