@@ -278,4 +278,5 @@ func (s *keepsSite) awaitRooms(goal string, reached func(rooms []*keepsVisitor) 
 			return ""
 		})
 	})
+	s.awaitCluster()
 }
