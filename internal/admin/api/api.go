@@ -77,6 +77,7 @@ type Preview = core.Preview
 // Key describes the current placement of a key.
 type Key struct {
 	Pool       core.PoolID   `json:"pool"`
+	Keeps      string        `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
 	Key        string        `json:"key"`
 	Hash       string        `json:"hash"`
 	Slot       uint32        `json:"slot"`
@@ -85,7 +86,7 @@ type Key struct {
 	Next       []core.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch      string        `json:"epoch"`
 	Spread     Spread        `json:"spread,omitzero"`
-	Remembered *Remembered   `json:"remembered,omitempty" doc:"only in a pool with remember; a remembered node that takes requests is also the first of homes"`
+	Remembered *Remembered   `json:"remembered,omitempty" doc:"only in a pool with remember or sessions; a remembered node that takes requests is also the first of homes"`
 }
 
 // Spread is the number of homes that a key uses at this balancer now.
@@ -216,6 +217,7 @@ type Explanation struct {
 	Listener   string        `json:"listener"`
 	Route      string        `json:"route"`
 	Pool       core.PoolID   `json:"pool"`
+	Keeps      string        `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
 	Key        string        `json:"key"`
 	HasKey     bool          `json:"has_key"`
 	KeyProgram string        `json:"key_program,omitempty" doc:"which of the route's key definitions produced the key"`
@@ -228,29 +230,32 @@ type Explanation struct {
 	Live       bool          `json:"live" doc:"load and health come from a running balancer"`
 	Homes      int           `json:"homes"`
 	Spread     *Spread       `json:"spread,omitempty" doc:"omitted for a request without a key"`
-	Remembered *Remembered   `json:"remembered,omitempty" doc:"only for a key in a pool with remember"`
+	Remembered *Remembered   `json:"remembered,omitempty" doc:"only for a key in a pool with remember or sessions"`
 	Candidates []Candidate   `json:"candidates"`
 	Choice     core.NodeID   `json:"choice,omitempty"`
+	SentTo     []core.NodeID `json:"sent_to,omitempty" doc:"instead of choice, the nodes that get a request of a route with send_to: all"`
 	Via        core.MemberID `json:"via,omitempty" doc:"the balancer that relays to the chosen node; omitted if the node is reached directly"`
 	Why        string        `json:"why"`
 	Notes      []string      `json:"notes,omitempty"`
 
-	Client          string         `json:"client,omitempty" doc:"the client's address, after applying the listener's trusted proxies"`
-	BeforeRedirect  bool           `json:"before_redirect,omitempty" doc:"the route names the listener, and so comes before its redirect to HTTPS"`
-	Resembles       bool           `json:"resembles,omitempty" doc:"the path does not match the route, but a node could read it as one that the route restricts"`
-	Allowed         *bool          `json:"allowed,omitempty" doc:"whether the route's allow list admits the client; omitted if the route has none"`
-	Rates           []string       `json:"rates,omitempty" doc:"the route's rate limits, with the client or key that they count the request for; whether they are exceeded now is not shown"`
-	Status          uint16         `json:"status,omitempty" doc:"status of the balancer's own response; omitted if a node responds, and for TCP"`
-	Location        string         `json:"location,omitempty" doc:"destination of the route's redirect"`
-	ContentType     string         `json:"content_type,omitempty" doc:"media type of the route's fixed response"`
-	BodyBytes       int            `json:"body_bytes,omitempty" doc:"length of the route's fixed response"`
-	KeyDecoded      bool           `json:"key_decoded,omitempty" doc:"the key has the option decode"`
-	KeyLowered      bool           `json:"key_lowered,omitempty" doc:"the key has the option lower"`
-	BodyParts       []string       `json:"body_parts,omitempty" doc:"the parts of the route's keys that come from the request body and were not given; omitted if the key does not depend on them"`
-	SetCookie       string         `json:"set_cookie,omitempty" doc:"name of the cookie that the response sets to a random key; key and choice are then an example"`
-	Target          string         `json:"target,omitempty" doc:"the path and query that the node gets; omitted if the route has no rewrite"`
-	RequestHeaders  []HeaderChange `json:"request_headers,omitempty" doc:"in the order in which the rules apply"`
-	ResponseHeaders []HeaderChange `json:"response_headers,omitempty" doc:"in the order in which the rules apply"`
+	Client           string         `json:"client,omitempty" doc:"the client's address, after applying the listener's trusted proxies"`
+	BeforeRedirect   bool           `json:"before_redirect,omitempty" doc:"the route names the listener, and so comes before its redirect to HTTPS"`
+	Resembles        bool           `json:"resembles,omitempty" doc:"the path does not match the route, but a node could read it as one that the route restricts"`
+	Allowed          *bool          `json:"allowed,omitempty" doc:"whether the route's allow list admits the client; omitted if the route has none"`
+	Rates            []string       `json:"rates,omitempty" doc:"the route's rate limits, with the client or key that they count the request for; whether they are exceeded now is not shown"`
+	Status           uint16         `json:"status,omitempty" doc:"status of the balancer's own response; omitted if a node responds, and for TCP"`
+	Location         string         `json:"location,omitempty" doc:"destination of the route's redirect"`
+	ContentType      string         `json:"content_type,omitempty" doc:"media type of the route's fixed response"`
+	BodyBytes        int            `json:"body_bytes,omitempty" doc:"length of the route's fixed response"`
+	KeyDecoded       bool           `json:"key_decoded,omitempty" doc:"the key has the option decode"`
+	KeyLowered       bool           `json:"key_lowered,omitempty" doc:"the key has the option lower"`
+	BodyParts        []string       `json:"body_parts,omitempty" doc:"the parts of the route's keys that come from the request body and were not given; omitted if the key does not depend on them"`
+	SetCookie        string         `json:"set_cookie,omitempty" doc:"name of the cookie that the response sets; for a new visitor, key and choice are an example"`
+	CookieAttributes string         `json:"cookie_attributes,omitempty" doc:"the attributes of that cookie" example:"Path=/; HttpOnly; SameSite=Lax"`
+	CookieWithheld   bool           `json:"cookie_withheld,omitempty" doc:"a browser leaves the route's cookie out of this cross-site request, so the response does not set it"`
+	Target           string         `json:"target,omitempty" doc:"the path and query that the node gets; omitted if the route has no rewrite"`
+	RequestHeaders   []HeaderChange `json:"request_headers,omitempty" doc:"in the order in which the rules apply"`
+	ResponseHeaders  []HeaderChange `json:"response_headers,omitempty" doc:"in the order in which the rules apply"`
 }
 
 // HeaderChange is the effect of one header rule on the request of an Explanation, or on its response.
@@ -296,9 +301,9 @@ type Problem struct {
 	Errors []core.Mistake `json:"errors,omitempty" doc:"the configuration errors, if any"`
 }
 
-// Remembered describes how a pool with the setting remember places a key.
+// Remembered describes how a pool with remember or sessions places a key.
 type Remembered struct {
-	State string      `json:"state" enum:"remembered,new,by_table"`
-	Node  core.NodeID `json:"node,omitempty" doc:"the node of the key's last request"`
+	State string      `json:"state" enum:"remembered,new,by_table,cookie,moved" doc:"cookie if Roost's own cookie names the node; moved if a session leaves its node"`
+	Node  core.NodeID `json:"node,omitempty" doc:"the node of the key's last request, or the node that its cookie names"`
 	Text  string      `json:"text" doc:"the state in words"`
 }

@@ -34,6 +34,7 @@ type View struct {
 	Cluster string      `json:"cluster"`
 	Scope   string      `json:"scope" doc:"which balancer's requests are shown, as in 'lb1 only, 1 of 3 balancers'; empty for a single balancer"`
 	Pool    core.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
+	Keeps   string      `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
 	Pools   []ViewPool  `json:"pools" doc:"all pools, sorted by name"`
 
 	Headline     Headline       `json:"headline"`
@@ -134,6 +135,9 @@ type ViewNode struct {
 	State   string      `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down"`
 	Since   time.Time   `json:"since"`
 	Reason  string      `json:"reason,omitempty" doc:"why the node is not healthy, or gets no new groups"`
+
+	Sessions int `json:"sessions,omitempty" doc:"the sessions on all balancers that a draining node waits for"`
+
 	Figures
 }
 

@@ -52,7 +52,7 @@ func Explain(snap *core.Snapshot, q api.Request, live bool) (*api.Explanation, e
 	r.Client = origin.Client
 	now := time.Now()
 	id := core.RequestID{Given: cmp.Or(origin.RequestID, newRequestID)}
-	s := steps{a: a, lv: lv, facts: route.Facts{Request: r, ID: &id, Scheme: origin.Scheme, Now: now.Unix()}}
+	s := steps{a: a, lv: lv, fields: q.Fields, facts: route.Facts{Request: r, ID: &id, Scheme: origin.Scheme, Now: now.Unix()}}
 	rt := s.findRoute()
 	if rt != nil {
 		a.Route = rt.Name
@@ -69,7 +69,7 @@ func Explain(snap *core.Snapshot, q api.Request, live bool) (*api.Explanation, e
 
 // forward explains the key, the request's headers, the pool and the node.
 func (s *steps) forward(snap *core.Snapshot, rt *core.Route, given []string, now time.Time) error {
-	a := s.a
+	a, configured := s.a, rt
 	rt, err := withGiven(rt, given)
 	if err != nil {
 		return err
@@ -80,6 +80,7 @@ func (s *steps) forward(snap *core.Snapshot, rt *core.Route, given []string, now
 		p.Nodes[i].Addr = p.Nodes[i].AddrOf(rt.Port)
 	}
 	a.Pool = p.ID
+	a.Keeps = p.Settings.Keeps.String()
 	switch {
 	case p.ID != rt.PoolID:
 		a.Notes = append(a.Notes, fmt.Sprintf("pool %s has no healthy node, so the request goes to its fallback pool", rt.PoolID))
@@ -92,19 +93,31 @@ func (s *steps) forward(snap *core.Snapshot, rt *core.Route, given []string, now
 	key := findKey(a, rt, s.facts.Request, now.Unix())
 	_, program, _ := route.ExtractValue(rt, s.facts.Request, nil, now.Unix())
 	s.hasOwnKey = program >= 0
+	var k *core.Key
 	switch {
 	case a.HasKey:
+		k = &core.Key{Bytes: key}
+		k.Cookie = rt.OnMissing == core.MissingSetCookie && s.hasOwnKey && route.CookieOf(&configured.Keys[program]) != "" && p.KeepsSessions()
 	case rt.OnMissing == core.MissingReject:
 		s.refuse(400, "key_missing", "the request has no key")
 		return nil
 	case rt.OnMissing == core.MissingSetCookie:
-		key = useNewCookie(a, rt)
+		k = s.offerCookie(configured, p)
 	}
 	a.RequestHeaders = s.headerChanges(s.lv.Settings.Headers.Request, rt.Headers.Request)
-	if m, ok := choices.Of(original); ok {
-		m.CopyKey(p.Live, p.Table.Hash.Sum(key))
+	if k != nil {
+		k.Hash = p.Table.Hash.Sum(k.Bytes)
+		copyChoice(p, original, k.Hash)
 	}
-	choose(a, p, key, now.UnixNano())
+	if rt.SendToAll {
+		chooseAll(a, original)
+	} else {
+		choose(a, p, k, now.UnixNano())
+		s.renewCookie(configured, k, now.UnixNano())
+		if p.KeepsSessions() && p.Settings.Remember > 0 {
+			s.noteLearning(configured)
+		}
+	}
 	if rt.Port != "" {
 		a.Notes = append(a.Notes, "the route uses the node's port named "+rt.Port)
 	}
@@ -140,22 +153,36 @@ func copyPool(p *core.PoolView) *core.PoolView {
 	return &s
 }
 
-// choose lists the candidates and calls pick to select one.
-func choose(a *api.Explanation, p *core.PoolView, key []byte, now int64) {
-	var k *core.Key
-	if a.HasKey {
-		k = &core.Key{Bytes: key, Hash: p.Table.Hash.Sum(key)}
+// copyChoice gives the result of copyPool a memory with the original's entry for a key.
+func copyChoice(to, original *core.PoolView, k core.KeyHash) {
+	if m, ok := choices.Of(original); ok {
+		m.CopyKey(to.Live, k)
+	}
+}
+
+func noteRefusal(a *api.Explanation, refusal core.Refusal) {
+	a.Why = refusal.String()
+	a.Notes = append(a.Notes, "no node can accept the request; the response is 503 "+refusal.String())
+}
+
+// choose lists the candidates and calls pick to select one. k is nil for a request without a key.
+func choose(a *api.Explanation, p *core.PoolView, k *core.Key, now int64) {
+	if k != nil {
 		a.Slot = p.Table.SlotOf(k.Hash)
 		if ex := p.Table.Exception(k.Hash); ex != nil {
 			a.Exception = ex.Cause.String()
 		}
-		addCandidates(a, p, k.Hash, now)
+		addCandidates(a, p, k, now)
 	}
 	var t core.Tried
 	at, refusal := pick.Begin(p, k, &t, 0, now)
-	if refusal != core.NotRefused {
+	if refusal == core.RefusedFull && t.Full != core.NoNode && p.KeepsSessions() {
 		a.Why = refusal.String()
-		a.Notes = append(a.Notes, "no node can accept the request; the response is 503 "+refusal.String())
+		a.Notes = append(a.Notes, fmt.Sprintf("%s is at its hard limit, and no other node has the session; the request waits for it in the pool's queue, or gets 503 %s", p.Nodes[t.Full].ID, refusal))
+		return
+	}
+	if refusal != core.NotRefused {
+		noteRefusal(a, refusal)
 		return
 	}
 	a.Choice, a.Why = at.ID, at.Why.String()
@@ -175,7 +202,8 @@ func choose(a *api.Explanation, p *core.PoolView, key []byte, now int64) {
 }
 
 // addCandidates lists the homes of a key, and some successors.
-func addCandidates(a *api.Explanation, p *core.PoolView, k core.KeyHash, now int64) {
+func addCandidates(a *api.Explanation, p *core.PoolView, key *core.Key, now int64) {
+	k := key.Hash
 	spread, hot := Spread(p, k)
 	w := p.Table.Walk(k)
 	a.Homes, a.Spread = w.Homes, &spread
@@ -198,7 +226,7 @@ func addCandidates(a *api.Explanation, p *core.PoolView, k core.KeyHash, now int
 		isHot[ref] = true
 	}
 	var kept core.NodeRef
-	a.Remembered, kept = remembered(p, k, now)
+	a.Remembered, kept = remembered(p, key, now)
 	if kept != core.NoNode && !spread.Hot {
 		add(kept, true)
 	}

@@ -70,16 +70,6 @@ func findKey(a *api.Explanation, rt *core.Route, r *core.Request, now int64) []b
 	return key
 }
 
-// exampleCookie stands for the random key of set_cookie, so that explanations are repeatable.
-const exampleCookie = "0123456789abcdef0123456789abcdef"
-
-// useNewCookie returns the key of a request that gets a cookie.
-func useNewCookie(a *api.Explanation, rt *core.Route) []byte {
-	a.Key, a.HasKey, a.KeyProgram, a.SetCookie = exampleCookie, true, "set_cookie (on_missing_key)", route.StickyCookie(rt)
-	a.Notes = append(a.Notes, fmt.Sprintf("the request has no key, so the response sets the cookie %s to a random one; the key and the node shown are an example", a.SetCookie))
-	return []byte(exampleCookie)
-}
-
 func findKeyProgram(a *api.Explanation, rt *core.Route, r *core.Request, now int64) {
 	for _, p := range rt.Keys {
 		lookup := p.Lookup

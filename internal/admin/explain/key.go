@@ -21,6 +21,7 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 	key = key[:min(len(key), core.MaxKey)] // truncate as routes do
 	hash := t.Hash.Sum([]byte(key))
 	a := api.Key{Pool: pool, Key: key, Hash: fmt.Sprintf("%016x", uint64(hash)), Slot: t.SlotOf(hash), Epoch: t.Epoch.String()}
+	a.Keeps = p.Settings.Keeps.String()
 	if ex := t.Exception(hash); ex != nil {
 		a.Exception = ex.Cause.String()
 	}
@@ -31,7 +32,7 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		refs = hot
 	}
 	var kept core.NodeRef
-	a.Remembered, kept = remembered(p, hash, time.Now().UnixNano())
+	a.Remembered, kept = remembered(p, &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool)}, time.Now().UnixNano())
 	if kept != core.NoNode && !a.Spread.Hot {
 		refs = slices.Insert(slices.DeleteFunc(refs, func(r core.NodeRef) bool { return r == kept }), 0, kept)
 	}

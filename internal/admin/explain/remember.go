@@ -11,7 +11,11 @@ import (
 
 // remembered describes what a pool remembers about a key, or returns nil if that has no effect. It
 // also returns the remembered node if that takes requests, and otherwise NoNode.
-func remembered(p *core.PoolView, k core.KeyHash, now int64) (*api.Remembered, core.NodeRef) {
+func remembered(p *core.PoolView, key *core.Key, now int64) (*api.Remembered, core.NodeRef) {
+	k := key.Hash
+	if p.KeepsSessions() && p.Table.Exception(k) == nil {
+		return describeSession(p, key, now)
+	}
 	if p.Settings.Remember <= 0 || p.Table.Exception(k) != nil {
 		return nil, core.NoNode
 	}

@@ -14,6 +14,8 @@ func Spread(p *core.PoolView, k core.KeyHash) (api.Spread, []core.NodeRef) {
 		return api.Spread{Homes: 1, Reason: "owner", Text: "keys of this pool have one owner"}, nil
 	case ex != nil:
 		return api.Spread{Homes: len(ex.Homes), Reason: "pin", Text: "the key is pinned"}, nil
+	case p.Settings.NoSpread && p.KeepsSessions():
+		return api.Spread{Homes: 1, Reason: "off", Text: "a session stays on one node"}, nil
 	case p.Settings.NoSpread:
 		return api.Spread{Homes: 1, Reason: "off", Text: "spread is off in this pool"}, nil
 	case len(s.Homes) < 2:

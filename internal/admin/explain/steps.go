@@ -22,9 +22,10 @@ const newRequestID = "<random>"
 // steps applies the rules of a listener and its routes to one request, in the order of
 // proxy.Exchange.Accept, and records the results in a.
 type steps struct {
-	a     *api.Explanation
-	lv    *core.ListenerView
-	facts route.Facts
+	a      *api.Explanation
+	lv     *core.ListenerView
+	fields []string // as in api.Request
+	facts  route.Facts
 
 	hasOwnKey bool // the key comes from the request, not from on_missing_key
 }

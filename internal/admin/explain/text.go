@@ -20,6 +20,9 @@ func Text(w io.Writer, a *api.Explanation) {
 	writeSteps(tw, a)
 	if a.Pool != "" {
 		fmt.Fprintf(tw, "pool\t%s\n", a.Pool)
+		if a.Keeps != "" { // an older balancer does not report it
+			fmt.Fprintf(tw, "keeps\t%s\n", a.Keeps)
+		}
 		fmt.Fprintf(tw, "table\tversion %s, %d slots\n", a.Epoch, a.Slots)
 	}
 	if a.HasKey {
@@ -33,7 +36,10 @@ func Text(w io.Writer, a *api.Explanation) {
 		fmt.Fprintf(tw, "uses\t%s\n", a.Spread)
 	}
 	if a.Remembered != nil {
-		fmt.Fprintf(tw, "remember\t%s\n", a.Remembered.Text)
+		fmt.Fprintf(tw, "%s\t%s\n", RememberedLabel(a.Keeps), a.Remembered.Text)
+	}
+	if a.CookieAttributes != "" {
+		fmt.Fprintf(tw, "cookie\tset %s; %s\n", a.SetCookie, a.CookieAttributes)
 	}
 	tw.Flush()
 	if len(a.Candidates) > 0 {
@@ -61,7 +67,13 @@ func Text(w io.Writer, a *api.Explanation) {
 	}
 	switch {
 	case a.Choice != "":
-		fmt.Fprintf(w, "\nchoice: %s, because %s\n", a.Choice, describeWhy(a.Why))
+		fmt.Fprintf(w, "\nchoice: %s, because %s\n", a.Choice, describeChoice(a))
+	case len(a.SentTo) > 0:
+		names := make([]string, len(a.SentTo))
+		for i, id := range a.SentTo {
+			names[i] = string(id)
+		}
+		fmt.Fprintf(w, "\nchoice: %s, because the route has send_to: all\n", strings.Join(names, ", "))
 	case a.Why == whyRespond || a.Why == whyRedirect:
 		fmt.Fprintf(w, "\nno choice: the route responds itself\n")
 	default:
@@ -70,6 +82,14 @@ func Text(w io.Writer, a *api.Explanation) {
 	for _, n := range a.Notes {
 		fmt.Fprintf(w, "note: %s\n", n)
 	}
+}
+
+// RememberedLabel returns the label for the text of an api.Remembered in a pool with the given keeps.
+func RememberedLabel(keeps string) string {
+	if keeps == core.KeepsSessions.String() {
+		return "session"
+	}
+	return "remember"
 }
 
 // writeSteps writes the steps between the route and the pool, in the order in which they apply.
@@ -130,6 +150,19 @@ func writeHeaders(w io.Writer, label string, changes []api.HeaderChange) {
 	}
 }
 
+// describeChoice is like describeWhy, but has other words for sessions.
+func describeChoice(a *api.Explanation) string {
+	if a.Keeps == core.KeepsSessions.String() {
+		switch a.Why {
+		case core.WhyRemembered.String():
+			return "it set the session's cookie or served its last request"
+		case core.WhyLeastBusy.String():
+			return "the session has lost its node, and it is the least busy candidate"
+		}
+	}
+	return describeWhy(a.Why)
+}
+
 // describeWhy returns the reason for a choice as a clause that follows "because". A reason that
 // this release does not know is shown by its code.
 func describeWhy(why string) string {
@@ -142,6 +175,8 @@ func describeWhy(why string) string {
 		return "the key is pinned to it"
 	case core.WhyHot.String():
 		return "the key is hot and is spread over several homes"
+	case core.WhyCookie.String():
+		return "the cookie names it"
 	case core.WhyRemembered.String():
 		return "it served the key's last request"
 	case core.WhyLeastBusy.String():

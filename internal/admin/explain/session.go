@@ -1,0 +1,105 @@
+package explain
+
+import (
+	"fmt"
+	"slices"
+
+	"roost/internal/admin/api"
+	"roost/internal/core"
+	"roost/internal/core/choices"
+	"roost/internal/format/human"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/sticky"
+)
+
+// describeSession is like remembered, for a pool that keeps sessions. The node is the one that pick
+// chooses, or that the request would wait for.
+func describeSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered, core.NodeRef) {
+	trial := copyPool(p)
+	copyChoice(trial, p, k.Hash)
+	var tried core.Tried
+	attempt, refusal := pick.Begin(trial, k, &tried, 0, now)
+	chosen := core.NoNode
+	switch {
+	case refusal == core.RefusedFull:
+		chosen = tried.Full
+	case attempt.Why == core.WhyHot:
+		return nil, core.NoNode
+	case refusal == core.NotRefused:
+		chosen = attempt.Node
+	}
+
+	r, own := findSession(p, k, now)
+	switch {
+	case r.State == "by_table":
+	case own == core.NoNode || own != chosen:
+		r.State = "moved"
+		r.Text += ", but that node " + whyLost(p, own)
+		if chosen != core.NoNode {
+			r.Text += fmt.Sprintf(", so the session goes to %s and stays there", p.Nodes[chosen].ID)
+		}
+	case p.Nodes[own].AdminState != core.AdminDraining:
+		r.Text += ", and the session stays there however busy that node is"
+	case p.Settings.Remember > 0:
+		r.Text += ", which is draining but keeps the session until it is unused for " + human.DurationExact(p.Settings.Remember)
+	default:
+		r.Text += ", which is draining but keeps the session"
+	}
+	return r, chosen
+}
+
+// findSession returns the node that has a session, or NoNode, and the start of a description.
+func findSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered, core.NodeRef) {
+	if tag, named := sticky.Node(k.Bytes); named && k.Cookie {
+		i := slices.IndexFunc(p.Nodes, func(n core.NodeView) bool { return n.Tag == tag })
+		if i < 0 {
+			return &api.Remembered{State: "cookie", Text: "the cookie names a node"}, core.NoNode
+		}
+		id := p.Nodes[i].ID
+		return &api.Remembered{State: "cookie", Node: id, Text: fmt.Sprintf("the cookie names %s", id)}, core.NodeRef(i)
+	}
+	m, remembers := choices.Of(p)
+	if !remembers {
+		return &api.Remembered{State: "by_table", Text: "no sessions are remembered, so the key goes by the table"}, core.NoNode
+	}
+	c := m.Get(k.Hash, now)
+	if !c.Found {
+		return &api.Remembered{State: "by_table", Text: "this balancer does not know the session, so it goes by the table and then stays on that node"}, core.NoNode
+	}
+	r := &api.Remembered{State: "remembered", Text: "the session was last seen " + human.AgeShort(c.Age) + " ago on "}
+	if c.Node == core.NoNode {
+		r.Text += "a node"
+		return r, core.NoNode
+	}
+	r.Node = p.Nodes[c.Node].ID
+	r.Text += string(r.Node)
+	return r, c.Node
+}
+
+// whyLost describes the state of a node that a session leaves. ref may be NoNode.
+func whyLost(p *core.PoolView, ref core.NodeRef) string {
+	if ref == core.NoNode || p.Table.Roster[ref].Share == 0 {
+		return "is not in the pool"
+	}
+	switch n := &p.Nodes[ref]; {
+	case n.AdminState == core.AdminDown:
+		return "is down"
+	case n.Health == core.Unhealthy || p.Liveness.IsDead(ref):
+		return "is unhealthy"
+	case n.AdminState == core.AdminDraining:
+		return "is draining and the session is idle"
+	}
+	return "cannot be reached now"
+}
+
+// setsCookie reports whether any route gives the clients of a pool Roost's own cookie.
+func setsCookie(snap *core.Snapshot, pool core.PoolID) bool {
+	for i := range snap.Listeners {
+		for _, rt := range snap.Listeners[i].Routes {
+			if rt.PoolID == pool && rt.OnMissing == core.MissingSetCookie {
+				return true
+			}
+		}
+	}
+	return false
+}
