@@ -150,14 +150,18 @@ func (c *comparison) homesDiffer(k core.KeyHash) bool {
 	return !slices.Equal(c.before, c.after)
 }
 
-// count adds n keys to t that go by the table, and behave like k.
+// count adds n keys to t that started at their first home, and behave like k.
 func (c *comparison) count(t *tally, k core.KeyHash, n float64) {
-	c.countMove(t, k, firstHome(&c.Before, k), firstHome(&c.After, k), n)
+	from, to := firstHome(&c.Before, k), firstHome(&c.After, k)
+	if c.After.KeepsSessions() && !c.isException(k) && from != core.NoNode && holdsKeys(&c.After, from) {
+		to = from
+	}
+	c.countMove(t, k, from, to, n)
 }
 
 func (c *comparison) countMove(t *tally, k core.KeyHash, from, to core.NodeRef, n float64) {
 	t.all += n
-	if to == c.node && c.drainsInSteps() {
+	if to == c.node && (c.drainsInSteps() || c.drainsSessions()) {
 		t.later += n
 	}
 	if from == to || n == 0 {
@@ -183,7 +187,7 @@ func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	if c.Remembered != nil && p.Table.Exception(k) == nil {
 		id := c.Remembered(k)
 		i := slices.IndexFunc(p.Nodes, func(n core.NodeView) bool { return n.ID == id })
-		if i >= 0 && p.Nodes[i].Weight > 0 && !p.Liveness.IsDead(core.NodeRef(i)) {
+		if i >= 0 && holdsKeys(p, core.NodeRef(i)) {
 			return core.NodeRef(i)
 		}
 	}

@@ -21,6 +21,8 @@ func (c *comparison) sentences() []string {
 		lines = []string{c.describeKey()}
 	case c.drainsInSteps():
 		lines = c.describeSteps()
+	case c.After.KeepsSessions():
+		lines = c.describeSessions()
 	default:
 		lines = []string{c.describeMoved(), c.describeDestinations(), c.describeStranded(), c.describePins()}
 	}
