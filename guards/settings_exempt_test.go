@@ -29,13 +29,15 @@ const (
 	targets        = "Routes.Reply.Location Routes.Rewrite"
 )
 
+// notOfCookie are the fields of a core.KeyProgram that have no meaning for a key that is one cookie.
+const notOfCookie = "Text Lookup.* Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify"
+
 // notSettings are the fields that no consumer reads, because users do not set them.
 func notSettings() []exemption {
 	return []exemption{
 		{reason: "describes the configuration as a whole", paths: "Digest ClusterDigest Effective Files"},
 		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
 		{reason: "records which settings the key has implied", paths: "Pools.Implied.*"},
-		{reason: "copies of the keys of the pool's routes", paths: "Routes.Learns Routes.Learns.*"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.NeedsSNI Pools.UsedPorts"},
 		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
@@ -66,7 +68,6 @@ func notPerRequest() []exemption {
 // notRendered is common to nginx and HAProxy. docs/RENDER.md lists the settings among these that users can write.
 func notRendered() []exemption {
 	return append(notPerRequest(), []exemption{
-		{reason: "seeds Roost's hash; the programs have their own", paths: "Cluster"},
 		{reason: "Roost orders the certificates, and deploy passes their files", paths: "Listeners.TLS.ACME.*"},
 		{reason: "render.File selects the listeners", paths: "Listeners.ServedBy"},
 		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.FieldNames Routes.Match.Fields.Slot"},
@@ -89,9 +90,12 @@ func notRendered() []exemption {
 
 func notInNginx() []exemption {
 	return append(notRendered(), []exemption{
+		{reason: "seeds Roost's hash; nginx has its own", paths: "Cluster"},
 		{reason: "nginx keeps its own defaults", paths: under("Listeners.Settings", "MaxConns HeadTimeout IdleTimeout BodyTimeout")},
 		{reason: "a note declines the whole match on headers or the query", paths: under("Routes.Match.Fields Routes.Match.Query", "Name Exact Absent")},
 		{reason: "a note declines the whole pool, by Insecure", paths: "Pools.Settings.TLS.CA"},
+		{reason: "a note declines the whole cookie", paths: "Routes.Cookie.*"},
+		{reason: "a note declines keeps: sessions", paths: "Routes.Learns Routes.Learns.*"},
 		{reason: "upstream servers have no names", paths: "Pools.Intent.Nodes.ID"},
 		{reason: "nginx has no active health checks", paths: under("Pools.Health", "Host Expect MinVersion Interval Timeout Rise SlowStart Port")},
 	}...)
@@ -100,6 +104,7 @@ func notInNginx() []exemption {
 func notInHAProxy() []exemption {
 	return append(notRendered(), []exemption{
 		{reason: "HAProxy keeps its own defaults", paths: "Pools.Settings.IdleConns"},
+		{reason: "a learned key is one whole cookie", paths: under("Routes.Learns", notOfCookie)},
 		{reason: "HAProxy gets active health checks only", paths: "Pools.Health.Eject"},
 	}...)
 }
@@ -115,6 +120,7 @@ func notInExplain() []exemption {
 		{reason: "shapes the redirect after the node is chosen", paths: "Routes.Redirect Pools.Intent.Nodes.Public " +
 			under("Routes.Redirect", "Text CallbackURL Timeout Balancer")},
 		{reason: "a note says that the lookup is not made", paths: "Routes.Keys.Lookup.Timeout Routes.Keys.Lookup.Cache"},
+		{reason: "a note only names the learned cookies", paths: under("Routes.Learns", notOfCookie+" Regexp Decode Lower")},
 		{reason: "headers are found by their slot in FieldNames", paths: "Routes.Match.Fields.Name Routes.Keys.Ops.Field"},
 		{reason: "evaluated by route.EditFields, with the code that Routes.Keys.Ops covers here", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "a reference between routes and pools; changing one end is an error", paths: "Routes.Pool Routes.PoolID Pools Pools.ID"},

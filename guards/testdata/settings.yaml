@@ -47,6 +47,8 @@ routes:
     response_headers: { X-Stage: inner }
     pool: web
   - { name: search, match: { listener: web, path: /search, query: { q: all } }, pool: web }
+  - { name: visitors, match: { listener: web, path: /visit }, key: "cookie:lb", on_missing_key: set_cookie, pool: sessions }
+  - { name: logins, match: { listener: web, path: /login }, key: "cookie:sid", pool: sessions }
   - { name: raw, match: { listener: raw }, key: "bytes[0:4]", pool: web }
 
 pools:
@@ -61,6 +63,7 @@ pools:
     ports: { ws: 81, admin: 82 }
     nodes: [ { name: f1, address: "10.0.1.1:80", ports: { ws: 91 } }, f2=10.0.1.2:80 ]
     health: { port: admin }
+  sessions: { nodes: [ "10.0.4.1:80" ] }
   secure: { nodes: [ "10.0.2.1:443" ], tls: { server_name: nodes.example.com } }
   unverified: { nodes: [ "10.0.3.1:443" ], tls: { verify: false } }
 

@@ -61,9 +61,6 @@ func noteIgnoredPoolSettings(w *writer, p *core.Pool, indent string) {
 	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
 		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)
 	}
-	if p.Settings.Remember > 0 {
-		w.note(indent, "pool %s: remember is not applied", p.ID)
-	}
 	if p.Settings.RefuseUnhealthy || p.Settings.Fallback != "" {
 		w.note(indent, "pool %s: fallback is not applied", p.ID)
 	}

@@ -27,7 +27,8 @@ func HAProxy(cfg *core.Config, m Machine) (*Output, error) {
 func writeHAProxy(cfg *core.Config, m Machine, marked bool) (out *Output, frame []byte, err error) {
 	out = &Output{Backends: map[string][]Server{}}
 	cfg = splitPaths(splitPorts(cfg))
-	h := &haproxy{out: out, marked: marked, machine: m, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg)}
+	h := &haproxy{out: out, marked: marked, machine: m, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg),
+		cookieRoutes: map[int]*core.Route{}, stickTables: map[string]string{}}
 	h.line("# Made by roost render haproxy. The next render overwrites this file.")
 	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 24d\n\toption tcpka")
 	frontends := safeNames("roost_", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
@@ -63,7 +64,9 @@ type haproxy struct {
 	fixed   writer // server properties that belong to the frame
 	broken  RuleErrors
 
-	allowLists map[string]string // ACLs of the current frontend, by their networks
+	allowLists   map[string]string   // ACLs of the current frontend, by their networks
+	cookieRoutes map[int]*core.Route // results of cookieRoute
+	stickTables  map[string]string   // the backend that has the stick table, by pool
 }
 
 func (h *haproxy) frontend(name string, l *core.Listener) {
@@ -306,6 +309,9 @@ func (h *haproxy) key(number int, r *core.Route) {
 	if reject {
 		h.line("\thttp-request return status 400 if %s", keyless)
 	}
+	if r.OnMissing == core.MissingSetCookie {
+		h.markNewVisitors(r, keyless)
+	}
 }
 
 // converted applies a key's decode and lower to the text of one of its parts.
@@ -404,14 +410,24 @@ func (h *haproxy) backend(i int) {
 		}
 	}
 	noteIgnoredPoolSettings(&h.writer, p, "\t")
-	nodes := nodesOf(&h.writer, p, "\t", haproxyScale())
+	if !keepsSessions(p) {
+		noteIgnoredMemory(&h.writer, p, "\t")
+	}
+	nodes := nodesOf(&h.writer, p, "\t", haproxyScale(), keepsSessions(p))
 	if len(nodes) == 0 {
 		h.note("\t", "pool %s has no servers, so its requests get a 503: it has no usable nodes", p.ID)
 	}
 	if hasKeys(h.cfg, i) {
 		h.line("\tbalance hash var(txn.roost_key)\n\thash-type consistent")
+		if keepsSessions(p) {
+			h.rememberSessions(i)
+		}
 	} else {
 		h.line("\tbalance leastconn")
+	}
+	cookie := h.cookieRoute(i)
+	if cookie != nil {
+		h.insertCookie(p, cookie)
 	}
 	h.line("\tretries %d", max(p.Settings.MaxTries-1, 0))
 	h.line("\ttimeout connect %s", duration(p.Settings.ConnectTimeout))
@@ -447,6 +463,10 @@ func (h *haproxy) backend(i int) {
 		if p.Health.Kind != core.HealthNone && n.probed != 0 && n.probed != n.port {
 			options += fmt.Sprintf(" port %d", n.probed)
 			h.fixed.line("%s port %d", servers[i], n.probed)
+		}
+		if cookie != nil {
+			options += " cookie " + h.cookieValue(n.id)
+			h.fixed.line("%s cookie", servers[i]) // the runtime API of HAProxy 2.6 cannot add such a server
 		}
 		h.line("\tserver %s %s id %d weight %d init-addr last,libc,none%s", servers[i], addr, id, n.weight, options)
 		s := Server{Name: servers[i], Addr: n.addrPort(), ID: id, Weight: n.weight, Options: options}

@@ -96,13 +96,14 @@ func (n *nginx) upstream(i int) {
 		w.note("", "pool %s is left out, so its requests get a 503: %s", p.ID, n.omitReasons[i])
 		return
 	}
-	nodes := nodesOf(w, p, "", nginxScale())
+	nodes := nodesOf(w, p, "", nginxScale(), false)
 	if len(nodes) == 0 {
 		n.omitReasons[i] = "it has no usable nodes"
 		w.note("", "pool %s is left out, so its requests get a 503: %s", p.ID, n.omitReasons[i])
 		return
 	}
 	noteIgnoredPoolSettings(w, p, "")
+	noteIgnoredMemory(w, p, "")
 	if len(p.Intent.Pins) > 0 {
 		w.note("", "pool %s: its pins are not applied", p.ID)
 	}
@@ -370,6 +371,9 @@ func (n *nginx) location(l *core.Listener, index int, r *core.Route) string {
 		if k.Lower {
 			b.note("\t\t", "route %s: lower is not applied", r.Name)
 		}
+	}
+	if r.OnMissing == core.MissingSetCookie {
+		noteIgnoredCookie(b, r, "\t\t")
 	}
 	keys, reject := keysOf(b, r, "\t\t", func(_ *core.KeyProgram, op *core.KeyOp) (string, bool) { return n.keyPart(op) })
 	for i, key := range keys {

@@ -173,8 +173,9 @@ type node struct {
 	probed int // health check port; 0 means the endpoint's port
 }
 
-// nodesOf returns the nodes that get traffic, sorted by name.
-func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale) []node {
+// nodesOf returns the nodes that get traffic, sorted by name. With keepDraining, draining nodes
+// follow them with a weight of 0.
+func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale, keepDraining bool) []node {
 	for _, s := range p.Sources {
 		w.note(indent, "the nodes of %s are discovered at run time, and are left out", s)
 	}
@@ -187,7 +188,7 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale) []node {
 	if owner := p.Intent.Policy.Owner; owner == core.Strict || p.Settings.Moves.LimitsNew || p.Settings.Moves.WhenIdle || owner == core.Available && len(p.UsedPorts) > 0 {
 		w.note(indent, "pool %s: owner is not applied, so connections neither move nor wait for an owner. A group may be on several nodes", p.ID)
 	}
-	var nodes []node
+	var nodes, draining []node
 	var weights []uint64
 	listed := slices.Clone(p.Intent.Nodes)
 	slices.SortFunc(listed, func(a, b core.Node) int { return cmp.Compare(a.ID, b.ID) })
@@ -195,6 +196,7 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale) []node {
 		n := &listed[i]
 		e, ok := parseEndpoint(n.Addr)
 		ip, _ := netip.ParseAddr(strings.Trim(e.host, "[]"))
+		probed := cmp.Or(n.Ports[p.Health.Port], p.Ports[p.Health.Port])
 		switch {
 		case n.Addr == "":
 			w.note(indent, "node %s is left out of pool %s: it does not have that port", n.ID, p.ID)
@@ -202,17 +204,18 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale) []node {
 			w.note(indent, "node %s is left out: its address %s cannot be rendered", n.ID, n.Addr)
 		case core.Forbidden(ip) && !p.Settings.AllowLinkLocal:
 			w.note(indent, "node %s is left out: %s is link-local or a metadata service", n.ID, n.Addr)
+		case keepDraining && core.AdminStateOf(n.Holds) == core.AdminDraining:
+			draining = append(draining, node{endpoint: e, id: n.ID, probed: int(probed)})
 		case core.AdminStateOf(n.Holds) != core.AdminUp:
 			w.note(indent, "node %s is left out: it is %s", n.ID, core.AdminStateOf(n.Holds))
 		default:
-			probed := cmp.Or(n.Ports[p.Health.Port], p.Ports[p.Health.Port])
 			nodes, weights = append(nodes, node{endpoint: e, id: n.ID, probed: int(probed)}), append(weights, uint64(max(n.Weight, 1)))
 		}
 	}
 	for i, weight := range scale.apply(weights) {
 		nodes[i].weight = weight
 	}
-	return nodes
+	return append(nodes, draining...)
 }
 
 // weightScale converts weights to integers. Both programs put points on their hash ring for each
@@ -354,8 +357,8 @@ func keysOf(w *writer, r *core.Route, indent string, part func(*core.KeyProgram,
 	if r.Redirect != nil {
 		w.note(indent, "route %s: its redirect_to_node is not applied", r.Name)
 	}
-	if r.OnMissing == core.MissingSetCookie {
-		w.note(indent, "route %s: set_cookie is not applied, so clients without the cookie are not kept on one node", r.Name)
+	if r.SendToAll {
+		w.note(indent, "route %s: send_to: all is not applied, so each of its requests reaches only one node", r.Name)
 	}
 	programs := r.Keys
 	if r.OnMissing == core.MissingClientIP {

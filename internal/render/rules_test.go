@@ -106,7 +106,6 @@ func TestTemplateCannotListRoutesOfOtherListenersWithoutTheirRestrictions(t *tes
 
 func TestDeclinedSettingsOfRoutesAreNoted(t *testing.T) {
 	for route, want := range map[string]string{
-		`key: "cookie:lb", on_missing_key: set_cookie, pool: app`: "set_cookie is not applied",
 		`redirect: "/b#c"`:         "its redirect cannot be rendered, so its requests get a 503",
 		`respond: { text: "a\0" }`: "get a 503 without it",
 		"respond: { status: 410, text: " + strings.Repeat("a", 5000) + " }": "get a 410 without it",

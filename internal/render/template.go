@@ -144,7 +144,7 @@ func newTemplateData(w *writer, cfg *core.Config, m *Machine) *templateData {
 	names := safeNames("", len(pools), func(i int) string { return string(cfg.Pools[i].ID) })
 	for _, i := range byName(cfg.Pools, func(p *core.Pool) string { return string(p.ID) }) {
 		pools[i] = &templatePool{Name: names[i], TLS: cfg.Pools[i].Settings.TLS != nil}
-		nodes := nodesOf(w, &cfg.Pools[i], "", nginxScale())
+		nodes := nodesOf(w, &cfg.Pools[i], "", nginxScale(), false)
 		for j, name := range nodeNames(nodes) {
 			pools[i].Nodes = append(pools[i].Nodes, templateNode{name, nodes[j].forTemplate(), nodes[j].weight})
 		}
