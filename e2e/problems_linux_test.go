@@ -58,6 +58,9 @@ func problemScenarios() map[string]problemScenario {
 		"rates": {fillRateTable, []wantedProblem{
 			{"rate_table_full", "warn", "balancer", "The table for rate limits is full, so some clients are not limited; ... passed uncounted."},
 		}},
+		"memory": {fillSessionMemory, []wantedProblem{
+			{"memory_full", "warn", "pool app", "Pool app has more keys in use than it can remember, so a new session with ... may miss its node."},
+		}},
 		"machine": {breakFilesAndPrograms, []wantedProblem{
 			{"service_failing", "error", "service crash", "Service crash refuses clients: ...."},
 			{"certificate_expired", "error", "certificate ...expired...", "The certificate ... of listener secure has expired."},

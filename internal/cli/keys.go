@@ -10,6 +10,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/admin/explain"
 	"roost/internal/core"
 	"roost/internal/format/human"
 )
@@ -82,7 +83,8 @@ func where(o *online) *cobra.Command {
 		Use:   "where KEY",
 		Short: "Show the nodes of a key",
 		Long: "Where prints a key's homes, best first, the nodes that take over when they are full or unhealthy, and how many homes\n" +
-			"it uses now. The key is what a route extracts from a request, such as /r/app/hello; 'roost explain URL' prints it.",
+			"it uses now. The key is what a route extracts from a request, such as /r/app/hello; 'roost explain URL' prints it.\n" +
+			"In a pool that keeps sessions, the key is the cookie's value, and its first home is the node that has the session.",
 		Args:              keyAndArgs(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -96,6 +98,9 @@ func where(o *online) *cobra.Command {
 		}
 		tw := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		fmt.Fprintf(tw, "key\t%q in pool %s\n", k.Key, k.Pool)
+		if k.Keeps != "" { // an older balancer does not report it
+			fmt.Fprintf(tw, "keeps\t%s\n", clean(k.Keeps))
+		}
 		fmt.Fprintf(tw, "slot\t%d", k.Slot)
 		if k.Exception != "" {
 			fmt.Fprintf(tw, ", but the key has an exception: %s", k.Exception)
@@ -112,7 +117,7 @@ func where(o *online) *cobra.Command {
 			fmt.Fprintf(tw, "uses\t%s\n", k.Spread)
 		}
 		if k.Remembered != nil {
-			fmt.Fprintf(tw, "remember\t%s\n", clean(k.Remembered.Text))
+			fmt.Fprintf(tw, "%s\t%s\n", explain.RememberedLabel(k.Keeps), clean(k.Remembered.Text))
 		}
 		fmt.Fprintf(tw, "table\tversion %s\n", k.Epoch)
 		if err := tw.Flush(); err != nil {

@@ -147,12 +147,16 @@ func listedWeightSource(n *core.NodeStatus) string {
 	return "api"
 }
 
-// state formats a node's health and admin state.
+// state formats a node's health and admin state, and the sessions that its drain waits for.
 func state(n *core.NodeStatus) string {
 	if n.Duty == core.AdminUp.String() {
 		return core.HealthOf(n.Verdict)
 	}
-	return core.HealthOf(n.Verdict) + ", " + n.Duty
+	text := core.HealthOf(n.Verdict) + ", " + n.Duty
+	if n.Sessions > 0 {
+		text += " (" + human.Count(n.Sessions, "session") + ")"
+	}
+	return text
 }
 
 func addNode(o *online) *cobra.Command {
@@ -163,6 +167,7 @@ func addNode(o *online) *cobra.Command {
 		Short: "Add a node to a pool",
 		Long: "Add adds a node to a pool. It gets its share of keys at once; its name, or else its address, decides which ones. In a\n" +
 			"pool with moves, groups move to it at the pool's rate. The port is optional if the node or its pool has named ports.\n" +
+			"In a pool that keeps sessions, it gets only new ones.\n" +
 			"With --wait it returns when the node is healthy; without health checks, a node becomes healthy by serving traffic.",
 		Example: "  roost nodes add 10.0.0.14:8080\n  roost nodes add d=10.0.0.14:8080*2 --zone eu-1 --wait\n" +
 			"  roost nodes add b4=10.0.1.4 --ports mqtt=1883,web=8080 --public b4.example.com",
@@ -239,9 +244,11 @@ func hold(o *online, verb string) *cobra.Command {
 			"until they end, or until --deadline. With --wait it returns when this balancer has none left at the node.\n\n" +
 			"In a pool with moves, long-lived connections and streams move to other nodes, group by group, at the pool's rate. Until\n" +
 			"a group has moved, its new clients still go to this node. With moves: when_idle, keys stay until they are idle.\n" +
-			"--wait then covers all balancers."
+			"--wait then covers all balancers.\n\n" +
+			"In a pool that keeps sessions, each session stays until it is unused for the pool's remember (30m by default), or until\n" +
+			"--deadline. --wait then waits for the sessions of all balancers, and the default of --timeout grows by --deadline."
 		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
-		cmd.Flags().DurationVar(&deadline, "deadline", 0, "close the remaining connections after this time (default: never)")
+		cmd.Flags().DurationVar(&deadline, "deadline", 0, "end the remaining connections and sessions after this time (default: never)")
 	} else {
 		cmd.Short = "Stop all traffic to a node, and close its connections"
 		cmd.Long = "Down stops new traffic to a node, and closes its upgraded connections, such as WebSockets, within a second. In a\n" +
@@ -264,6 +271,13 @@ func hold(o *online, verb string) *cobra.Command {
 		node, send, word := core.NodeID(args[0]), c.Drain, "draining"
 		if verb == "down" {
 			send, word = c.Down, "down"
+		}
+		if w.on && deadline > 0 {
+			p, err := c.Pool(cmd.Context(), pool)
+			if err != nil {
+				return err
+			}
+			w.allowForSessions(cmd, p, deadline)
 		}
 		done, err := send(cmd.Context(), pool, node, h)
 		if err := o.changed(cmd, done, err, "%s in pool %s is %s", node, pool, word); err != nil {

@@ -60,9 +60,9 @@ func showPools(w io.Writer, ps []core.PoolStatus) error {
 			}
 		}
 		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", human.Thousands(active), human.Thousands(len(p.Nodes))), homesOf(p),
-			human.Thousands(p.Pins), human.Thousands(p.InFlight), human.Thousands(p.Waiting), human.Thousands(p.Spills), human.Thousands(p.Retries), cameHomeOf(p)})
+			human.Thousands(p.Pins), human.Thousands(p.InFlight), human.Thousands(p.Waiting), human.Thousands(p.Spills), human.Thousands(p.Retries), cameHomeOf(p), p.Keeps})
 	}
-	return table(w, []string{"POOL", "NODES UP", "HOMES", "PINS", "IN FLIGHT", "WAITING", "OVERFLOW", "RETRIES", "CAME HOME"}, rows)
+	return table(w, []string{"POOL", "NODES UP", "HOMES", "PINS", "IN FLIGHT", "WAITING", "OVERFLOW", "RETRIES", "CAME HOME", "KEEPS"}, rows)
 }
 
 func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -80,6 +80,9 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "pool\t%s\n", p.ID)
+	if p.Keeps != "" { // an older balancer does not report it
+		fmt.Fprintf(tw, "keeps\t%s\n", clean(p.Keeps))
+	}
 	fmt.Fprintf(tw, "table\tversion %s, %s\n", p.Epoch, human.Count(p.Slots, "slot"))
 	fmt.Fprintf(tw, "homes\t%s\n", homesOf(p))
 	fmt.Fprintf(tw, "pins\t%s\n", human.Thousands(p.Pins))

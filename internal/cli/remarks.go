@@ -21,7 +21,7 @@ const staleDrainAge = 24 * time.Hour
 // still in effect and pending settings.
 func remarks(s *core.Status, now time.Time) (lines []string) {
 	for _, check := range []func(*core.Status, time.Time) []string{
-		proxiedServices, forgottenHolds, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions,
+		proxiedServices, forgottenHolds, sessionsLeft, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions,
 	} {
 		lines = append(lines, check(s, now)...)
 	}
@@ -39,7 +39,7 @@ func forgottenHolds(s *core.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
-			if n.Held == nil || now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At) {
+			if n.Held == nil || n.Sessions > 0 || now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At) {
 				continue
 			}
 			state, lift := "drained", ""

@@ -40,6 +40,14 @@ func (w *waiting) check(cmd *cobra.Command) error {
 	return nil
 }
 
+// allowForSessions extends the default timeout by a drain's deadline if the pool keeps sessions. Those
+// usually last until the deadline.
+func (w *waiting) allowForSessions(cmd *cobra.Command, p *core.PoolStatus, deadline time.Duration) {
+	if p.Keeps == core.KeepsSessions.String() && !cmd.Flags().Changed("timeout") {
+		w.timeout += deadline
+	}
+}
+
 // wish is a node condition to wait for. Its missing method describes what is still pending, returns
 // "" once the condition holds, or returns an error if it no longer can. n is nil if the node has
 // been removed.
@@ -144,7 +152,7 @@ func groupsLeft(ctx context.Context, c *client.Client, pool core.PoolID, node co
 	return "", nil
 }
 
-// untilIdle waits until a drained or down node has no open requests or connections.
+// untilIdle waits until a drained or down node has no sessions, open requests or connections.
 type untilIdle struct{ state string }
 
 func (u untilIdle) missing(n *core.NodeStatus) (string, error) {
@@ -153,6 +161,8 @@ func (u untilIdle) missing(n *core.NodeStatus) (string, error) {
 		return "", nil
 	case n.Duty == core.AdminUp.String():
 		return "", fmt.Errorf("%s takes traffic again: it was undrained during the wait", n.ID)
+	case n.Sessions > 0: // their requests and connections come and go, and are not worth a line each
+		return human.Count(n.Sessions, "session"), nil
 	case n.InFlight == 0 && n.Connections == 0:
 		return "", nil
 	case n.Connections == 0:

@@ -88,6 +88,7 @@ func (f *finder) pools() {
 		f.nodes(p, a != nil)
 		f.sources(p)
 		f.groups(p)
+		f.memory(p)
 		for _, note := range p.Notes {
 			f.warnf("edit_ignored", poolSubject(p.ID, ""), "In pool %s, %s", p.ID, note).fix("Remove or correct that entry.")
 		}
@@ -136,6 +137,19 @@ func (f *finder) minority(p *core.PoolStatus) {
 	}
 	f.errorf("strict_minority", poolSubject(p.ID, ""), "This balancer refuses clients of pool %s that have a key: owner is strict, and %s", p.ID, why).
 		fix("Run 'roost members', and restore the network or the other balancers.")
+}
+
+// memory reports a pool that has had no room to remember a key.
+func (f *finder) memory(p *core.PoolStatus) {
+	if p.MemoryFull == nil {
+		return
+	}
+	effect, fix := "new keys go by the table, and may move when a node is added", "Shorten the pool's remember, or split the pool."
+	if p.Keeps == core.KeepsSessions.String() {
+		effect = "a new session with the application's cookie goes by the table, and may miss its node"
+		fix = "Use Roost's own cookie (on_missing_key: set_cookie), which needs no memory, or shorten the pool's remember."
+	}
+	f.warnf("memory_full", poolSubject(p.ID, ""), "Pool %s has more keys in use than it can remember, so %s", p.ID, effect).fix("%s", fix)
 }
 
 func (f *finder) poolTraffic(p *core.PoolStatus) {

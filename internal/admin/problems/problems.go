@@ -31,7 +31,7 @@ func Codes() []string {
 		source_failing store_unavailable
 		no_leader no_majority duplicate_name store_differs member_unreachable tables_differ config_differs seeds_failing
 		reload_failed tls_file_unusable acme_waiting certificate_expiring
-		handshakes_failing no_route key_missing requests_refused rate_table_full homes_busy groups_split rebalance_stopped
+		handshakes_failing no_route key_missing requests_refused rate_table_full memory_full homes_busy groups_split rebalance_stopped
 		unknown_pool announcement_rejected announced_service_warning source_entry_ignored edit_ignored seeds_warning`)
 }
 

@@ -95,6 +95,17 @@ func TestPoolThresholds(t *testing.T) {
 	}
 }
 
+func TestFullMemoryIsAWarning(t *testing.T) {
+	for keeps, fix := range map[string]string{"sessions": "set_cookie", "conversations": "split the pool"} {
+		s := healthy()
+		s.Pools[0].Keeps = keeps
+		s.Pools[0].MemoryFull = new(testTime())
+		if got := problems.Find(s, &problems.Traffic{}, testTime()); summary(got) != "warn memory_full" || !strings.Contains(got[0].Fix, fix) {
+			t.Errorf("keeps: %s: got %+v", keeps, got)
+		}
+	}
+}
+
 func TestConnectionLimitFadesAfterTheLastRefusal(t *testing.T) {
 	for age, want := range map[time.Duration]string{
 		59 * time.Second:  "error connection_limit",

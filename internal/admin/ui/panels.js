@@ -17,7 +17,8 @@ const secondsSince = time => (Date.parse(view.time) - Date.parse(time)) / 1000;
 
 function describeState(node) {
   const since = Date.parse(node.since) > 0 ? " for " + duration(secondsSince(node.since)) : "";
-  return node.state + since + (node.reason ? ": " + node.reason : "");
+  const sessions = node.sessions ? ", waits for " + count(node.sessions, "session") : "";
+  return node.state + since + sessions + (node.reason ? ": " + node.reason : "");
 }
 
 function describeKeys(node) {
@@ -72,6 +73,7 @@ function showHeader() {
   spokenGist = gist;
 
   setText($("cluster"), view.cluster === "roost" ? "" : view.cluster);
+  setText($("keeps"), view.keeps ? "keeps: " + view.keeps : "");
   setText($("scope"), view.scope);
   setText($("connection"), "live " + clock(view.time), "private");
   $("readOnly").hidden = !readOnly;

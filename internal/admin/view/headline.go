@@ -162,6 +162,13 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	if v.Groups != nil {
 		return h
 	}
+	sessions := 0
+	for _, n := range nodes {
+		sessions += n.Sessions
+	}
+	if sessions > 0 {
+		return followedBy(h, "the drain waits for "+human.Count(sessions, "session"))
+	}
 	return followedBy(h, s.keysOf(nodes, words.moves))
 }
 

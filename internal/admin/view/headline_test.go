@@ -48,6 +48,14 @@ func TestHeadlines(t *testing.T) {
 			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &core.Held{Since: time.Now()}
 			w.move(warm.Drained, "n0", 5, "n2")
 		}},
+		{"info: n0 began draining 7 s ago. The drain waits for 12 sessions.", func(w *world) {
+			w.pass(100)
+			n := &w.status.Pools[0].Nodes[0]
+			n.Duty = "draining"
+			n.Held = &core.Held{Since: time.Now()}
+			n.Sessions = 12
+			w.move(warm.Drained, "n0", 5, "n2")
+		}},
 		{"warn: Node n0 in pool p1 is unhealthy: refused.", func(w *world) { kill(w, 1, 0) }},
 		{"warn: The reload triggered by file failed, so the previous configuration is in use.",
 			func(w *world) {

@@ -10,6 +10,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
 	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
@@ -45,12 +46,28 @@ func (s *scene) busyKeys() []api.BusyKey {
 		spread, _ := explain.Spread(s.pool, k.Hash)
 		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
+		if node, ok := sessionNode(s.pool, k.Hash, s.now.UnixNano()); ok && ex == nil && !spread.Hot {
+			keys[i].Homes = []core.NodeID{node}
+		}
 		keys[i].Key, keys[i].Masked = keyName(k, s.showKeys)
 		if k.Sampled {
 			keys[i].Rate = significant(k.Rate, 2)
 		}
 	}
 	return keys
+}
+
+// sessionNode returns the node that has a session, which need not be one of its homes in the table.
+func sessionNode(p *core.PoolView, key core.KeyHash, now int64) (_ core.NodeID, ok bool) {
+	m, ok := choices.Of(p)
+	if !ok || !m.KeepsSessions() {
+		return "", false
+	}
+	ref := m.Get(key, now).Node
+	if ref == core.NoNode || p.Nodes[ref].Weight == 0 && p.Nodes[ref].AdminState != core.AdminDraining {
+		return "", false
+	}
+	return p.Nodes[ref].ID, true
 }
 
 // keyName returns the display name of a key. A masked key is shown as a prefix of the hash in

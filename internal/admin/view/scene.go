@@ -53,6 +53,7 @@ func (s *scene) view() *api.View {
 		}
 	}
 	slices.SortFunc(v.Pools, func(a, b api.ViewPool) int { return cmp.Compare(a.ID, b.ID) })
+	v.Keeps = own.Keeps
 	v.Scope, v.Balancers = balancers(&s.status.Members)
 	v.Nodes, v.Totals = s.figures(own)
 	switch {
@@ -124,7 +125,7 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 
 func viewNode(n *core.NodeStatus) api.ViewNode {
 	v := api.ViewNode{ID: n.ID, Address: n.Address, Zone: n.Zone, Weight: n.Weight, State: problems.State(n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
-		Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
+		Sessions: n.Sessions, Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
 	if n.Held != nil {
 		v.Since = n.Held.Since.UTC()
 	}

@@ -37,7 +37,7 @@ func (s *state) nodeDetails(id core.NodeID) []line {
 		return []line{plain.of("It is no longer in the pool.")}
 	}
 	lines := []line{
-		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.Reason != "", ": "+n.Reason))),
+		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.Sessions > 0, ", waits for "+human.Count(n.Sessions, "session"))+when(n.Reason != "", ": "+n.Reason))),
 		plain.of(fmt.Sprintf("%s%s, weight %g%s", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight, when(n.Agent != "", ", announced by "+n.Agent))),
 	}
 	if s.view.Groups != nil {
