@@ -93,10 +93,14 @@ type tab struct {
 // newTab opens an empty tab in front of the others, until the test ends. It keeps the events of Page, Runtime, Network and Log.
 func (c *chromium) newTab(t testing.TB) *tab {
 	t.Helper()
-	return c.createTab(t, cdp{"url": "about:blank"})
+	p := c.createTab(t, cdp{"url": "about:blank"})
+	for _, domain := range []string{"Page", "Runtime", "Network", "Log"} {
+		p.call(domain+".enable", nil, nil)
+	}
+	return p
 }
 
-// newPrivateTab is like newTab, but the tab shares its cookies and connections with no other.
+// newPrivateTab opens a tab that shares its cookies and connections with no other. It keeps no events.
 func (c *chromium) newPrivateTab(t testing.TB) *tab {
 	t.Helper()
 	var made struct{ BrowserContextID string }
@@ -112,11 +116,7 @@ func (c *chromium) createTab(t testing.TB, target cdp) *tab {
 	whole.call("Target.createTarget", target, &made)
 	t.Cleanup(func() { whole.try("Target.closeTarget", cdp{"targetId": made.TargetID}, nil) })
 	whole.call("Target.attachToTarget", cdp{"targetId": made.TargetID, "flatten": true}, &made)
-	p := &tab{t, c, made.SessionID}
-	for _, domain := range []string{"Page", "Runtime", "Network", "Log"} {
-		p.call(domain+".enable", nil, nil)
-	}
-	return p
+	return &tab{t, c, made.SessionID}
 }
 
 // call calls a method of the protocol, and reads its answer into result unless that is nil.

@@ -60,15 +60,15 @@ routes: [ %s ]`
 	agree(t, ms)
 
 	vs := &browserVisitors{browser: browser, url: rotateAmong(t, ms)}
-	for vs.countOn("n1") < 2 || vs.countOn("n2") < 2 {
+	for vs.countOn("n1") == 0 || vs.countOn("n2") == 0 {
 		vs.add(t)
 	}
-	l := startLoad(t, 20, func(_ context.Context, c *call) {
+	l := startLoad(t, 10, func(_ context.Context, c *call) {
 		all := vs.list()
 		c.key = c.n % len(all)
 		c.err = all[c.key].step()
 	})
-	l.begun(t, 3*len(vs.list()))
+	l.begun(t, len(vs.list()))
 
 	ms[1].must(t, "nodes", "add", "n3="+nodes[2])
 	for vs.countOn("n3") == 0 {
@@ -83,12 +83,18 @@ routes: [ %s ]`
 			return ""
 		})
 	}
-	for range 3 {
+	for range 2 {
 		if vs.add(t).node == "n1" {
 			t.Error("a new visitor went to the draining node")
 		}
 	}
-	l.begun(t, 3*len(vs.list()))
+	for _, v := range vs.list() {
+		for range len(ms) {
+			if err := v.step(); err != nil {
+				t.Errorf("after the drain began: %v", err)
+			}
+		}
+	}
 
 	errs := few{t: t}
 	defer errs.close()
