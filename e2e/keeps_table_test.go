@@ -17,7 +17,7 @@ var keepsTable = []struct {
 	{burstOf60, leavesForLoad, stays, onlyBusyKeyLeaves, stays},
 	{hotKey, leavesForLoad, stays, onlyBusyKeyLeaves, stays},
 	{fullNodes, leavesForLoad, stays, staysUntilFull, stays},
-	{nodeAdded, newNodeTakesShare, newNodeGetsNewKeys, newNodeGetsNewKeys, newNodeTakesShare},
+	{nodeAdded, newNodeTakesShare, newNodeGetsNewKeys, newNodeGetsNewKeys, groupsEvenOut},
 	{nodeDrained, movesOnce, stays, movesOnce, movesOnce},
 	{drainUntilIdle, movesOnce, movesOnce, movesOnce, movesOnce},
 	{drainDeadline, movesOnce, movesOnce, movesOnce, movesOnce},
@@ -94,6 +94,14 @@ var (
 	newNodeTakesShare = keepsOutcome{text: "some keys move to the new node, and the others stay", newKeysOn: addedNode,
 		all:  func(v *keepsVisitor, path []string) bool { return pathStays(v, path) || pathIs(path, addedNode) },
 		some: func(_ *keepsVisitor, path []string) bool { return pathIs(path, addedNode) }}
+
+	// A rebalance fills every node that is below its share, not only the new one.
+	groupsEvenOut = keepsOutcome{text: "whole groups move from nodes above their share to nodes below it, such as the new one", newKeysOn: addedNode,
+		all: func(v *keepsVisitor, path []string) bool {
+			above := func(node string) bool { return v.pool.countOn(node)*len(v.pool.site.nodes) > len(v.pool.visitors) }
+			return pathStays(v, path) || len(path) == 1 && above(v.node) && !above(path[0])
+		},
+		some: newNodeTakesShare.some}
 
 	newNodeGetsNewKeys = keepsOutcome{text: "every key stays, and the new node gets new keys", newKeysOn: addedNode, all: pathStays}
 
