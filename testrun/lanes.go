@@ -41,6 +41,8 @@ var (
 		"TestTheModuleCanBeRenamed",
 		"TestRealProgramsRunAsServices",
 		"TestEachProblemIsReportedEverywhere",
+		"TestSocketIOPollingSurvivesAddingAndDrainingNodes",
+		"TestPHPSessionsSurviveAddingAndDrainingNodes",
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
 
