@@ -246,7 +246,8 @@ func hold(o *online, verb string) *cobra.Command {
 			"a group has moved, its new clients still go to this node. With moves: when_idle, keys stay until they are idle.\n" +
 			"--wait then covers all balancers.\n\n" +
 			"In a pool that keeps sessions, each session stays until it is unused for the pool's remember (30m by default), or until\n" +
-			"--deadline. --wait then waits for the sessions of all balancers, and the default of --timeout grows by --deadline."
+			"--deadline. --wait then waits for the sessions of all balancers, and the default of --timeout grows by --deadline,\n" +
+			"or else by an hour."
 		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
 		cmd.Flags().DurationVar(&deadline, "deadline", 0, "end the remaining connections and sessions after this time (default: never)")
 	} else {
@@ -272,7 +273,7 @@ func hold(o *online, verb string) *cobra.Command {
 		if verb == "down" {
 			send, word = c.Down, "down"
 		}
-		if w.on && deadline > 0 {
+		if w.on && verb != "down" {
 			p, err := c.Pool(cmd.Context(), pool)
 			if err != nil {
 				return err

@@ -66,7 +66,7 @@ func TestADrainIsAwaitedOnAllBalancers(t *testing.T) {
 		return core.PoolStatus{Moves: &core.MovesStatus{Nodes: []core.NodeLoad{{ID: "b", Open: 9}, {ID: "a", Open: open, Connections: owns}}}}
 	}
 	rec, _ := waits(0)
-	rec["GET /pools/fn"] = inTurn(pool(0, 5), pool(2, 0), pool(0, 0))
+	rec["GET /pools/fn"] = inTurn(pool(0, 5), pool(0, 5), pool(2, 0), pool(0, 0)) // the first is read before the drain
 	rec["GET /pools/fn/table"] = inTurn(api.Table{Shares: []api.Share{{Node: "a", Weight: 1}}}, api.Table{Shares: []api.Share{{Node: "a", Weight: 1, Closed: true}}})
 	want := "waiting for 5 connections across all balancers\nwaiting for 2 connections across all balancers\nwaiting for the leader to close the node\na is drained"
 	if got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, want) {

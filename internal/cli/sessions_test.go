@@ -25,16 +25,18 @@ func TestDrainWaitsForSessions(t *testing.T) {
 	}
 }
 
-func TestDeadlineExtendsDefaultTimeoutForSessions(t *testing.T) {
+func TestDefaultTimeoutAllowsForSessions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		keeps string
-		flags []string
-		want  time.Duration
+		keeps    string
+		deadline time.Duration
+		flags    []string
+		want     time.Duration
 	}{
-		{"sessions", []string{"--wait"}, time.Hour + defaultWait},
-		{"sessions", []string{"--wait", "--timeout", "1m"}, time.Minute},
-		{"cache", []string{"--wait"}, defaultWait},
+		{"sessions", 10 * time.Minute, []string{"--wait"}, 10*time.Minute + defaultWait},
+		{"sessions", 0, []string{"--wait"}, time.Hour + defaultWait},
+		{"sessions", time.Hour, []string{"--wait", "--timeout", "1m"}, time.Minute},
+		{"cache", time.Hour, []string{"--wait"}, defaultWait},
 	} {
 		var w waiting
 		cmd := &cobra.Command{}
@@ -42,7 +44,7 @@ func TestDeadlineExtendsDefaultTimeoutForSessions(t *testing.T) {
 		if err := cmd.ParseFlags(c.flags); err != nil {
 			t.Fatal(err)
 		}
-		w.allowForSessions(cmd, &core.PoolStatus{Keeps: c.keeps}, time.Hour)
+		w.allowForSessions(cmd, &core.PoolStatus{Keeps: c.keeps}, c.deadline)
 		if w.timeout != c.want {
 			t.Errorf("keeps: %s with %v: the timeout is %v, want %v", c.keeps, c.flags, w.timeout, c.want)
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,11 +41,14 @@ func (w *waiting) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// allowForSessions extends the default timeout by a drain's deadline if the pool keeps sessions. Those
-// usually last until the deadline.
+// sessionWait is twice the time after which a session is idle by default.
+const sessionWait = time.Hour
+
+// allowForSessions extends the default timeout if the pool keeps sessions, which usually last until
+// the drain's deadline. deadline is 0 if there is none.
 func (w *waiting) allowForSessions(cmd *cobra.Command, p *core.PoolStatus, deadline time.Duration) {
 	if p.Keeps == core.KeepsSessions.String() && !cmd.Flags().Changed("timeout") {
-		w.timeout += deadline
+		w.timeout += cmp.Or(deadline, sessionWait)
 	}
 }
 

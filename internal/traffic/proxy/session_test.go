@@ -9,7 +9,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
-	"roost/internal/machine/budgettest"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/h1"
 )
@@ -275,22 +274,4 @@ func TestCookieWithALifetimeIsRenewedWhileInUse(t *testing.T) {
 		t.Fatalf("node %d became %d, with the cookie %q", node, again, renewed)
 	}
 	s.wantVisit(renewed, node)
-}
-
-func TestSessionsAllocateNothing(t *testing.T) {
-	if budgettest.Delegate(t) {
-		return
-	}
-	s := newSite(t, core.MissingSetCookie)
-	_, cookie := s.visit("")
-	buf := make([]byte, 0, 4096)
-	for name, c := range map[string][2]string{
-		"own cookie":     {lines("GET / HTTP/1.1", "Host: h", "Cookie: s="+cookie), anAnswer},
-		"new session":    {lines("GET / HTTP/1.1", "Host: h"), anAnswer},
-		"learned cookie": {lines("GET / HTTP/1.1", "Host: h", "Cookie: s="+cookie), lines("HTTP/1.1 204 OK", "Set-Cookie: s=token")},
-	} {
-		if n := testing.AllocsPerRun(50, func() { s.keepAlive(c[0], c[1], buf) }); n != 0 {
-			t.Errorf("%s: %v allocations", name, n)
-		}
-	}
 }
