@@ -82,6 +82,9 @@ func roostPools(b *strings.Builder, s setup) {
 	}
 	for i := range max(s.c.Apps, 1) {
 		fmt.Fprintf(b, "  app%d:\n    health: { probe: %s }\n", i, probe)
+		if s.c.Agent {
+			b.WriteString("    keeps: cache\n") // whatever the key, so that only its cost is compared
+		}
 		if s.c.NodeTLS {
 			fmt.Fprintf(b, "    tls: { ca: %q, server_name: %s }\n", s.tls.cert, host)
 		}
