@@ -9,7 +9,7 @@ import (
 	"roost/internal/core/choices"
 )
 
-// releasedQuestion is Question as release 7803a147 declared it, with a field for each feature.
+// releasedQuestion has the layout of Question in release 7803a147, with a field for each feature.
 type releasedQuestion struct {
 	Question
 	Certificates []byte           `json:"Certificates,omitempty"`

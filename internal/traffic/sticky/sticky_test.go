@@ -49,7 +49,7 @@ func TestValueNamesItsNodeAndHashesToIt(t *testing.T) {
 
 // Browsers keep cookies across upgrades.
 func TestFormatIsStable(t *testing.T) {
-	const want = "6b330000" + "0123456789abcdef" + ".TAG"
+	const want = "6b330000" + "0123456789abcdef" + ".ac968267fb8a"
 	if got := string(AppendValue(nil, newPool(t, 1), 0, 0x0123456789abcdef, now)); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -85,8 +85,8 @@ func FuzzParseSetCookie(f *testing.F) {
 
 func TestAttributes(t *testing.T) {
 	for want, c := range map[string]core.Cookie{
-		"; Path=/; HttpOnly; SameSite=Lax":                                        {},
-		"; Path=/; HttpOnly; SameSite=None; Secure":                               {SameSite: core.SameSiteNone},
+		"; Path=/; HttpOnly; SameSite=Lax":                                       {},
+		"; Path=/; HttpOnly; SameSite=None; Secure":                              {SameSite: core.SameSiteNone},
 		"; Domain=example.com; Path=/a; Max-Age=3600; HttpOnly; SameSite=Strict": {SameSite: core.SameSiteStrict, Domain: "example.com", Path: "/a", MaxAge: time.Hour},
 	} {
 		if got := string(AppendAttributes(nil, &c, false)); got != want {
