@@ -214,7 +214,7 @@ func (p *pool) adjustPassive(now int64, n *node, passive *health.Passive) (silen
 	for _, other := range p.nodes {
 		passive.Others |= other.health.Served()
 	}
-	passive.OthersServe = passive.Good == 0 && health.OthersServe(p.recordsBeside(n), n.health.FailingSince(now), now)
+	passive.OthersServe = passive.Good == 0 && health.OthersServe(&n.record, p.recordsBeside(n), n.health.FailingSince(now), now)
 	return silent
 }
 

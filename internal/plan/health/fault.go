@@ -65,43 +65,42 @@ const (
 	// recordTime is the time constant with which a Record forgets. It is long enough to span the
 	// requests of a client that sends one at a time.
 	recordTime = 10 * time.Second
-	// goodPerError is the fewest good responses per error of a node that counts as working. Five
-	// errors in a row then occur by chance once in 3,000 requests.
-	goodPerError = 4
+	// worseBy is how many times more errors a node must have than another to stand out from it.
+	worseBy = 5
 )
 
 // Record holds a node's recent results, for comparing it with the other nodes of its pool.
 type Record struct {
-	good, bad   float64
+	errors      float64 // as of at
 	at          int64
 	servedNewAt int64
 }
 
 // Add adds the outcomes since the last call.
 func (r *Record) Add(now int64, p *Passive) {
-	r.good, r.bad = r.decayed(now)
+	r.errors = r.recentErrors(now) + float64(p.Broken+p.Errors)
 	r.at = now
-	r.good += float64(p.Good)
-	r.bad += float64(p.Broken + p.Errors)
 	if p.ServedNew {
 		r.servedNewAt = now
 	}
 }
 
-func (r *Record) decayed(now int64) (good, bad float64) {
-	left := math.Exp(-float64(now-r.at) / float64(recordTime))
-	return r.good * left, r.bad * left
+func (r *Record) recentErrors(now int64) float64 {
+	return r.errors * math.Exp(-float64(now-r.at)/float64(recordTime))
 }
 
 // OthersServe reports whether the other nodes in service show that the requests which fail at one
-// node are good ones. That is so if more of them have served new keys since the errors began than
-// have had many errors themselves. Bad requests with new keys would fail on all nodes.
-func OthersServe(others iter.Seq[*Record], since, now int64) bool {
+// node are good ones. Bad requests with new keys would fail on all nodes. So each node with a
+// comparable number of errors counts against that, and each remaining one that has served a new key
+// since the errors began counts for it. Outcomes that were added at the time since are unordered, and
+// so prove nothing.
+func OthersServe(failing *Record, others iter.Seq[*Record], since, now int64) bool {
+	similar := failing.recentErrors(now) / worseBy
 	votes := 0
 	for r := range others {
-		if good, bad := r.decayed(now); bad > 0.5 && bad*goodPerError > good {
+		if r.recentErrors(now) >= similar {
 			votes--
-		} else if r.servedNewAt != 0 && r.servedNewAt >= since {
+		} else if r.servedNewAt > since {
 			votes++
 		}
 	}
