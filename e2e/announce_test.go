@@ -223,6 +223,8 @@ func TestRejectedAnnouncementsAreReported(t *testing.T) {
 
 	m.more += "\n  - { domains: admin.example.net }"
 	m.write(t)
+	// Polling by requests would cause so many 404s that the status lists them as a problem.
+	m.awaitOutput(t, "services", "admin http admin.example.net 1 of 1")
 	awaitAnswer(t, client, "admin.example.net", http.StatusOK)
 	bad.put(t, "ill", "")
 	awaitAnswer(t, client, "ill.example.com", http.StatusNotFound)
