@@ -92,6 +92,10 @@ type NodeStatus struct {
 
 	// Sessions is the number of sessions on all balancers that a draining node still waits for.
 	Sessions int `json:"sessions,omitempty"`
+
+	// Suspicion is the evidence that the node serves its keys worse than the other nodes do, although
+	// it passes its health checks. Such a node gets only the share Effective/Weight of its keys.
+	Suspicion string `json:"suspicion,omitempty"`
 }
 
 // WarmFor is how long a key counts as warm on a node that served it.
