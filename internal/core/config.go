@@ -298,31 +298,35 @@ const (
 
 // PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
-	Keeps           Keeps         `setting:"keeps,words=cache|sessions|conversations|rooms"`
-	Protocol        NodeProtocol  `setting:"protocol,words=auto|http1|h2c"`
-	SendProxy       uint8         `setting:"send_proxy,words=off|v1|v2"` // version of the PROXY header sent to nodes; 0 for none
-	ConnectTimeout  time.Duration `setting:"limits.connect_timeout"`
-	HeadTimeout     time.Duration `setting:"limits.head_timeout"` // maximum time from the end of the request to the response head
-	BodyTimeout     time.Duration `setting:"limits.body_timeout"` // maximum time between two reads of a response body
-	MaxTries        int           `setting:"retry.tries"`         // attempts per exchange, at most the constant MaxTries
-	MaxInFlight     int           `setting:"limits.in_flight"`    // hard limit for a node of weight 1; 0 for no limit
-	QueueLen        int           `setting:"queue.length"`        // maximum number of queued requests in the whole pool
-	QueueTimeout    time.Duration `setting:"queue.timeout"`
-	IdleConns       int           `setting:"limits.idle_connections"` // idle connections kept per node
-	IdleTimeout     time.Duration `setting:"limits.idle_timeout"`
-	ReplayBody      int           `setting:"retry.body"` // bytes of a request body buffered for a retry
-	RetryOn503      BusyRetry     `setting:"retry.on_503,words=idempotent|true|false"`
-	RetryOnTimeout  bool          `setting:"retry.on_timeout"` // retry idempotent requests on another node after HeadTimeout
-	AllowLinkLocal  bool          `setting:"allow_link_local"` // allow dialling addresses that Forbidden reports
-	TLS             *NodeTLS      `setting:"tls,custom"`       // nil for cleartext
-	Relay           RelayUse      `setting:"relay,words=auto|always|off"`
-	Moves           MoveSettings  `setting:"moves,custom"`
-	Source          *[]netip.Addr `setting:"source,local"`    // local addresses to dial from; nil lets the system choose
-	RefuseUnhealthy bool          `setting:"fallback,custom"` // when no node is healthy, refuse requests instead of trying unhealthy nodes
-	Fallback        PoolID        `setting:"fallback,custom"` // pool that takes new requests while no node is healthy, or ""
+	Keeps          Keeps         `setting:"keeps,words=cache|sessions|conversations|rooms"`
+	Protocol       NodeProtocol  `setting:"protocol,words=auto|http1|h2c"`
+	SendProxy      uint8         `setting:"send_proxy,words=off|v1|v2"` // version of the PROXY header sent to nodes; 0 for none
+	ConnectTimeout time.Duration `setting:"limits.connect_timeout"`
+	HeadTimeout    time.Duration `setting:"limits.head_timeout"` // maximum time from the end of the request to the response head
+	BodyTimeout    time.Duration `setting:"limits.body_timeout"` // maximum time between two reads of a response body
+	MaxTries       int           `setting:"retry.tries"`         // attempts per exchange, at most the constant MaxTries
+	MaxInFlight    int           `setting:"limits.in_flight"`    // hard limit for a node of weight 1; 0 for no limit
+	QueueLen       int           `setting:"queue.length"`        // maximum number of queued requests in the whole pool
+	QueueTimeout   time.Duration `setting:"queue.timeout"`
+	IdleConns      int           `setting:"limits.idle_connections"` // idle connections kept per node
+	IdleTimeout    time.Duration `setting:"limits.idle_timeout"`
+	ReplayBody     int           `setting:"retry.body"` // bytes of a request body buffered for a retry
+
+	// Small fields are kept together, because each exchange holds a copy of the settings.
+
+	RetryOn503      BusyRetry `setting:"retry.on_503,words=idempotent|true|false"`
+	RetryOnTimeout  bool      `setting:"retry.on_timeout"` // retry idempotent requests on another node after HeadTimeout
+	AllowLinkLocal  bool      `setting:"allow_link_local"` // allow dialling addresses that Forbidden reports
+	Relay           RelayUse  `setting:"relay,words=auto|always|off"`
+	RefuseUnhealthy bool      `setting:"fallback,custom"` // when no node is healthy, refuse requests instead of trying unhealthy nodes
 	// NoSpread disables extra homes for hot keys, and bases limits only on this balancer's current
 	// requests.
 	NoSpread bool `setting:"spread,words=true|false"`
+
+	TLS      *NodeTLS      `setting:"tls,custom"` // nil for cleartext
+	Moves    MoveSettings  `setting:"moves,custom"`
+	Source   *[]netip.Addr `setting:"source,local"`    // local addresses to dial from; nil lets the system choose
+	Fallback PoolID        `setting:"fallback,custom"` // pool that takes new requests while no node is healthy, or ""
 	// Remember is how long a key stays on the node of its last request. A key that was not seen for
 	// that long takes its least busy candidate. If it is 0, keys go by the table. For sessions it is
 	// the time after which one is idle.

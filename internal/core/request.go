@@ -82,6 +82,7 @@ type Record struct {
 	Key        []byte   // nil if there is no key
 	Node       NodeID   // node of the last attempt
 	Via        MemberID // peer that relayed the last attempt; "" if direct
+	Left       LeftNode
 	Why        Why
 	Tries      uint8 // number of attempts made
 	Spilled    bool
@@ -114,6 +115,14 @@ type Record struct {
 	RequestID  RequestID
 	UserAgent  string // set only if the access log is on
 	Referer    string // likewise
+}
+
+// LeftNode describes the first node that a request left for a retry on another. The zero value
+// means that it left none.
+type LeftNode struct {
+	Node   NodeID
+	Status uint16 // the node's response status; 0 if there was no response
+	Fault  Fault
 }
 
 // RequestID identifies a request in headers, error pages and the access log. The zero value means

@@ -24,7 +24,7 @@ const (
 )
 
 // maxLine is the maximum length of a line. A test builds the longest possible one.
-const maxLine = 6700
+const maxLine = 7050
 
 // appendLine appends r as one line of JSON. The fields have a fixed order, and empty ones are
 // omitted.
@@ -48,6 +48,12 @@ func appendLine(dst []byte, r *core.Record, listener string, mask Mask) []byte {
 	dst = append(dst, r.Why.String()...)
 	dst = append(dst, '"')
 	dst = appendInt(dst, `,"tries":`, int64(r.Tries))
+	dst = appendText(dst, `,"retried_from":`, string(r.Left.Node), maxNode)
+	if r.Left.Status != 0 {
+		dst = appendInt(dst, `,"retried_status":`, int64(r.Left.Status))
+	} else if r.Left.Fault != core.NoFault {
+		dst = appendText(dst, `,"retried_fault":`, r.Left.Fault.String(), maxName)
+	}
 	dst = appendInt(dst, `,"status":`, int64(r.Status))
 	dst = appendText(dst, `,"reason":`, r.Reason, maxName)
 	dst = appendText(dst, `,"cause":`, r.Cause, maxCause)

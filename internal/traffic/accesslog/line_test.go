@@ -33,6 +33,7 @@ func full() *core.Record {
 func records() []*core.Record {
 	retried := full()
 	retried.Why, retried.Tries, retried.Queued, retried.Spilled = core.WhyRetry, 3, 1_500_000, true
+	retried.Left = core.LeftNode{Node: "10.0.0.6:8080", Status: 503}
 	retried.Wait = 730_000_000
 	refused := &core.Record{Start: start, Proto: "HTTP/1.1", Status: 400, Reason: "head_invalid",
 		Cause: `the request line holds "\" `, Client: netip.MustParseAddr("::ffff:192.0.2.1"), Nanos: 42_000}
@@ -40,6 +41,7 @@ func records() []*core.Record {
 	failed.Status, failed.Reason, failed.Cause, failed.Fault = 502, "node_unreachable", "10.0.0.7:8080: connection refused",
 		core.FaultRefused
 	failed.NodeNanos, failed.Panic, failed.Why = 0, true, core.WhyPanic
+	failed.Left = core.LeftNode{Node: "10.0.0.6:8080", Fault: core.FaultReset}
 	upgraded := full()
 	upgraded.Status, upgraded.Upgraded, upgraded.Aborted, upgraded.Fault = 101, true, true, core.FaultClientGone
 	hostile := full()
@@ -114,6 +116,7 @@ func TestLongestLineFitsMaxLine(t *testing.T) {
 		Reason: bad, Cause: bad, Fault: core.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
 		BytesIn: math.MinInt64, BytesOut: math.MinInt64, Nanos: math.MaxInt64, NodeNanos: math.MaxInt64, Queued: math.MaxInt64, Wait: math.MaxInt64,
 		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: core.NodeID(bad), Via: core.MemberID(bad),
+		Left:    core.LeftNode{Node: core.NodeID(bad), Fault: core.FaultClientFrames},
 		TraceID: core.TraceID{1}, ClientPort: math.MaxUint16, MoveCause: core.MovedByKeyChange, ClosedBy: core.ClosedByClient,
 	}
 	line := appendLine(nil, r, bad, Mask{})

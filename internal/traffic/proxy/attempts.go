@@ -146,7 +146,8 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 	return LocalReply{}, true
 }
 
-func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
+// choose starts the next attempt. lastStatus is the response status of the previous one, or 0.
+func (x *attempts) choose(lastStatus uint16, rnd uint64, now int64) core.Refusal {
 	var k *core.Key
 	if x.keyed {
 		k = &x.Key
@@ -154,6 +155,9 @@ func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	a, refused := pick.Begin(x.Pool, k, &x.tried, rnd, now)
 	if refused != core.NotRefused {
 		return refused
+	}
+	if r := &x.Record; r.Tries > 0 && r.Left.Node == "" && r.Node != a.ID {
+		r.Left = core.LeftNode{Node: r.Node, Status: lastStatus, Fault: x.fault}
 	}
 	x.start(a, now)
 	return core.NotRefused

@@ -218,6 +218,7 @@ func (x *Exchange) endQuestion() {
 	x.Replayable = true
 	r.Node = ""
 	r.Via = ""
+	r.Left = core.LeftNode{}
 	r.Why = 0
 	r.Tries = 0
 	r.Spilled = false

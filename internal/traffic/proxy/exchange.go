@@ -405,7 +405,7 @@ func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
 	if x.Record.Route.SendToAll {
 		refused = x.chooseNext(now)
 	} else {
-		refused = x.choose(rnd, now)
+		refused = x.choose(x.status, rnd, now)
 	}
 	if refused != core.RefusedUnknownKey && refused != core.RefusedUnknownNode {
 		x.Key.Recall, x.Key.AwaitNode = false, false // only the first choice waits for other balancers

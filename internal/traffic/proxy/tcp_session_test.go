@@ -146,6 +146,7 @@ func TestTunnelIsSmallAndKeepsTCPSessionRecord(t *testing.T) {
 	x := w.stream(clientHello)
 	x.Choose(1, noon)
 	x.End(core.StageDone, core.NoFault, nil, noon+3_000)
+	x.Record.Left = core.LeftNode{Node: "n0", Status: 522, Fault: core.FaultReset} // the low byte of 522 is a line break
 	want := x.Record
 	want.BytesIn, want.BytesOut, want.Nanos = 10, 20, 50_000
 	var relay Tunnel

@@ -48,6 +48,7 @@ const (
 	tunnelAddressed // client holds a valid address
 	tunnelTraced    // the relaying peer in packedStrings is followed by the trace ID
 	tunnelLogged    // packedStrings ends with the output of packForLog
+	tunnelRetried   // a further line follows, from packLeft
 )
 
 func (f tunnelFlags) has(flag tunnelFlags) bool { return f&flag != 0 }
@@ -95,6 +96,10 @@ func (x *attempts) startTunnel(to *Tunnel) {
 	if x.listener.Settings.Logged && r.Method != "" {
 		forLog, to.flags = packForLog(r), to.flags|tunnelLogged
 	}
+	if r.Left.Node != "" {
+		forLog += packLeft(r.Left)
+		to.flags |= tunnelRetried
+	}
 	via := r.Via[:min(len(r.Via), math.MaxUint8)]
 	method, value := r.Method[:min(len(r.Method), math.MaxUint8)], x.value()
 	if bytes.Equal(value, r.Key) {
@@ -112,6 +117,19 @@ func (x *attempts) startTunnel(to *Tunnel) {
 func packForLog(r *core.Record) string {
 	const most = 520
 	return "\n" + string(r.RequestID.AppendTo(nil)) + "\n" + r.UserAgent[:min(len(r.UserAgent), most)] + "\n" + r.Referer[:min(len(r.Referer), most)] + "\n" + r.User
+}
+
+// packLeft returns a line with the node, followed by three bytes for the status and the fault.
+func packLeft(l core.LeftNode) string {
+	return "\n" + string(l.Node) + string([]byte{byte(l.Status >> 8), byte(l.Status), byte(l.Fault)})
+}
+
+// cutLeft removes the output of packLeft from packedStrings, and decodes it.
+func (r *Tunnel) cutLeft() core.LeftNode {
+	end := len(r.packedStrings) - 3
+	b := r.packedStrings[end:]
+	r.packedStrings = r.packedStrings[:end]
+	return core.LeftNode{Node: core.NodeID(r.cutLine()), Status: uint16(b[0])<<8 | uint16(b[1]), Fault: core.Fault(b[2])}
 }
 
 // cutLine removes the last line from packedStrings, and returns it.
@@ -142,6 +160,10 @@ func (r *Tunnel) Redirect(s *core.Snapshot) *core.Redirect {
 // Finish removes the tunnel from its node's count and fills in rec. in and out are the byte counts
 // from and to the client. The engine then adds how the tunnel ended.
 func (r *Tunnel) Finish(rec *core.Record, in, out, now int64) {
+	var left core.LeftNode
+	if r.flags.has(tunnelRetried) {
+		left = r.cutLeft()
+	}
 	var id, agent, referer, user string
 	if r.flags.has(tunnelLogged) {
 		user, referer, agent, id = r.cutLine(), r.cutLine(), r.cutLine(), r.cutLine()
@@ -155,7 +177,7 @@ func (r *Tunnel) Finish(rec *core.Record, in, out, now int64) {
 	methodEnd := r.hostEnd + uint32(r.methodLen)
 	target, upgraded := len(r.packedStrings)-int(r.viaLen), r.methodLen > 0 // a raw connection has no method
 	*rec = core.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
-		Node: r.node, Via: core.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
+		Node: r.node, Via: core.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Left: left, Upgraded: upgraded,
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
 		RequestID: core.RequestID{Given: id}, UserAgent: agent, Referer: referer, User: user,
 		Host: r.packedStrings[r.valueEnd:r.hostEnd], Method: r.packedStrings[r.hostEnd:methodEnd], Target: r.packedStrings[methodEnd:target],
