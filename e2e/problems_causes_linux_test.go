@@ -453,3 +453,37 @@ func (b *balancer) awaitHealthy(t *testing.T, nodes ...string) {
 		return ""
 	})
 }
+
+func breakKey(t *testing.T) *balancer {
+	return callFunctions(t, 0, func(r *http.Request) bool { return r.URL.Path == "/0" })
+}
+
+func halfBreakNode(t *testing.T) *balancer {
+	var calls atomic.Int64
+	return callFunctions(t, 3, func(*http.Request) bool { return calls.Add(1)%3 != 0 })
+}
+
+// callFunctions keeps requesting many keys from a pool of good nodes and the node n1, which responds
+// with 500 if fails returns true.
+func callFunctions(t *testing.T, good int, fails func(*http.Request) bool) *balancer {
+	nodes := fmt.Sprintf(`"n1=%s"`, newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if fails(r) {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	})))
+	for _, address := range echoes(t, good) {
+		nodes += fmt.Sprintf(", %q", address)
+	}
+	b := serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0" } }
+pools: { fn: { nodes: [ %s ] } }
+`, nodes))
+	client := newClient(t, false)
+	repeat(t, 500*time.Millisecond, func() {
+		for key := range 25 * (good + 1) {
+			do(client, http.MethodGet, b.url(fmt.Sprint("/", key)), nil)
+		}
+	})
+	return b
+}

@@ -56,6 +56,12 @@ func problemScenarios() map[string]problemScenario {
 			{"requests_failing", "error", "pool failing", "In pool failing, 100 % of the requests fail...."},
 			{"homes_busy", "warn", "pool busy", "In pool busy, ... of the requests go to a cold node, because their homes are busy."},
 		}},
+		"key": {breakKey, []wantedProblem{
+			{"key_failing", "warn", "pool fn", `Key "/0" in pool fn fails 100 % of its requests, mostly with a 5xx status, on n1, while other keys succeed there.`},
+		}},
+		"suspect": {halfBreakNode, []wantedProblem{
+			{"node_suspect", "warn", "pool fn n1", "Node n1 in pool fn is suspect: ...."},
+		}},
 		"rates": {fillRateTable, []wantedProblem{
 			{"rate_table_full", "warn", "balancer", "The table for rate limits is full, so some clients are not limited; ... passed uncounted."},
 		}},

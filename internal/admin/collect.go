@@ -50,6 +50,10 @@ var (
 	brokenDesc          = newDesc("node_broken_total", "The former name of roost_node_connection_resets_total.", "pool", "node")
 	errorsDesc          = newDesc("node_errors_total", "Responses from the node with a 5xx status, except 501 and 505.", "pool", "node")
 
+	nodeSuspectDesc = newDesc("node_suspect", "1 for a node that passes its health checks, but serves its keys worse than the others. Absent for other nodes.", "pool", "node")
+	nodeLatencyDesc = newDesc("node_latency_seconds", "Time until the node's response headers in the last 10 to 15 s, by percentile (50, 99). Absent without a recent response.",
+		"pool", "node", "percentile")
+
 	nodeDutyDesc = newDesc("node_duty", "1 for the node's admin state: up, joining, draining or down.", "pool", "node", "duty")
 
 	reloadOKDesc     = newDesc("config_last_reload_success", "1 if the last reload succeeded; 0 if it failed and the previous configuration is still in use.")
@@ -133,6 +137,12 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		collectPool(ch, &st.Pools[i])
 		m.collectCameHome(ch, &st.Pools[i])
 		collectMoves(ch, &st.Pools[i])
+	}
+	if m.sources.Latencies != nil {
+		m.sources.Latencies(func(pool core.PoolID, node core.NodeID, p50, p99 float64) {
+			gauge(ch, nodeLatencyDesc, p50, string(pool), string(node), "50")
+			gauge(ch, nodeLatencyDesc, p99, string(pool), string(node), "99")
+		})
 	}
 	if m.sources.Connections != nil {
 		for name, n := range m.sources.Connections() {
@@ -343,6 +353,9 @@ func collectPool(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 		node := string(n.ID)
 		gauge(ch, nodeUpDesc, boolValue(n.Verdict != core.Unhealthy.Verdict()), pool, node)
 		gauge(ch, nodeDutyDesc, 1, pool, node, n.Duty)
+		if n.Suspicion != "" {
+			gauge(ch, nodeSuspectDesc, 1, pool, node)
+		}
 		if n.Via != "" {
 			gauge(ch, nodeViaDesc, 1, pool, node, string(n.Via))
 		}

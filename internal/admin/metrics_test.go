@@ -76,7 +76,7 @@ func state() core.Status {
 				Spills: 30, Retries: 4, Panics: 1, Nodes: []core.NodeStatus{
 					{ID: "10.0.0.1:80", Address: "10.0.0.1:80", Zone: "a", Sources: []string{"file"}, Duty: "up", Verdict: "well", Since: at, Weight: 1,
 						Effective: 1, Slots: 2048, InFlight: 12, Connections: 3, Pressure: 0.25, Requests: 1000, ConnectFail: 1,
-						Broken: 2, Errors: 5},
+						Broken: 2, Errors: 5, Suspicion: "its keys were slow"},
 					{ID: "n2", Address: "10.0.0.2:80", Sources: []string{"api", "file"}, Duty: "draining", Held: &core.Held{Cause: "operator", Since: at}, Verdict: "dead", Reason: "connect: refused", Since: at,
 						Weight: 2, Slots: 2048},
 				}},
@@ -97,7 +97,8 @@ func sources() Sources {
 		Gossip: func() core.GossipStats {
 			return core.GossipStats{Refused: map[string]uint64{"key": 3}, Dropped: 1, DuplicateNames: 1}
 		},
-		Reasons: []string{"node_unreachable", "queue_timeout", "head_invalid", "head_invalid"},
+		Latencies: func(f func(core.PoolID, core.NodeID, float64, float64)) { f("fn", "10.0.0.1:80", 0.012, 0.8) },
+		Reasons:   []string{"node_unreachable", "queue_timeout", "head_invalid", "head_invalid"},
 	}
 }
 

@@ -66,7 +66,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 		return err
 	}
 	for _, p := range problems.Find(&core.Status{Pools: ps}, &problems.Traffic{}, time.Now()) {
-		if strings.HasPrefix(p.Code, "source_") {
+		if strings.HasPrefix(p.Code, "source_") || p.Code == "node_suspect" {
 			fmt.Fprintln(cmd.OutOrStdout(), clean(p.Text+" "+p.Fix))
 		}
 	}
@@ -163,13 +163,17 @@ func listedWeightSource(n *core.NodeStatus) string {
 
 // state formats a node's health and admin state, and the sessions that its drain waits for.
 func state(n *core.NodeStatus) string {
+	health := core.HealthOf(n.Verdict)
+	if problems.State(n) == api.StateSuspect {
+		health = api.StateSuspect
+	}
 	if n.Duty == core.AdminUp.String() {
-		return core.HealthOf(n.Verdict)
+		return health
 	}
 	if n.Duty == core.NotReadyState {
 		return strings.TrimSuffix("not ready, "+n.Reason, ", ")
 	}
-	text := core.HealthOf(n.Verdict) + ", " + n.Duty
+	text := health + ", " + n.Duty
 	if n.Held != nil && n.Held.Cause == core.CauseTerminating {
 		text += ", " + core.CauseTerminating
 	}

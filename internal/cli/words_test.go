@@ -177,3 +177,15 @@ func addSchema(found map[string]bool, path string, schema map[string]any) {
 		addSchema(found, path+"[]", items)
 	}
 }
+
+func TestSuspectNodeIsNotShownAsHealthy(t *testing.T) {
+	t.Parallel()
+	pool := core.PoolStatus{ID: "fn", Nodes: []core.NodeStatus{{ID: "a", Verdict: "well", Duty: "up", Weight: 1, Effective: 0.1, Suspicion: "its keys were slow"}}}
+	socket := recorded{"GET /status": core.Status{Pools: []core.PoolStatus{pool}}, "GET /pools/fn": pool}.serve(t)
+	for _, args := range []string{"status", "nodes --pool fn"} {
+		text := call(t.Context(), withSocket(socket, strings.Fields(args)...)...).out
+		if strings.Contains(text, "healthy") || !strings.Contains(text, "is suspect: its keys were slow") {
+			t.Errorf("roost %s: want the node shown as suspect with the evidence, got:\n%s", args, text)
+		}
+	}
+}

@@ -181,7 +181,8 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	settings := func() core.Admin { return b.config().Admin }
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
 		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Compression: b.engine.Compression, Relays: b.relay.Counts, Spans: b.spanCounts,
-		CameHome: func(pool core.PoolID) warm.Counts { return b.view.Counts(pool) }}
+		Latencies: func(f func(core.PoolID, core.NodeID, float64, float64)) { b.view.EachLatency(f) },
+		CameHome:  func(pool core.PoolID) warm.Counts { return b.view.Counts(pool) }}
 	if !b.peers.Alone() {
 		sources.Gossip = b.peers.Stats
 	}

@@ -119,6 +119,7 @@ type History struct {
 // States of a ViewNode.
 const (
 	StateHealthy   = "healthy"
+	StateSuspect   = "suspect"
 	StateDegraded  = "degraded"
 	StateUnhealthy = "unhealthy"
 	StateChecking  = "checking"
@@ -135,7 +136,7 @@ type ViewNode struct {
 	Zone    string      `json:"zone,omitempty"`
 	Agent   string      `json:"agent,omitempty" doc:"the agent that announces the node"`
 	Weight  float64     `json:"weight"`
-	State   string      `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down,not_ready"`
+	State   string      `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down,not_ready,suspect"`
 	Since   time.Time   `json:"since"`
 	Reason  string      `json:"reason,omitempty" doc:"why the node is not healthy, or gets no new groups"`
 

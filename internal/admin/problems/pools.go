@@ -38,6 +38,8 @@ func State(n *core.NodeStatus) string {
 		return api.StateUnhealthy
 	case n.Verdict == core.Checking.Verdict():
 		return api.StateChecking
+	case n.Suspicion != "":
+		return api.StateSuspect
 	}
 	return api.StateHealthy
 }
@@ -200,11 +202,9 @@ func (f *finder) memory(p *core.PoolStatus) {
 
 func (f *finder) poolTraffic(p *core.PoolStatus) {
 	t, subject := f.traffic.Pools[p.ID], poolSubject(p.ID, "")
+	f.failingKeys(p.ID, t.Keys)
 	if t.Failed >= minFailures && t.Failed > ToleratedErrors*t.Requests {
-		where, fix := "", "Look for the status and the reason in the access log."
-		if t.FailingNode != "" {
-			where, fix = ", most of them at "+string(t.FailingNode), "Check that node, or run 'roost nodes drain"+PoolFlag(f.status, p.ID)+" "+string(t.FailingNode)+"'."
-		}
+		where, fix := f.locateFailures(p.ID, &t)
 		share := t.Failed / max(t.Requests, t.Failed)
 		f.warnf("requests_failing", subject, "In pool %s, %s of the requests fail%s", p.ID, human.PercentClamped(share, 0), where).
 			since(t.FailingSince).errorIf(share >= 0.5).fix("%s", fix)
@@ -247,10 +247,24 @@ func (f *finder) nodes(p *core.PoolStatus, announced bool) {
 		case state == api.StateDegraded:
 			f.warnf("node_degraded", subject, "%s is degraded%s", node, because(n.Reason)).since(n.Since).
 				fix("Check the program at %s. It gets half its usual traffic.", cmp.Or(n.Address, string(n.ID)))
+		case state == api.StateSuspect:
+			f.warnf("node_suspect", subject, "%s is suspect: %s", node, n.Suspicion).
+				fix("Check the program at %s. %s", cmp.Or(n.Address, string(n.ID)), suspectEffect(p, n))
 		case load.Full:
 			f.warnf("node_full", subject, "%s uses %.0f %% of its memory, and gets no new groups", node, 100*load.Memory).fix("Add a node, or give it more memory.")
 		}
 	}
+}
+
+// suspectEffect describes the traffic that a suspect node gets.
+func suspectEffect(p *core.PoolStatus, n *core.NodeStatus) string {
+	switch {
+	case n.Effective >= n.Weight, p.Keeps == core.KeepsRooms.String():
+		return "Its keys stay on it."
+	case p.Keeps == core.KeepsSessions.String():
+		return "It keeps its sessions, and gets " + human.PercentClamped(n.Effective/n.Weight, 0) + " of its share of new ones until it recovers."
+	}
+	return "It gets " + human.PercentClamped(n.Effective/n.Weight, 0) + " of its keys until it recovers."
 }
 
 func (f *finder) sources(p *core.PoolStatus) {

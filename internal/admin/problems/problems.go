@@ -39,6 +39,7 @@ type Pool struct {
 	Requests, Failed float64
 	FailingSince     time.Time   // zero if unknown
 	FailingNode      core.NodeID // the node that has most of the errors, if there is one
+	Keys             []Key       // most failures first
 
 	Repeated, Busy float64 // requests with a key seen before, and those of them whose home was busy
 }

@@ -80,7 +80,7 @@ func TestListenerThresholds(t *testing.T) {
 }
 
 func TestPoolThresholds(t *testing.T) {
-	for recent, want := range map[problems.Pool]string{
+	for recent, want := range map[*problems.Pool]string{
 		{Requests: 2, Failed: 2}:    "",
 		{Requests: 300, Failed: 3}:  "",
 		{Requests: 299, Failed: 3}:  "warn requests_failing",
@@ -90,7 +90,7 @@ func TestPoolThresholds(t *testing.T) {
 		{Repeated: 100, Busy: 10}:   "",
 		{Repeated: 100, Busy: 11}:   "warn homes_busy",
 	} {
-		traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": recent}}
+		traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": *recent}}
 		if got := summary(problems.Find(healthy(), traffic, testTime())); got != want {
 			t.Errorf("pool traffic %+v: problems = %q, want %q", recent, got, want)
 		}

@@ -4,7 +4,7 @@ let selected = {}; // { node: id }, { key: api.BusyKey }, or empty
 let spokenGist;
 let updates = 0;
 
-const TONES = { unhealthy: "error", down: "error", degraded: "warn", draining: "warn", not_ready: "warn", checking: "soft" };
+const TONES = { unhealthy: "error", down: "error", degraded: "warn", suspect: "warn", draining: "warn", not_ready: "warn", checking: "soft" };
 const toneOf = node => TONES[node.state] ?? "";
 const severity = node => ({ error: 4, warn: 3, soft: 2 })[toneOf(node)] ?? (node.errors > 0 ? 1 : 0);
 const isDrained = node => node.state === "draining" || node.state === "down";

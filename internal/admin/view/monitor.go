@@ -31,6 +31,7 @@ type Tracker interface {
 	Collect(s *core.Snapshot, now int64) (wait time.Duration)
 	Counts(core.PoolID) warm.Counts
 	Report(p *core.PoolView, now int64) warm.Report
+	Failing(id core.PoolID, now int64) []warm.FailingKey
 	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
 
@@ -251,6 +252,25 @@ func (m *Monitor) Counts(pool core.PoolID) warm.Counts {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.opts.Warm.Counts(pool)
+}
+
+// EachLatency calls f with the recent median and 99th percentile, in seconds, of each node that has
+// responded recently. f must not call the Monitor.
+func (m *Monitor) EachLatency(f func(pool core.PoolID, node core.NodeID, p50, p99 float64)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.snapshot()
+	for i := range s.Pools {
+		pool := &s.Pools[i]
+		for ref, n := range cmp.Or(m.read(pool), &poolMeter{}).nodes {
+			if n == nil {
+				continue
+			}
+			if _, l := n.recent(); l != (latencies{}) {
+				f(pool.ID, pool.Nodes[ref].ID, l.quantile(0.5)/1e3, l.quantile(0.99)/1e3)
+			}
+		}
+	}
 }
 
 // Keys returns a copy of a pool's tracked keys, each with the number of keys that it represents in

@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"time"
 
 	"roost/internal/admin/api"
@@ -18,16 +19,18 @@ const (
 // Describe completes an otherwise finished status with each pool's CameHome, and with the problems.
 func (m *Monitor) Describe(s *core.Status) {
 	t := problems.Traffic{Pools: map[core.PoolID]problems.Pool{}, Lookups: m.opts.Lookups()}
+	show := m.opts.Settings().ShowKeys
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, snapshot, shares := time.Now(), m.snapshot(), map[core.PoolID]*core.CameHome{}
+	m.opts.Warm.Collect(m.opts.Snapshot.Load(), now.UnixNano()) // otherwise a node could be blamed for a key that is still queued
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]
 		if p := m.read(pool); p != nil {
 			r := p.recent()
 			shares[pool.ID] = p.cameHome()
 			t.Pools[pool.ID] = problems.Pool{Requests: r.requests(), Failed: r.failed, FailingSince: p.failingSince, FailingNode: p.failingNode(pool),
-				Repeated: r.home + r.busy + r.gone + r.moved, Busy: r.busy}
+				Repeated: r.home + r.busy + r.gone + r.moved, Busy: r.busy, Keys: m.failingKeys(pool.ID, show, now)}
 		}
 	}
 	for i := range s.Pools {
@@ -36,6 +39,17 @@ func (m *Monitor) Describe(s *core.Status) {
 	t.Listeners = m.traffic.last(time.Minute, readTraffic(m.opts.Counters, s.Listeners, now)).listeners(s.Listeners)
 	s.Problems = problems.Find(s, &t, now)
 	m.onsets.Date(s.Problems, now)
+}
+
+func (m *Monitor) failingKeys(pool core.PoolID, show core.ShowKeys, now time.Time) (keys []problems.Key) {
+	for _, k := range m.opts.Warm.Failing(pool, now.UnixNano()) {
+		name, masked := keyName(&k.BusyKey, show)
+		if !masked {
+			name = strconv.Quote(name)
+		}
+		keys = append(keys, problems.Key{FailingKey: k, Shown: name})
+	}
+	return keys
 }
 
 // problemSummary sums up the problems of one subject.
@@ -80,6 +94,9 @@ func (s *scene) problems() []core.Problem {
 	all = all[:min(len(all), maxProblems)]
 	for i := range all {
 		p := &all[i]
+		if p.Code == "key_failing" || p.Code == "requests_failing" {
+			continue // failingKeys has masked the secret keys
+		}
 		p.Text, p.Details = s.hideKey(p.Text), slices.Clone(p.Details[:min(len(p.Details), maxDetails)])
 		for j := range p.Details {
 			p.Details[j] = s.hideKey(p.Details[j])

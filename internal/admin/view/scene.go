@@ -127,6 +127,10 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 func viewNode(n *core.NodeStatus) api.ViewNode {
 	v := api.ViewNode{ID: n.ID, Address: n.Address, Label: n.Label, Zone: n.Zone, Weight: n.Weight, State: problems.State(n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
 		Sessions: n.Sessions, Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
+	if v.State == api.StateSuspect {
+		v.Reason = n.Suspicion
+		v.Since = time.Time{} // n.Since dates the health, which has not changed
+	}
 	if n.Held != nil {
 		v.Since = n.Held.Since.UTC()
 		if n.Held.Cause == core.CauseTerminating {

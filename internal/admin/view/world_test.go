@@ -61,9 +61,11 @@ type tracker struct {
 	report  warm.Report
 	sample  map[core.KeyHash]float64
 	reports int
+	failing []warm.FailingKey
 }
 
 func (*tracker) Collect(*core.Snapshot, int64) time.Duration         { return time.Second }
+func (k *tracker) Failing(core.PoolID, int64) []warm.FailingKey      { return k.failing }
 func (k *tracker) Counts(core.PoolID) warm.Counts                    { return k.counts }
 func (k *tracker) Report(*core.PoolView, int64) warm.Report          { k.reports++; return k.report }
 func (k *tracker) Keys(core.PoolID) iter.Seq2[core.KeyHash, float64] { return maps.All(k.sample) }

@@ -64,7 +64,7 @@ func figure(name, value string) line { return join(dim.of("  "+name+" "), plain.
 
 // states returns the node states, worst first.
 func states() []string {
-	return []string{api.StateUnhealthy, api.StateDegraded, api.StateDown, api.StateDraining, api.StateNotReady, api.StateChecking, api.StateHealthy}
+	return []string{api.StateUnhealthy, api.StateDegraded, api.StateSuspect, api.StateDown, api.StateDraining, api.StateNotReady, api.StateChecking, api.StateHealthy}
 }
 
 func stateStyle(state string) style {

@@ -18,7 +18,7 @@ func (v *visit) byMemory() bool {
 // maxName is the number of bytes kept of a busy key. It is more than fits on a line of output.
 const maxName = 128
 
-// timing is a sampled request, used to find the busiest keys.
+// timing is a sampled request, used to find the busiest and the failing keys.
 type timing struct {
 	pool   *core.PoolLive
 	route  *core.Route
@@ -26,6 +26,8 @@ type timing struct {
 	nanos  int64
 	oneIn  uint32
 	length int32 // length of the untruncated key
+	node   core.NodeRef
+	result result
 	name   [maxName]byte
 }
 
@@ -38,7 +40,8 @@ func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now int64
 	p := t.find(r.Route.Pool, a.Pool)
 	if oneIn := p.timeOneIn.Load(); uint64(uint32(rnd))*uint64(oneIn) < everything {
 		if c := t.timings.Claim(); c != nil {
-			c.Value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key))}
+			c.Value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key)),
+				node: a.Node, result: resultOf(r)}
 			copy(c.Value.name[:], r.Key)
 			c.Publish()
 		} else {

@@ -32,6 +32,7 @@ type pool struct {
 	returns   map[core.NodeRef]second // nodes that keys had to leave, and when the first key returned
 	counts    Counts
 	busiest   busiest
+	failures  failures
 	widenedAt second
 
 	// Written on the request path; kept apart from the first fields to avoid false sharing.

@@ -71,6 +71,9 @@ func (t *Tracker) Collect(s *core.Snapshot, now int64) (wait time.Duration) {
 	manyTimings := t.timings.Drain(func(m *timing) {
 		if p := t.poolOf(m.pool); p != nil {
 			p.busiest.add(m)
+			if int(m.node) < len(p.view.Nodes) {
+				p.failures.add(m, now)
+			}
 		}
 	})
 	if manyTimings || now-t.rankedAt >= int64(time.Second) {
@@ -100,6 +103,7 @@ func (t *Tracker) follow(s *core.Snapshot) {
 		if p := t.byLive[view.Live]; p != nil {
 			if !continues(p.view.Table, view.Table) {
 				p.keys, p.others, p.returns = nil, nil, nil
+				p.failures = failures{}
 				t.dropMoves(p)
 			}
 			p.view, byRef[i], t.byID[view.ID] = view, p, p
@@ -187,6 +191,7 @@ func (t *Tracker) expire(now int64) {
 	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return now-m.last > int64(time.Hour) })
 	for _, p := range t.byID {
 		t.change(p, func() { p.expire(secondOf(now)) })
+		p.failures.age(now)
 	}
 	room := min(maxKeys/(t.keys+1), maxOthers/(t.others+1)) * 3 / 4 // factor by which samples can grow
 	for _, p := range t.byID {

@@ -1,0 +1,82 @@
+package problems
+
+import (
+	"fmt"
+
+	"roost/internal/core"
+	"roost/internal/format/human"
+	"roost/internal/traffic/warm"
+)
+
+// maxNamedKeys is the number of failing keys that a problem names.
+const maxNamedKeys = 5
+
+// Key is a failing key.
+type Key struct {
+	warm.FailingKey
+	Shown string // the quoted key, or its hash if it must not be shown
+}
+
+// failingKeys reports the keys that are the cause of their own failures, as one problem.
+func (f *finder) failingKeys(pool core.PoolID, keys []Key) {
+	var lines []string
+	for i := range keys {
+		if k := &keys[i]; k.Isolated || k.Clogging {
+			lines = append(lines, k.describe(pool))
+		}
+	}
+	if len(lines) == 0 {
+		return
+	}
+	if more := len(lines) - maxNamedKeys; more > 0 {
+		lines = append(lines[:maxNamedKeys], human.Plural(more, "more key fails.", "more keys fail."))
+	}
+	d := f.warnf("key_failing", poolSubject(pool, ""), "%s", lines[0]).
+		fix("Check the function or data behind the key. Draining a node would only move the failures.")
+	d.Details = lines[1:]
+}
+
+func (k *Key) describe(pool core.PoolID) string {
+	how := "with a 5xx status"
+	switch max(k.Errors, k.Timeouts, k.Abandoned) {
+	case k.Timeouts:
+		how = "by timeout"
+	case k.Abandoned:
+		how = "by hanging until the client leaves"
+	}
+	nodes := make([]string, len(k.Nodes))
+	for i, id := range k.Nodes {
+		nodes[i] = string(id)
+	}
+	evidence := "while other keys succeed there"
+	if !k.Isolated {
+		evidence = "and takes " + human.PercentClamped(k.Busy, 0) + " of the pool's time"
+	}
+	return fmt.Sprintf("Key %s in pool %s fails %s of its requests, mostly %s, on %s, %s.", k.Shown, pool,
+		human.PercentClamped(float64(k.Failed())/float64(k.Requests), 0), how, human.FirstFew(nodes), evidence)
+}
+
+// locateFailures returns a clause that names the keys or the node with most of a pool's failures,
+// and the advice for them.
+func (f *finder) locateFailures(pool core.PoolID, t *Pool) (where, fix string) {
+	explained := 0.0
+	for i := range t.Keys {
+		k := &t.Keys[i]
+		switch {
+		case k.Isolated || k.Clogging:
+			explained += k.ErrorShare
+		case k.ErrorShare > 0.75 && t.FailingNode != "":
+			return ", most of them with the key " + k.Shown + " at " + string(t.FailingNode), "Either can be the cause. Try another key on that node."
+		}
+		if k.ErrorShare > 0.75 {
+			return ", most of them with the key " + k.Shown, "Look for that key in the access log."
+		}
+	}
+	switch {
+	case explained > 0.5:
+		return ", most of them with a few keys", "Look for the failing keys in the access log."
+	case t.FailingNode != "":
+		return ", most of them at " + string(t.FailingNode), "Check that node, or run 'roost nodes drain" + PoolFlag(f.status, pool) + " " + string(t.FailingNode) + "'."
+	}
+	return "", "Look for the status and the reason in the access log."
+}
