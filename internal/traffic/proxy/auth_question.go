@@ -120,7 +120,7 @@ func (x *Exchange) handleAnswer(h *h1.Head, text string, now int64) Action {
 	if x.head.Method == h1.HEAD {
 		h.Close = true // ResBody ends at the head, so the body that the service sends for its GET stays unread
 	}
-	if x.retryBusy(now) {
+	if x.retryBusy(h, text, now) {
 		return Retry
 	}
 	x.ReqBody = x.auth.question.body

@@ -79,7 +79,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	if x.Pool.RemembersKeys() {
 		pick.Responded(x.Pool, &x.Attempt, &x.tried, x.status, x.flags.busy, now)
 	}
-	if x.retryBusy(now) {
+	if x.retryBusy(h, text, now) {
 		return Retry
 	}
 	if x.Pool.KeepsSessions() {
@@ -91,8 +91,8 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 
 // retryBusy ends the attempt if the node is busy and the pool retries busy responses. It reports
 // whether another attempt follows.
-func (x *Exchange) retryBusy(now int64) bool {
-	if x.status != 503 || x.Pool.Settings.RetryOn503 == core.RetryNone {
+func (x *Exchange) retryBusy(h *h1.Head, text string, now int64) bool {
+	if x.status != 503 || x.Pool.Settings.RetryOn503 == core.RetryNone || x.isFunctionResult(h, text) {
 		return false
 	}
 	head := core.Outcome{Stage: core.StageHead, Status: x.status}

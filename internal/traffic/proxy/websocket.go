@@ -104,7 +104,7 @@ func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now int64) Action 
 	if upgraded && (protocol == x.Subprotocol || protocol == "" && !x.flags.oneSubprotocol) {
 		return Forward
 	}
-	if x.retryBusy(now) {
+	if x.retryBusy(h, text, now) {
 		return Retry
 	}
 	if !x.Attempt.Ended {
