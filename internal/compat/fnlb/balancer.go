@@ -159,6 +159,9 @@ func (l *LB) Observe(r *core.Record) {
 	}
 }
 
+// addresses returns the table's rows, as last read.
+func (l *LB) addresses() []string { return *l.rows.Load() }
+
 // states maps each row of the table to "online" or "offline".
 func (l *LB) states() map[string]string {
 	online := map[core.NodeID]bool{}
@@ -171,7 +174,7 @@ func (l *LB) states() map[string]string {
 		}
 	}
 	states := map[string]string{}
-	for _, row := range *l.rows.Load() {
+	for _, row := range l.addresses() {
 		states[row] = "offline"
 		if n, err := l.opts.Node(row); err == nil && online[n.ID] {
 			states[row] = "online"

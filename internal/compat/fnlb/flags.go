@@ -68,7 +68,7 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	fs.StringVar(&namespace, "namespace", "", "not supported: with -db k8s only")
 	fs.StringVar(&selector, "label-selector", "", "not supported: with -db k8s only")
 	fs.IntVar(&targetPort, "target-port", 8080, "not supported: with -db k8s only")
-	fs.BoolVar(&f.Rewrite, "rewrite-endpoints", true, "let fn's clients invoke through this balancer: rewrite the endpoints in responses from /v2/fns and /v2/triggers to point to it")
+	fs.BoolVar(&f.Rewrite, "rewrite-endpoints", true, "let fn's clients invoke through this balancer: rewrite the endpoints in responses from /v2/fns and /v2/triggers to point to it, if they name a node")
 	fs.StringVar(&f.State, "state", "off", "`directory` for persistent state (pins, weights, drains) and for the admin socket, or off")
 	fs.StringVar(&f.Admin, "admin", "off", "`address` of the admin API and /metrics, or off; needs -state")
 	fs.Func("drain-delay", "`duration` (like 5s) in which new connections are still accepted after SIGTERM, as part of -shutdown-timeout; if unset, 5s in Kubernetes, and elsewhere only while clients keep connecting", func(s string) (err error) {

@@ -12,6 +12,19 @@ import (
 	"testing"
 )
 
+func testNodes() []string {
+	return []string{"10.0.0.1:8080", "[::1]:8080", "n1:80", "n1:443", "n1:8080", "N2"}
+}
+
+func TestPublicEndpointIsNotRewritten(t *testing.T) {
+	for _, base := range []string{"https://fn.example.com", "https://lb:81", "http://gateway/fn", "http://10.0.0.1:8000", "https://n2"} {
+		body := `{"fnproject.io/fn/invokeEndpoint":"` + base + `/invoke/01D"}`
+		if got := string(rewrite([]byte(body), testNodes(), "http", "lb:81")); got != body {
+			t.Errorf("rewrite(%s) = %s, want it unchanged", body, got)
+		}
+	}
+}
+
 func TestEndpointsAreRewrittenAndNothingElse(t *testing.T) {
 	tests := []struct{ in, want string }{
 		{`{"annotations":{"fnproject.io/fn/invokeEndpoint":"http://10.0.0.1:8080/invoke/01D"}}`,
@@ -25,7 +38,7 @@ func TestEndpointsAreRewrittenAndNothingElse(t *testing.T) {
 		{``, ``},
 	}
 	for _, tt := range tests {
-		if got := string(rewrite([]byte(tt.in), "https", "lb:81")); got != tt.want {
+		if got := string(rewrite([]byte(tt.in), testNodes(), "https", "lb:81")); got != tt.want {
 			t.Errorf("rewrite(%s)\ngot  %s\nwant %s", tt.in, got, tt.want)
 		}
 	}
@@ -35,7 +48,7 @@ func FuzzRewrite(f *testing.F) {
 	f.Add([]byte(`{"annotations":{"fnproject.io/fn/invokeEndpoint":"http://10.0.0.1:8080/invoke/01D"}}`))
 	f.Add([]byte(`{"a":"\"fnproject.io/fn/invokeEndpoint\":\"http://n1/x\""}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		got := rewrite(body, "http", "lb:81")
+		got := rewrite(body, testNodes(), "http", "lb:81")
 		if json.Valid(body) != json.Valid(got) {
 			t.Errorf("rewrite(%q) = %q, want valid JSON exactly if the input is valid", body, got)
 		}
@@ -93,7 +106,7 @@ func TestEndpointsAreRewrittenToRequestHost(t *testing.T) {
 			}
 			r.Header.Set("X-Forwarded-Proto", tt.proto)
 			w := httptest.NewRecorder()
-			Rewriter(path, slog.New(slog.DiscardHandler)).ServeHTTP(w, r)
+			Rewriter(path, testNodes, slog.New(slog.DiscardHandler)).ServeHTTP(w, r)
 			got := w.Body.String()
 			if w.Code != tt.status || tt.want != "" && !strings.Contains(got, `"`+tt.want+`"`) || tt.want == "" && got != "" {
 				t.Errorf("response = %d %s, want %d with the endpoint %q (no body if that is empty)", w.Code, got, tt.status, tt.want)
@@ -112,7 +125,7 @@ func TestOversizedResponsePassesUnchanged(t *testing.T) {
 		w.Write([]byte(body))
 	})
 	w := httptest.NewRecorder()
-	Rewriter(path, slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "http://lb/v2/fns", nil))
+	Rewriter(path, testNodes, slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "http://lb/v2/fns", nil))
 	if w.Body.String() != body {
 		t.Errorf("the oversized body was changed: got %d bytes, want the original %d", w.Body.Len(), len(body))
 	}
@@ -120,7 +133,7 @@ func TestOversizedResponsePassesUnchanged(t *testing.T) {
 
 func TestRewriterReturnsJSONErrorWithoutUpstream(t *testing.T) {
 	w := httptest.NewRecorder()
-	Rewriter(filepath.Join(t.TempDir(), "s"), slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "http://lb/v2/fns", nil))
+	Rewriter(filepath.Join(t.TempDir(), "s"), testNodes, slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "http://lb/v2/fns", nil))
 	if w.Code != 502 || !json.Valid(w.Body.Bytes()) {
 		t.Errorf("response without an inner listener = %d %s, want 502 with a JSON body", w.Code, w.Body)
 	}

@@ -133,7 +133,7 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 	parts := []func() error{
 		func() error { return lb.Run(inner) },
 		func() error { return Serve(inner, own, lb.Handler(), log) },
-		func() error { return Serve(inner, rewrite, Rewriter(sockets.Inner, log), log) },
+		func() error { return Serve(inner, rewrite, Rewriter(sockets.Inner, lb.addresses, log), log) },
 	}
 	outer, stop := context.WithCancel(ctx)
 	defer stop()
