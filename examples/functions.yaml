@@ -1,16 +1,7 @@
-# Every function is served by the same few nodes, so its containers stay hot. The paths match fn (fnproject.io), whose load balancer
-# was fnlb.
+# Every function is served by the same few nodes, so its containers stay hot. The nodes are Fn servers (fnproject.io).
+# The default key, the path, covers /invoke/ID and triggers such as /t/APP/v1/orders.
 listeners:
   web: { address: ":8080" }
-
-routes:
-  # fn 0.2: ANY /r/APP/ROUTE
-  - { name: routes, match: { path: "/r/{app}/{fn...}" }, key: "{app}/{fn}" }
-  # fn 0.3: ANY /t/APP/TRIGGER and POST /invoke/FUNCTION
-  - { name: triggers, match: { path: "/t/{app}/{trigger}" }, key: "{app}/{trigger}" }
-  - { name: invoke, match: { path: "/invoke/{fn}", methods: [ POST ] }, key: "{fn}" }
-  # Everything else is the API. Any node can respond, because all nodes share one database.
-  - { name: api, key: none, on_missing_key: balance }
 
 pools:
   fn:
@@ -18,7 +9,7 @@ pools:
     homes: 3
     # fnlb's health check: the response of /version is JSON with at least this version.
     health: { probe: /version, min_version: 0.0.235 }
-    limits: { in_flight: 200 }
-    retry: { on_503: true } # fn responds with 503 before it starts a call, so POSTs can be retried on the next node
+    limits: { in_flight: 200, head_timeout: 6m } # a call may run for 300 s after its container has started
+    retry: { on_503: true } # a call that a full server refuses goes to the next one; a POST only under /invoke/
     # This function is too large for three nodes.
-    pins: { "billing/report": { homes: 4 } }
+    pins: { "/t/billing/report": { homes: 4 } }

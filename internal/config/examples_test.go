@@ -178,11 +178,9 @@ func TestExamplesRouteAsDocumented(t *testing.T) {
 		route, key                                   string // key is "" if the request has none
 	}{
 		{"minimal", "web", "GET", "lb", "/r/a/b?x", "", "fn", "/r/a/b"},
-		{"functions", "web", "POST", "lb", "/r/myapp/hello/world?x", "", "routes", "myapp/hello/world"},
-		{"functions", "web", "GET", "lb", "/t/myapp/go", "", "triggers", "myapp/go"},
-		{"functions", "web", "POST", "lb", "/invoke/01D7", "", "invoke", "01D7"},
-		{"functions", "web", "GET", "lb", "/invoke/01D7", "", "api", ""},
-		{"functions", "web", "GET", "lb", "/v2/apps", "", "api", ""},
+		{"functions", "web", "POST", "lb", "/t/myapp/v1/orders?x", "", "fn", "/t/myapp/v1/orders"},
+		{"functions", "web", "GET", "lb", "/t/myapp", "", "fn", "/t/myapp"},
+		{"functions", "web", "POST", "lb", "/invoke/01D7", "", "fn", "/invoke/01D7"},
 		{"services", "notes", "GET", "lb", "/users/ann/list", "", "notes", "ann"},
 		{"rooms", "web", "GET", "chat", "/rooms/7/ws", "", "rooms", "7"},
 		{"rooms", "web", "GET", "a.example.com", "/ws?org=q", "X-Org: h", "tenants", "h"},
