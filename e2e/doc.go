@@ -27,6 +27,10 @@
 // download and no GPU. Tests with Docker start their own engine, and use neither the machine's engine
 // nor a registry.
 //
+// The benchmarks with real Fn servers need root and a binary of fnproject/fn's server, with SQLite:
+//
+//	go test ./e2e -run '^$' -bench Fn -benchtime 1x -fnserver /path/to/fnserver
+//
 // # The fault test
 //
 // make faults runs three balancers in network namespaces, with two agents, automatic certificates and
