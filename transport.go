@@ -165,6 +165,7 @@ func (x *exchange) try(a *core.Attempt) (_ *http.Response, retry bool, _ error) 
 		lent.handOver()
 	}
 	o.Status = uint16(resp.StatusCode)
+	pick.HeadArrived(a, o.Status, o.Nanos)
 	o.Busy = resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != ""
 	if o.Busy || resp.Body == nil || resp.Body == http.NoBody || resp.StatusCode == http.StatusSwitchingProtocols {
 		return resp, x.finish(a, &o), nil

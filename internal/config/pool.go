@@ -129,7 +129,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 			)
 		}, doc: "The queue for requests when every node is full. Sessions and [conversations](uses/language-models.md#full-servers) also wait there for their own node, and generations wait while no node is up."},
 		setting{name: "retry", kind: "a block of settings", nested: true, read: func(v value) { readRetry(d, v, s) },
-			doc: "Which requests are retried on another node. A request is retried only if the node has certainly not started it, or if it may be repeated. Retries are limited to a tenth of all requests, plus ten after a start; those after a failed connection or a stale idle one do not count. If two nodes break the connection on the same request, no third one gets it. Nothing is retried for a client that has left."},
+			doc: "Which requests are retried on another node. A request is retried only if the node has certainly not started it, or if it may be repeated. Retries are limited to a tenth of all requests, plus ten after a start; those after a failed connection or a stale idle one do not count, nor do those after a refusal while another node accepts requests. If two nodes break the connection on the same request, no third one gets it. Nothing is retried for a client that has left."},
 		setting{name: "pins", kind: "pins by key", nested: true, read: func(v value) { p.readPins(d, v) },
 			doc: "Keys that you pin. Each entry names a key, and gives either its homes or their number. A pin takes precedence over the table."},
 	)

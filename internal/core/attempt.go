@@ -68,6 +68,7 @@ type Tried struct {
 	Session  bool  // the request belongs to a session, which another node does not have
 	Binds    bool  // the key moves to the node of the last attempt if that accepts the request
 	Kind     RequestKind
+	Confined bool  // the key has not earned more nodes than its homes
 	Unacked  uint8 // attempts that the node's host did not acknowledge
 }
 
@@ -195,10 +196,12 @@ const (
 	// RefusedUnknownNode means that this balancer does not know a session's node. The caller should
 	// try again with later snapshots for a short time, and then clear Key.AwaitNode.
 	RefusedUnknownNode
+	// RefusedFailingKey means that a key which only fails has filled its homes to their hard limit.
+	RefusedFailingKey
 )
 
 func (r Refusal) String() string {
-	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt", "unknown_key", "unknown_node"}[r]
+	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt", "unknown_key", "unknown_node", "failing_key"}[r]
 }
 
 // Step is the action to take after an attempt has ended.

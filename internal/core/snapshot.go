@@ -153,8 +153,8 @@ func (p *PoolView) Spreads() bool {
 type NodeView struct {
 	ID   NodeID
 	Addr string
-	// Weight is the effective weight in thousandths: the node's share, halved while it is degraded
-	// and ramped up during slow start. A node with weight 0 gets no new traffic.
+	// Weight is the effective weight in thousandths: the node's share in the table, reduced while it
+	// is warming up, degraded or suspect. It gets that part of its keys, and with 0 no new traffic.
 	Weight      uint32
 	Health      Health
 	AdminState  AdminState
@@ -265,6 +265,9 @@ type Live struct {
 
 	Known KnownKeys
 
+	Samples Samples
+	_       [256 - 200]byte
+
 	Latency Latencies // time until the response head
 	_       [256 - 4*LatencyBuckets]byte
 }
@@ -349,7 +352,10 @@ type PoolLive struct {
 	PeerInFlight atomic.Int64 // sum of Live.PeerInFlight over the nodes that take requests
 
 	Keys keyload.Counters // requests in flight by key
-	_    [128 - 64]byte
+
+	Durations keyload.Durations
+	Stalled   atomic.Int64 // the part of InFlight whose keys are overdue or failing; package loads sets it
+	_         [128 - 88]byte
 
 	Panics    atomic.Uint64 // attempts made although every node was unhealthy or on hold
 	Spills    atomic.Uint64 // attempts that went past their homes because of load

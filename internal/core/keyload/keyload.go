@@ -40,32 +40,38 @@ func (c *Counter) replace(old, next word) bool {
 type Load struct {
 	InFlight int
 	Homes    int // homes needed for the recent load; 0 if no requests overlapped recently
+	Standing Standing
 }
 
 // Concurrent reports whether the key has a request in flight, or its requests overlapped recently.
-func (l Load) Concurrent() bool { return l != Load{} }
+func (l Load) Concurrent() bool { return l.InFlight > 0 || l.Homes > 0 }
 
 // Tag identifies a key. It is the lower half of the hash; the upper half selects the key's slot.
 type Tag uint32
 
-// word is the value of a counter: the Tag in the upper 32 bits, then 12 bits of Homes and 20 bits
-// of InFlight.
+// word is the value of a counter: the Tag in the upper 32 bits, then 3 bits of Standing, 12 bits of
+// Homes and 17 bits of InFlight.
 type word uint64
 
 const (
-	inFlightBits = 20
-	maxInFlight  = 1<<inFlightBits - 1
-	maxHomes     = 1<<(32-inFlightBits) - 1
+	inFlightBits  = 17
+	standingShift = 29
+	standingMask  = 7
+	maxInFlight   = 1<<inFlightBits - 1
+	maxHomes      = 1<<(standingShift-inFlightBits) - 1
 )
 
 func newWord(tag Tag, l Load) word {
-	return word(tag)<<32 | word(l.Homes)<<inFlightBits | word(l.InFlight)
+	return word(tag)<<32 | word(l.Standing)<<standingShift | word(l.Homes)<<inFlightBits | word(l.InFlight)
 }
 
 func (w word) tag() Tag      { return Tag(w >> 32) }
 func (w word) homes() int    { return int(w >> inFlightBits & maxHomes) }
 func (w word) inFlight() int { return int(w & maxInFlight) }
-func (w word) free() bool    { return uint32(w) == 0 }
+func (w word) free() bool    { return w&(1<<standingShift-1) == 0 }
+
+func (w word) standing() Standing   { return Standing(uint32(w) >> standingShift) }
+func (w word) with(s Standing) word { return w&^(standingMask<<standingShift) | word(s)<<standingShift }
 
 // size returns the weight used for eviction; the smallest is evicted first.
 func (w word) size() int { return w.inFlight() + w.homes() }
@@ -73,10 +79,10 @@ func (w word) size() int { return w.inFlight() + w.homes() }
 // load returns the load of the key with the given tag, or zero if the counter belongs to another
 // key.
 func (w word) load(tag Tag) Load {
-	if w.tag() != tag {
+	if w.tag() != tag || w.free() {
 		return Load{}
 	}
-	return Load{w.inFlight(), w.homes()}
+	return Load{w.inFlight(), w.homes(), w.standing()}
 }
 
 // Get returns the load of a key.

@@ -30,11 +30,14 @@ const (
 	// maxHold.
 	holdFactor = 60
 	maxHold    = 240 * perSecond
+
+	maxRecovery = 3 * perSecond  // see Recovering
+	startTime   = 10 * perSecond // covers the download of an image or a slow page; see Presumed
 )
 
 const (
 	// A pool with many active keys gets countersPerNode extra counters per node, up to maxCounters.
-	// At that size, the counters and their histories take 64 KiB.
+	// At that size, the counters and their histories take 96 KiB.
 	countersPerNode = 128
 	maxCounters     = 4096
 	// keepMore is how long the extra counters are kept after their last use, to cover jobs that run
@@ -54,6 +57,7 @@ type Meter struct {
 	unusedFor                int       // samples since a counter was last in use
 	overlaps                 []Tag     // keys that overlapped since TakeOverlaps
 	nodeMean                 float64   // mean of Pool.All over meanTime
+	stalled                  int       // see Stalled
 }
 
 // Pool describes the pool at a sample. Its loads are recent requests in flight per node of weight
@@ -63,20 +67,30 @@ type Pool struct {
 	Busy      bool    // this balancer has a request in flight
 	Own, All  float64 // load from this balancer, and from all balancers
 	Balancers int     // balancers with requests for the pool, including this one
+	// Durations is nil if keys need not earn their homes.
+	Durations *Durations
 }
 
 // history is the recent load of the key in a counter. It is valid only while the counter's Homes is
 // nonzero.
 type history struct {
-	mean float32 // mean requests in flight
-	hold int32   // samples for which the key still counts as concurrent
+	mean    float32 // mean requests in flight
+	hold    int16   // samples for which the key still counts as concurrent
+	waited  uint16  // samples with a request in flight since the last good response
+	earned  float32 // mean at that response
+	answers uint8   // samples with a good response; wraps around
+	proven  bool    // the key has had one
 }
 
 // Sample updates the recent load and the number of homes of each key.
 func (m *Meter) Sample(c *Counters, load Pool) {
-	m.nodeMean += (load.All - m.nodeMean) / float64(meanTime)
+	m.nodeMean += (max(load.All-float64(m.stalled*load.Balancers)/float64(max(load.Nodes, 1)), 0) - m.nodeMean) / float64(meanTime)
+	m.stalled = 0
 	if m.used > 0 || load.Busy {
 		m.start()
+		if load.Durations != nil {
+			load.Durations.grow(2 * countersFor(load.Nodes))
+		}
 		m.used = m.sample(c.fixed[:], m.histories, load)
 		if m.used > 1 {
 			m.grow(c, load.Nodes)
@@ -91,6 +105,9 @@ func (m *Meter) Sample(c *Counters, load Pool) {
 		m.Reset(c)
 	}
 }
+
+// Stalled returns the number of requests in flight whose keys are overdue or failing.
+func (m *Meter) Stalled() int { return m.stalled }
 
 // Empty reports whether no key has a recent load.
 func (m *Meter) Empty() bool { return m.used == 0 }
@@ -111,9 +128,13 @@ func (m *Meter) start() {
 	}
 }
 
+func countersFor(nodes int) int {
+	return min(countersPerNode<<bits.Len(uint(max(nodes, 1)-1)), maxCounters)
+}
+
 // grow allocates the extra counters, or replaces them if the pool has outgrown them.
 func (m *Meter) grow(c *Counters, nodes int) {
-	if want := min(countersPerNode<<bits.Len(uint(max(nodes, 1)-1)), maxCounters); want > len(m.moreHistories) {
+	if want := countersFor(nodes); want > len(m.moreHistories) {
 		counters := make([]Counter, want)
 		m.moreHistories = make([]history, want)
 		c.more.Store(&counters)
@@ -146,7 +167,13 @@ func (m *Meter) sample(counters []Counter, histories []history, load Pool) (used
 		}
 		h.mean += (inFlight - h.mean) / float32(within)
 		h.hold--
-		setHomes(&counters[i], w.tag(), h.homes(load))
+		homes := h.homes(load)
+		if load.Durations != nil && h.updateStanding(&counters[i], w, load.Durations) >= Overdue {
+			m.stalled += w.inFlight()
+			h.mean = min(h.mean, h.earned)
+			homes = min(h.homes(load), max(w.homes(), 1))
+		}
+		setHomes(&counters[i], w.tag(), homes)
 	}
 	return used
 }
@@ -169,13 +196,13 @@ func (h *history) homes(load Pool) int {
 
 // extend prolongs the time for which a key counts as concurrent, after its requests overlapped for
 // the given number of samples.
-func (h *history) extend(samples int) { h.hold = int32(min(int(h.hold)+samples*holdFactor, maxHold)) }
+func (h *history) extend(samples int) { h.hold = int16(min(int(h.hold)+samples*holdFactor, maxHold)) }
 
 // setHomes stores the number of homes of a key, unless the key has been evicted.
 func setHomes(counter *Counter, tag Tag, homes int) {
 	for {
 		old := counter.load()
-		next := newWord(tag, Load{old.inFlight(), homes})
+		next := newWord(tag, Load{old.inFlight(), homes, old.standing()})
 		if old.tag() != tag || old == next || counter.replace(old, next) {
 			return
 		}
@@ -233,6 +260,7 @@ func (m *Meter) Reset(c *Counters) {
 	*m = Meter{}
 	c.more.Store(nil)
 	for i := range c.fixed {
+		c.fixed[i].bits.And(^uint64(word(0).with(standingMask)))
 		setHomes(&c.fixed[i], c.fixed[i].load().tag(), 0)
 	}
 }

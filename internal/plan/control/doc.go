@@ -48,6 +48,9 @@
 //   - [core.Live.Lost] is set when a dead node has also stopped answering health checks and sending
 //     data; see endLostConns. Its tunnels and unfinished responses are aborted.
 //
+// An outlier, which the manual calls a suspect node, passes its health checks but serves its keys
+// badly. It only gets a smaller share; see package outlier.
+//
 // Two flags of [core.NodeView] are not failures. Cut means that an operator took the node down or
 // that its drain deadline has passed: long connections are closed gracefully, and other requests
 // finish. Unannounced means that the table still has the node, but no agent or registry lists it:

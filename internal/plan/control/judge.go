@@ -58,6 +58,7 @@ func (w *World) judgeNodes(now int64) {
 				w.judgeTraffic(now, p, n)
 			}
 		}
+		w.judgeOutliers(now, p)
 		p.dropUnusedNodes()
 	}
 	w.removedPools = slices.DeleteFunc(w.removedPools, func(p *pool) bool { p.dropUnusedNodes(); return !p.inUse() })

@@ -86,6 +86,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 			continue
 		}
 		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
+			Outlier: n.outlier.Evidence != "",
 			Doubted: n.health.State >= core.Degraded || w.cluster.isSuspect(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)

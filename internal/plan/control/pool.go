@@ -9,6 +9,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/plan/health"
+	"roost/internal/plan/outlier"
 )
 
 // pool holds the control state of one pool.
@@ -28,6 +29,7 @@ type pool struct {
 	allNodes       map[core.NodeID]*node      // nodes, plus removed nodes that are still in use
 	borrowed       map[core.NodeID]*core.Node // nodes of the table that only a peer lists; see addresses.go
 	live           *core.PoolLive
+	outliers       outlier.Pool
 
 	view     core.PoolView // as last published
 	viewedAt int64         // when view was built
@@ -51,6 +53,7 @@ type node struct {
 	health          health.Node
 	passive         health.Passive // outcomes of the requests in the current tick
 	record          health.Record
+	outlier         outlier.Node
 	deadByResponses bool                     // unhealthy because of bad responses, not silence
 	passedAt        int64                    // time of the last probe if it passed, else 0
 	refuses         bool                     // the last probe failed, but the machine responded
@@ -205,6 +208,7 @@ func (w *World) updateNodes(now int64, p *pool) {
 		listed[conf.Intent.Nodes[i].ID] = &conf.Intent.Nodes[i]
 	}
 	p.addBorrowed(listed, w.cluster.held != nil)
+	serving := slices.ContainsFunc(p.nodes, func(n *node) bool { return listed[n.conf.ID] != nil && n.hasServed() })
 	p.nodes = make([]*node, len(t.Roster))
 	for i := range t.Roster {
 		id := t.Roster[i].ID
@@ -214,7 +218,11 @@ func (w *World) updateNodes(now int64, p *pool) {
 			p.allNodes[id] = n
 		}
 		n.ref = core.NodeRef(i)
+		joins := !n.listed && listed[id] != nil
 		w.updateNode(now, p, n, listed[id])
+		if joins && serving {
+			n.health.StartSlowly(now)
+		}
 		p.nodes[i] = n
 	}
 }
@@ -250,10 +258,16 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 	w.log(slog.LevelInfo, "node is "+state.String(), attrs...)
 }
 
+// hasServed reports whether n is in service and has had requests, from any balancer.
+func (n *node) hasServed() bool {
+	return n.listed && n.health.State != core.Unhealthy && (n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0)
+}
+
 // reset clears n's health state, because the node is now a different process.
 func (n *node) reset(now int64) {
 	n.health = health.Node{Since: now}
 	n.record = health.Record{}
+	n.outlier = outlier.Node{}
 	n.deadByResponses, n.refuses, n.serving, n.failure = false, false, false, failure{}
 	n.silence.from = 0
 	n.live.Lost.Store(0)
@@ -369,7 +383,7 @@ func (p *pool) weight(now int64, n *node) uint32 {
 	if p.mover != nil && core.AdminStateOf(n.conf.Holds) >= core.AdminDraining {
 		return 0 // open in the table only for the groups that have yet to move
 	}
-	f := n.health.Factor(p.healthSettings(n), now)
+	f := min(n.health.Factor(p.healthSettings(n), now), n.outlier.Share())
 	if f == 0 && n.via != nil && (p.cutOff || p.conf.Settings.Relay == core.RelayAlways) {
 		f = core.WeightOne
 	}

@@ -78,7 +78,7 @@ func (p *pool) newFacts(overridden intent.Overridden) *poolFacts {
 		v := &p.view.Nodes[i]
 		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Label: n.conf.Label, Zone: n.conf.Zone, Sources: n.sources, Duty: v.AdminState.String(), Held: n.hold,
 			Verdict: n.health.State.Verdict(), Health: n.health.State.String(), AdminState: v.AdminState.String(),
-			Reason: n.health.Reason, Since: time.Unix(0, n.health.Since).UTC(),
+			Reason: n.health.Reason, Suspicion: n.outlier.Evidence, Since: time.Unix(0, n.health.Since).UTC(),
 			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.Weight) / core.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
 		if v.Ports != nil {

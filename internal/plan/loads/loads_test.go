@@ -219,9 +219,12 @@ func TestSwitchingSpreadOffClearsTheLoads(t *testing.T) {
 	live := c.all[0].pools[0].Live
 	c.all[0].set(2)
 	live.Keys.Add(1)
-	live.Keys.Add(1)
+	counter, _ := live.Keys.Add(1)
 	c.all[1].set(10, 1)
-	c.pass(20 * time.Second)
+	for range 20 {
+		counter.Answered(1)
+		c.pass(time.Second)
+	}
 	if live.Keys.Get(1).Homes < 2 || c.all[1].pools[0].Live.Keys.Get(1).Homes != 1 {
 		t.Fatal("the hot key's homes are wrong: want at least 2 on the balancer with its requests, and 1 on the peer")
 	}

@@ -125,7 +125,11 @@ func (p *pool) sample(now int64) {
 	load := p.publish()
 	load.Nodes = p.view.ActiveNodes
 	load.Busy = p.live.InFlight.Load() > 0
+	if p.view.Settings.Remember == 0 {
+		load.Durations = &p.live.Durations
+	}
 	p.keys.Sample(&p.view.Live.Keys, load)
+	p.live.Stalled.Store(int64(p.keys.Stalled()))
 	p.rests, p.changed, p.sampledAt = !p.published && p.keys.Empty(), false, now
 }
 
@@ -200,4 +204,5 @@ func (p *pool) reset() {
 	p.publish()
 	p.balance()
 	p.keys.Reset(&p.view.Live.Keys)
+	p.live.Stalled.Store(0)
 }

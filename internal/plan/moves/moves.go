@@ -37,6 +37,7 @@ type Pool struct {
 type Node struct {
 	Draining bool
 	Doubted  bool    // some balancer finds the node degraded or unhealthy
+	Outlier  bool    // the node serves its keys badly; it keeps its groups, and gets no new ones
 	Memory   float64 // fraction of memory in use; 0 if not reported
 	// Unhealthy is set if the node has failed for all balancers but keeps its groups. See
 	// core.NodeLoad.
@@ -111,10 +112,12 @@ type node struct {
 }
 
 // open reports whether the node gets new groups.
-func (n *node) open() bool { return n.serves && !n.Draining && !n.short && n.Unhealthy == "" }
+func (n *node) open() bool {
+	return n.serves && !n.Draining && !n.short && !n.Outlier && n.Unhealthy == ""
+}
 
 // full reports whether the node works, but has no room for more groups.
-func (n *node) full() bool { return n.short || n.Unhealthy == core.UnhealthyServing }
+func (n *node) full() bool { return n.short || n.Outlier || n.Unhealthy == core.UnhealthyServing }
 
 func (p *Planner) steady(n *node) bool { return p.now-n.healthyAt >= int64(steadyAfter) }
 

@@ -225,7 +225,7 @@ func TestNewNodeTakesSleepersOnlyIfNoSlotIsFree(t *testing.T) {
 }
 
 func TestFullNodeGetsFewNewGroupsAmongThousands(t *testing.T) {
-	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "connections": {Unhealthy: core.UnhealthyServing, Doubted: true}} {
+	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "suspect": {Outlier: true}, "connections": {Unhealthy: core.UnhealthyServing, Doubted: true}} {
 		f := newFleet(t, 1, 3, times(5000, 2)...)
 		f.Nodes[0] = fill
 		f.run(2 * time.Second)

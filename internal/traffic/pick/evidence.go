@@ -4,12 +4,46 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"sync/atomic"
+	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
-// The functions in this file record whose requests a node serves and fails. Package health decides
-// from that whether errors are the fault of the node, of a key or of a client.
+// The functions in this file record whose requests a node serves and fails. Packages health and
+// outlier decide from that whether errors are the fault of the node, of a key or of a client.
+
+// HeadArrived must be called at the head of each final response, with the time since the attempt began.
+// A good response counts at once, because its body may last for hours.
+func HeadArrived(a *core.Attempt, status uint16, nanos int64) {
+	if status < 500 || status > 599 {
+		noteGood(a, nanos)
+	}
+}
+
+func noteGood(a *core.Attempt, nanos int64) {
+	if a.Key == 0 {
+		return
+	}
+	tag := keyload.Tag(a.Key)
+	a.Live.Samples.Add(core.Sample{Key: tag, Took: time.Duration(nanos)})
+	if a.KeyCounter != nil {
+		a.KeyCounter.Answered(tag)
+		a.Pool.Durations.Add(tag, time.Duration(nanos))
+	}
+}
+
+// noteBad records a request that failed or was abandoned.
+func noteBad(a *core.Attempt, o *core.Outcome, result core.Result) {
+	if a.Key == 0 || o.NoKey {
+		return
+	}
+	tag := keyload.Tag(a.Key)
+	a.Live.Samples.Add(core.Sample{Key: tag, Result: result, Took: time.Duration(o.Nanos)})
+	if a.KeyCounter != nil && !o.Busy {
+		a.KeyCounter.Failed(tag)
+	}
+}
 
 // replaceKnownEvery is the number of requests after which a new key replaces a known one. It is
 // prime, so that clients that cycle through their keys get each of them in.
@@ -28,7 +62,10 @@ func noteServed(l *core.Live, k core.KeyHash, o *core.Outcome) {
 	}
 }
 
-func noteFailing(l *core.Live, k core.KeyHash, o *core.Outcome) {
+func noteFailing(a *core.Attempt, o *core.Outcome) {
+	noteBad(a, o, core.Failed)
+	l := a.Live
+	k := a.Key
 	if k == 0 || o.NoKey {
 		l.FailingNoKey.Store(true)
 		return

@@ -30,7 +30,7 @@ func SpreadOf(p *core.PoolView, k core.KeyHash) Spread {
 	}
 	key := ownLoad(p, p.Live.Keys.Get(keyload.Tag(k)))
 	s := Spread{Concurrent: key.Concurrent()}
-	if homes := hotHomes(p, nextLoad(p), key); homes > 1 {
+	if homes := hotHomes(p, nextLoad(p), key, isConfined(p, k, key)); homes > 1 {
 		s.Burst = homes > key.Homes
 		o := orderOf(p.Table, k)
 		for i := range o.span(p, homes) {
@@ -43,12 +43,15 @@ func SpreadOf(p *core.PoolView, k core.KeyHash) Spread {
 }
 
 // hotHomes returns the number of homes that a key needs for its recent load or for its in-flight
-// requests, whichever is greater.
-func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load) int {
+// requests, whichever is greater. A confined key gets none beyond those of the table.
+func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load, confined bool) int {
 	homes := key.Homes
 	if floor := max(int(p.Table.Policy.WalkFloor), 1); key.InFlight >= max(homes, 1)*floor {
 		byShare := uint64(key.InFlight) * keyload.HomesPerNode * p.Weight / (uint64(max(total.own, 1)) * core.WeightOne)
 		homes = max(homes, 1+min(key.InFlight/floor, int(byShare)))
+	}
+	if confined {
+		homes = min(homes, max(key.Homes, int(p.Table.Policy.Homes)))
 	}
 	return min(homes, p.ActiveNodes)
 }
@@ -67,7 +70,7 @@ func (s *search) chooseHot(o *order, homes int, rnd uint64) core.NodeRef {
 		if ref == core.NoNode {
 			continue
 		}
-		l := load(p, ref, others, s.now)
+		l := cautiousLoad(p, ref, others, s.now)
 		if l == 0 {
 			return ref
 		}
@@ -75,7 +78,7 @@ func (s *search) chooseHot(o *order, homes int, rnd uint64) core.NodeRef {
 			best, least = ref, l
 		}
 	}
-	if best == core.NoNode || !s.belowLimit(best) {
+	if best == core.NoNode || !s.confined && !s.belowLimit(best) {
 		return core.NoNode
 	}
 	return best

@@ -11,7 +11,7 @@ import (
 	"roost/internal/traffic/pick"
 )
 
-// open begins n attempts for a key, and returns them.
+// open begins n attempts for a key, whose good responses begin at once, and returns them.
 func open(t testing.TB, p *core.PoolView, k *core.Key, n int) []core.Attempt {
 	t.Helper()
 	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]core.Attempt, n)
@@ -21,6 +21,7 @@ func open(t testing.TB, p *core.PoolView, k *core.Key, n int) []core.Attempt {
 		if refusal != core.NotRefused {
 			t.Fatalf("Begin refused request %d with %v, want a node", i, refusal)
 		}
+		pick.HeadArrived(&attempts[i], 200, 0)
 	}
 	return attempts
 }
@@ -133,7 +134,10 @@ func TestRecentLoadKeepsHomesBetweenBursts(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	o, pass := order(p, k), control(p)
 	attempts := open(t, p, k, 3)
-	pass(60)
+	for range 60 {
+		pick.HeadArrived(&attempts[0], 200, 0)
+		pass(1)
+	}
 	for i := range attempts {
 		pick.Release(&attempts[i])
 	}

@@ -13,7 +13,8 @@ import (
 //
 // where a = (requests in flight in the pool + 1) / total weight of the pool. The result is reduced
 // by the node's reported pressure and rounded down. Requests reported by other balancers count
-// toward both a and the node's load.
+// toward both a and the node's load. Those of keys that get no good responses do not count toward a,
+// so that other keys leave the nodes where they pile up.
 //
 // The factor 1.5 comes from consistent hashing with bounded loads (Mirrokni, Thorup and
 // Zadimoghaddam, 2018), but it dominates only above 100 requests per node. Below that the square
@@ -53,6 +54,9 @@ func limitsOf(p *core.PoolView, total poolLoad) limits {
 		return limits{}
 	}
 	a := float64(total.own*1000+total.elsewhere) / float64(p.Weight)
+	if stalled := p.Live.Stalled.Load(); stalled > 0 { // the other balancers probably have the same part
+		a *= float64(max(total.own-stalled, 1)) / float64(total.own)
+	}
 	floor, root := float64(p.Table.Policy.WalkFloor), math.Sqrt(a)
 	return limits{max(floor, 1.5*a, a+5*root), max(floor, 1.25*a, a+root)}
 }
@@ -131,20 +135,30 @@ func claim(p *core.PoolView, ref core.NodeRef, reserve int64) bool {
 	}
 }
 
-// load returns a node's in-flight requests divided by its weight, for comparing nodes. Anything
-// that reduces a node's share (degraded health, slow start, pressure) adds load, so that the node
-// is avoided even in an idle pool. So do recent refusals. Requests from other balancers are multiplied by others.
+// load returns a node's in-flight requests divided by its weight, for comparing nodes. Pressure and
+// recent refusals add load, so that the node is avoided even in an idle pool. Requests from other
+// balancers are multiplied by others.
 func load(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64 {
 	n := &p.Nodes[ref]
 	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.PeerInFlight.Load())
 	if r := refusals(n.Live.Refusals.Load()); r != 0 {
 		in += r.load(p, n, now)
 	}
-	share, pressure := p.Table.Roster[ref].Share, n.Live.Pressure(now)
-	if n.Weight == share && pressure == 0 {
-		return in / float64(share) // the usual case, with one division
+	weight := float64(max(n.Weight, 1))
+	pressure := n.Live.Pressure(now)
+	if pressure == 0 {
+		return in / weight // the usual case, with one division
 	}
-	return (in+1)/max(1, float64(n.Weight)*(1-pressure)) - 1/float64(share)
+	return (in+1)/max(1, weight*(1-pressure)) - 1/weight
+}
+
+// cautiousLoad is like load, for a choice that ignores [Admits]. A reduced share adds load instead.
+func cautiousLoad(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64 {
+	l := load(p, ref, others, now)
+	if weight, share := p.Nodes[ref].Weight, p.Table.Roster[ref].Share; weight < share {
+		l += 1/float64(max(weight, 1)) - 1/float64(share)
+	}
+	return l
 }
 
 // HasRoom reports whether any node of a pool is below its hard limit. Otherwise no queued request can

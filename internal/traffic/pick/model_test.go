@@ -126,7 +126,13 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		}
 		return in(r) < limit
 	}
-	first := slices.IndexFunc(room, below)
+	admitted := func(r core.NodeRef) bool {
+		return float64(uint32(p.Table.Hash.Sum(k.Bytes)))/(1<<32) < float64(p.Nodes[r].Weight)/float64(p.Table.Roster[r].Share)
+	}
+	if !slices.ContainsFunc(room, admitted) {
+		admitted = func(core.NodeRef) bool { return true }
+	}
+	first := slices.IndexFunc(room, func(r core.NodeRef) bool { return admitted(r) && below(r) })
 	var ref core.NodeRef
 	why := core.WhyLeast
 	if first < 0 {
@@ -146,7 +152,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 	} else {
 		ref = room[first]
 		crowded := slices.ContainsFunc(homes, func(r core.NodeRef) bool {
-			return slices.Contains(fresh, r) && (!slices.Contains(room, r) || !below(r))
+			return slices.Contains(fresh, r) && (!slices.Contains(room, r) || admitted(r) && !below(r))
 		})
 		switch {
 		case !slices.Contains(homes, ref) && crowded:

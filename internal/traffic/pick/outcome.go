@@ -19,8 +19,8 @@ const HoldFor = time.Second
 //
 // A request is retried only if it is known not to have been processed or is idempotent (RFC 9110,
 // 9.2.2), and never if it is early data (RFC 8470). Retries after failed connects, and after one
-// stale pooled connection, are free because nothing reached the node. Other retries spend the
-// pool's retry budget.
+// stale pooled connection, are free because nothing reached the node. So are those after a refusal,
+// while another node accepts requests. Other retries spend the pool's retry budget.
 //
 // For a response that is forwarded to the client, call Finish once, when the response ends. The
 // exception is a busy response (Outcome.Busy): call Finish at its head, with StageHead, and forward
@@ -28,7 +28,11 @@ const HoldFor = time.Second
 func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	countOutcome(p, a, o, now)
 	if !IsOutage(p, a, t, o, replay) {
-		return FinishExcused(p, a, o, replay, t)
+		step := FinishExcused(p, a, o, replay, t, now)
+		if o.Busy && step != core.StepRetry {
+			noteBad(a, o, core.Failed) // a refusal harms only if it reaches the client
+		}
+		return step
 	}
 	hold(p, a.Live, now)
 	Release(a)
@@ -51,12 +55,12 @@ func IsOutage(p *core.PoolView, a *core.Attempt, t *core.Tried, o *core.Outcome,
 
 // FinishExcused is like Finish, for a failure caused by the client. The failure does not count
 // against the node's health.
-func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried) core.Step {
+func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	Release(a)
 	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
 		t.Unacked++
 	}
-	step := nextStep(p, o, replay, t)
+	step := nextStep(p, o, replay, t, now)
 	if step == core.StepRetry {
 		p.Live.Retries.Add(1)
 	}
@@ -64,7 +68,7 @@ func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay co
 }
 
 // nextStep decides what to do after an attempt has ended.
-func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tried) core.Step {
+func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	most := maxTries(p, o.Fault)
 	mayTry := !replay.EarlyData && int(t.N) < most
 	// Even an unsent request may not be replayable: its body can be read and discarded before the
@@ -82,9 +86,9 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 	case o.Fault == core.NoFault && o.Busy && !o.ResponseStarted:
 		// Retry on another node if possible. Otherwise forward the node's response, which best
 		// tells the client when to retry.
-		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session
+		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session && !(t.Confined && int(t.N) >= int(p.Table.Policy.Homes))
 		may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
-		if mayTry && elsewhere && may && replay.Replayable && p.Live.Budget.Withdraw() {
+		if mayTry && elsewhere && may && replay.Replayable && (anotherAccepts(p, t, now) || p.Live.Budget.Withdraw()) {
 			return core.StepRetry
 		}
 		return core.StepDone
@@ -132,7 +136,11 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 	switch {
 	// A raw TCP connection was established.
 	case o.Status == 0 && o.Fault == core.NoFault && o.Stage == core.StageDone:
+		noteGood(a, o.Nanos)
 		addLatency(l, o.Nanos)
+	case o.Status == 0 && o.Fault == core.FaultClientGone && o.Stage == core.StageHead && !late:
+		noteBad(a, o, core.Abandoned)
+		return
 	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
 		return
 	case o.Status != 0:
@@ -144,7 +152,7 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 		// The client used an unsupported method or HTTP version.
 		case o.Status == 501, o.Status == 505:
 		case !o.Busy && !late:
-			noteFailing(l, a.Key, o)
+			noteFailing(a, o)
 			l.Errors.Add(1)
 		}
 		addLatency(l, o.Nanos)
@@ -152,7 +160,7 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 		l.ConnectFail.Add(1)
 		hold(p, l, now)
 	default:
-		noteFailing(l, a.Key, o)
+		noteFailing(a, o)
 		l.Broken.Add(1)
 	}
 	l.Requests.Add(1)

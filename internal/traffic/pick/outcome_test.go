@@ -1,6 +1,7 @@
 package pick_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -73,8 +74,8 @@ func TestNextStepForEachOutcome(t *testing.T) {
 		{"client slow", get, core.Outcome{Stage: core.StageSend, Fault: core.FaultClientSlow, Sent: true}, fail, false},
 		{"client's framing", get, core.Outcome{Stage: core.StageSend, Fault: core.FaultClientFrames, Sent: true}, fail, false},
 
-		{"busy, get", get, busy, again, true},
-		{"busy, post", post, busy, again, true}, // the node did not start the request
+		{"busy, get", get, busy, again, false},
+		{"busy, post", post, busy, again, false}, // the node did not start the request
 		{"busy, body gone", upload, busy, done, false},
 		{"busy, early data", early, busy, done, false},
 		{"503 that is not busy", get, core.Outcome{Stage: core.StageHead, Status: 503, Sent: true}, done, false},
@@ -151,8 +152,13 @@ func TestBusyResponseIsForwardedWithoutAnotherNode(t *testing.T) {
 		"RetryNone":      func(p *core.PoolView) { p.Settings.RetryOn503 = core.RetryNone },
 		"one node":       func(p *core.PoolView) { out(p, 0, 1) },
 		"exclusive pool": func(p *core.PoolView) { p.Table.Policy.Owner = core.Available },
-		"no budget left": func(p *core.PoolView) { p.Live.Budget.Tenths.Store(-core.RetryCredit) },
-		"one try":        func(p *core.PoolView) { p.Settings.MaxTries = 1 },
+		"no budget left, and all refuse": func(p *core.PoolView) {
+			for i := range 100 {
+				callWithRetries(p, key(fmt.Sprint(i)), now, func(core.NodeRef) bool { return true })
+			}
+			p.Live.Budget.Tenths.Store(-core.RetryCredit)
+		},
+		"one try": func(p *core.PoolView) { p.Settings.MaxTries = 1 },
 	} {
 		p := pool(t, shared, 1, 1, 1)
 		p.Settings.RetryOn503 = core.RetryAll

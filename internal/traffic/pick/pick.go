@@ -12,6 +12,9 @@
 // (hot.go). In a pool with remember, a key first tries the node of its last request, and a
 // conversation waits if that node is full (wait.go). A session takes the node that its cookie names
 // or that is remembered, whatever its load (session.go).
+//
+// A node with a reduced share admits only some of its keys. A pinned key, and one that gets no good
+// responses, stays within its homes even above their load limits (share.go).
 package pick
 
 import (
@@ -40,6 +43,7 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.PeerInFlight.Load()}
 	if s.bySlot && p.Spreads() { // pins and owners take precedence
 		a.KeyCounter, s.key = p.Live.Keys.Add(keyload.Tag(a.Key))
+		s.confined = isConfined(p, a.Key, s.key)
 	}
 	remembers := s.bySlot && p.RemembersKeys()
 	if remembers {
@@ -61,6 +65,10 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 		return core.Attempt{}, c.refusal
 	}
 	s.startAttempt(&a, c)
+	if k != nil {
+		a.Live.Samples.NoteSent(keyload.Tag(a.Key))
+	}
+	t.Confined = s.confined && s.key.Standing == keyload.Failing
 	t.Session = s.bySlot && p.KeepsSessions() && c.why != core.WhyHot
 	t.Binds = t.Session && startSession(p, &a, c.why, now)
 	if remembers {

@@ -551,7 +551,6 @@ func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
 func TestRequestsWithoutAKeyPreferTheBetterOfTwo(t *testing.T) {
 	for name, worsen := range map[string]func(p *core.PoolView){
 		"busy":           func(p *core.PoolView) { load(p, 0, 1) },
-		"degraded":       func(p *core.PoolView) { p.Nodes[0].Weight /= 2 },
 		"under pressure": func(p *core.PoolView) { p.Nodes[0].Live.Report(core.Load{Has: true, Pressure: 20000}, now) },
 		"dead":           func(p *core.PoolView) { kill(p, 0) },
 		"on hold":        func(p *core.PoolView) { p.Nodes[0].Live.HoldUntil.Store(now + 1) },

@@ -16,6 +16,9 @@ const (
 	refusalFades = 10 * time.Second
 	// refusing is the weight from which refusals count as load.
 	refusing = 3
+	// acceptsAfter is the time without a refusal after which a retry at a node is free. In a saturated
+	// pool, it bounds the free retries that are refused again.
+	acceptsAfter = time.Second
 )
 
 // refusals is the value of Live.Refusals: the time of the last refusal in Unix milliseconds, and in
@@ -26,8 +29,22 @@ func (r refusals) weight() int { return int(r & 3) }
 
 // left returns the part of the load that has not faded, from 0 to 1.
 func (r refusals) left(now int64) float64 {
-	age := time.Duration(now) - time.Duration(r>>2)*time.Millisecond
-	return max(0, 1-float64(age.Abs())/float64(refusalFades))
+	return max(0, 1-float64(r.age(now))/float64(refusalFades))
+}
+
+func (r refusals) age(now int64) time.Duration {
+	return (time.Duration(now) - time.Duration(r>>2)*time.Millisecond).Abs()
+}
+
+// anotherAccepts reports whether a node that a request has not tried refuses no requests.
+func anotherAccepts(p *core.PoolView, t *core.Tried, now int64) bool {
+	for i := range p.Nodes {
+		r := refusals(p.Nodes[i].Live.Refusals.Load())
+		if ref := core.NodeRef(i); takesRequests(p, ref) && !t.Has(ref) && !r.count(now) && r.age(now) >= acceptsAfter {
+			return true
+		}
+	}
+	return false
 }
 
 func (r refusals) count(now int64) bool { return r.weight() >= refusing && r.left(now) > 0 }
@@ -61,8 +78,8 @@ func refusalWeight(why core.Why, o *core.Outcome) int {
 func noteResponse(a *core.Attempt, o *core.Outcome, now int64) {
 	old := refusals(a.Live.Refusals.Load())
 	if o.Status < 400 {
-		if old != 0 {
-			a.Live.Refusals.Store(0)
+		if old.weight() != 0 {
+			a.Live.Refusals.Store(uint64(old &^ 3))
 		}
 		return
 	}

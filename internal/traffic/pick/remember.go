@@ -86,7 +86,7 @@ func (s *search) chooseRemembered(o *order) (_ choice, ok bool) {
 func (s *search) leastBusy(o *order) core.NodeRef {
 	best, least := core.NoNode, math.Inf(1)
 	for _, ref := range o.row {
-		if ref == core.NoNode || !s.available(ref) || s.pool.Nodes[ref].Live == s.leaves {
+		if ref == core.NoNode || !s.available(ref) || !s.wants(ref) || s.pool.Nodes[ref].Live == s.leaves {
 			continue
 		}
 		n := &s.pool.Nodes[ref]

@@ -19,6 +19,10 @@ type search struct {
 	key    keyload.Load // zero if the key is not counted
 	limits limits       // computed on first use
 
+	hash     core.KeyHash // of the key, or random
+	confined bool         // see isConfined
+	anyShare bool         // no available node wants the key, so all are taken to
+
 	// These fields apply in a pool that remembers keys; recall sets them.
 	own        core.NodeRef // the key's node, if hasOwn
 	hasOwn     bool         // the key has a node, and that node is in service
@@ -132,9 +136,10 @@ func (s *search) isHeld(ref core.NodeRef) bool {
 // or else the key's first candidate that is below its limit, or else the least loaded candidate.
 func (s *search) chooseHome(key *core.Key, rnd uint64) choice {
 	p, k := s.pool, hashOf(s.pool, key)
+	s.hash = k
 	if s.bySlot {
 		o := orderOf(p.Table, k)
-		if homes := hotHomes(p, s.total, s.key); homes > 1 {
+		if homes := hotHomes(p, s.total, s.key, s.confined); homes > 1 {
 			if ref := s.chooseHot(&o, homes, rnd); ref != core.NoNode {
 				return choice{node: ref, why: core.WhyHot}
 			}
@@ -148,11 +153,24 @@ func (s *search) chooseHome(key *core.Key, rnd uint64) choice {
 				return c
 			}
 		}
-		if ref := o.row[0]; ref != core.NoNode && s.available(ref) && s.belowLimit(ref) {
+		if ref := o.row[0]; ref != core.NoNode && s.available(ref) && s.wants(ref) && s.belowLimit(ref) {
 			return choice{node: ref, why: core.WhyHome} // the usual case, without the cost of a walk
 		}
 	}
 	w := p.Table.Walk(k)
+	if s.confined || w.Cause == core.Pin {
+		if c, ok := s.chooseWithinHomes(w); ok {
+			return c
+		}
+	}
+	return s.chooseInOrder(w)
+}
+
+// chooseInOrder chooses the first candidate that wants the key and is below its limit, or else the
+// least loaded one.
+func (s *search) chooseInOrder(w core.Walk) choice {
+	p := s.pool
+	wanted := false
 	homeFull := false // a home is at a limit
 	leastBusy, leastLoad, leastHome := core.NoNode, 0.0, false
 	for i := 0; ; i++ {
@@ -164,18 +182,25 @@ func (s *search) chooseHome(key *core.Key, rnd uint64) choice {
 			homeFull = homeFull || home && s.sawFull
 			continue
 		}
-		if s.belowLimit(ref) {
-			return choice{node: ref, why: why(&w, i, home, homeFull), spilled: homeFull && !home}
+		if s.wants(ref) {
+			if s.belowLimit(ref) {
+				return choice{node: ref, why: why(&w, i, home, homeFull), spilled: homeFull && !home}
+			}
+			wanted = true
+			homeFull = homeFull || home
 		}
-		homeFull = homeFull || home
-		if load := load(p, ref, 0, s.now); leastBusy == core.NoNode || load < leastLoad {
+		if load := cautiousLoad(p, ref, 0, s.now); leastBusy == core.NoNode || load < leastLoad {
 			leastBusy, leastLoad, leastHome = ref, load, home
 		}
 	}
-	if leastBusy != core.NoNode {
-		return choice{node: leastBusy, why: core.WhyLeast, spilled: !leastHome}
+	switch {
+	case leastBusy == core.NoNode:
+		return s.lastResort(s.hash)
+	case !wanted:
+		s.anyShare = true
+		return s.chooseInOrder(p.Table.Walk(s.hash))
 	}
-	return s.lastResort(k)
+	return choice{node: leastBusy, why: core.WhyLeast, spilled: !leastHome}
 }
 
 // why returns the reason for choosing the ith candidate of a walk.
@@ -199,7 +224,12 @@ func why(w *core.Walk, i int, home, homeFull bool) core.Why {
 // power of two choices: Mitzenmacher, 2001). The nodes are drawn as the homes of random slots,
 // which respects their weights and needs no separate list.
 func (s *search) chooseWithoutKey(rnd uint64) choice {
+	s.hash = core.KeyHash(bits.RotateLeft64(rnd, 16)) // bits that select neither slot
 	a := s.randomNode(rnd, core.NoNode)
+	if a == core.NoNode {
+		s.anyShare = true
+		a = s.randomNode(rnd, core.NoNode)
+	}
 	if a == core.NoNode {
 		return s.lastResort(core.KeyHash(rnd))
 	}
@@ -215,7 +245,7 @@ func (s *search) randomNode(rnd uint64, avoid core.NodeRef) core.NodeRef {
 	w := s.pool.Table.Walk(core.KeyHash(rnd))
 	for {
 		ref, _ := w.Next()
-		if ref == core.NoNode || ref != avoid && s.available(ref) {
+		if ref == core.NoNode || ref != avoid && s.available(ref) && s.wants(ref) {
 			return ref
 		}
 	}

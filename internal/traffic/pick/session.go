@@ -28,8 +28,10 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 			return s.chooseOrWait(own, core.WhyCookie), true
 		}
 	}
+	isNew := false // the memory will keep the key on whichever node it gets
 	if remembers {
 		c := m.Get(k.Hash, s.now)
+		isNew = c.Free || c.Found
 		switch {
 		case !c.Found && !named && k.Recall:
 			return choice{refusal: core.RefusedUnknownKey}, true
@@ -47,14 +49,22 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 		}
 	}
 	w := p.Table.Walk(k.Hash)
+	first := choice{node: core.NoNode}
 	for i := 0; ; i++ {
 		ref, home := w.Next()
 		if ref == core.NoNode {
 			break
 		}
-		if takesRequests(p, ref) && s.hasSessions(ref) {
+		switch {
+		case !takesRequests(p, ref) || !s.hasSessions(ref):
+		case !isNew || s.wants(ref):
 			return s.chooseOrWait(ref, why(&w, i, home, false)), true
+		case first.node == core.NoNode:
+			first = s.chooseOrWait(ref, why(&w, i, home, false))
 		}
+	}
+	if first.node != core.NoNode {
+		return first, true
 	}
 	// If all nodes seem to have failed, the checks may be wrong. The session must then not be lost.
 	if own != core.NoNode && !p.Settings.RefuseUnhealthy && s.isListed(own) && !s.wasTried(own) {

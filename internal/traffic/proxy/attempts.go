@@ -261,6 +261,8 @@ func refusalReply(r core.Refusal) LocalReply {
 	switch r {
 	case core.RefusedFull:
 		return LocalReply{503, "pool_full", "every node is at its limit of requests"}
+	case core.RefusedFailingKey:
+		return LocalReply{503, "pool_full", "the requests of this key fail, and its nodes are at their limit"}
 	case core.RefusedOwner, core.RefusedOwnerInDoubt:
 		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is unreachable"}
 	}

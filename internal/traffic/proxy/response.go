@@ -47,6 +47,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 			}
 		}
 	}
+	pick.HeadArrived(&x.Attempt, x.status, now-x.began)
 	if x.flags.asking {
 		return x.handleAnswer(h, text, now)
 	}
@@ -320,7 +321,7 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 	if x.sendsToAll() {
 		x.step = x.endAtNode(&o, now)
 	} else if x.Excused {
-		x.step = pick.FinishExcused(x.Pool, &x.Attempt, &o, x.replay(), &x.tried)
+		x.step = pick.FinishExcused(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
 	} else {
 		x.step = pick.Finish(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
 	}

@@ -1,0 +1,89 @@
+package keyload
+
+import (
+	"math/bits"
+	"sync/atomic"
+	"time"
+)
+
+// Durations remembers how long the good responses of slow keys have taken, so that the next burst of
+// such a key can spread before its first response. It is a lock-free cache, for which a [Meter]
+// allocates the entries. The zero value remembers nothing.
+type Durations struct {
+	// The lowest bits of an entry have the binary logarithm of a number of samples, rounded up, and
+	// the others are those of the tag.
+	entries atomic.Pointer[[]atomic.Uint32]
+	longest atomic.Uint32 // the greatest logarithm
+}
+
+const logMask = 31
+
+// find returns the entry of a key and its logarithm, or else the entry to replace and 0.
+func (d *Durations) find(tag Tag) (entry *atomic.Uint32, log uint32) {
+	entries := d.entries.Load()
+	if entries == nil {
+		return nil, 0
+	}
+	set := (*entries)[setOf(tag, len(*entries)):][:ways]
+	entry = &set[tag>>30]
+	for i := range set {
+		switch e := set[i].Load(); {
+		case e&^logMask == uint32(tag)&^logMask:
+			return &set[i], e & logMask
+		case e == 0:
+			entry = &set[i]
+		}
+	}
+	return entry, 0
+}
+
+// Add records the time that a good response took. Quick keys need no entry.
+func (d *Durations) Add(tag Tag, took time.Duration) {
+	if took >= SampleEvery {
+		d.raise(tag, uint32(min(bits.Len64(uint64(took/SampleEvery)), 20)))
+	}
+}
+
+func (d *Durations) raise(tag Tag, log uint32) {
+	if entry, old := d.find(tag); entry != nil && log > old {
+		entry.Store(uint32(tag)&^logMask | log)
+		if log > d.longest.Load() {
+			d.longest.Store(log)
+		}
+	}
+}
+
+// lower halves a key's duration. The next response that takes longer restores it.
+func (d *Durations) lower(tag Tag) {
+	if entry, log := d.find(tag); log > 1 {
+		entry.Store(uint32(tag)&^logMask | (log - 1))
+	}
+}
+
+// Has reports whether a key is known to take long and then succeed.
+func (d *Durations) Has(tag Tag) bool {
+	_, log := d.find(tag)
+	return log > 0
+}
+
+// patience returns the number of samples for which a key may wait for a good response.
+func (d *Durations) patience(tag Tag) int {
+	_, log := d.find(tag)
+	return perSecond + 2<<log
+}
+
+// ShareWith makes to read the entries of d.
+func (d *Durations) ShareWith(to *Durations) { to.entries.Store(d.entries.Load()) }
+
+// grow makes room for a number of keys, which must be a power of two.
+func (d *Durations) grow(keys int) {
+	old := d.entries.Load()
+	if old != nil && len(*old) >= keys {
+		return
+	}
+	entries := make([]atomic.Uint32, keys)
+	for i := 0; old != nil && i < keys; i++ {
+		entries[i].Store((*old)[i%len(*old)].Load()) // a key's new set is one of the copies of its old one
+	}
+	d.entries.Store(&entries)
+}
