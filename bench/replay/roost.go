@@ -10,6 +10,7 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/core/keyload"
 	"roost/internal/plan/loads"
+	"roost/internal/plan/outlier"
 	"roost/internal/plan/place"
 	"roost/internal/plan/wire"
 	"roost/internal/traffic/pick"
@@ -18,6 +19,7 @@ import (
 // roostSettings are the options of the rule "roost".
 type roostSettings struct {
 	spread bool
+	homes  uint8
 	loss   float64 // share of the load reports and updates of remembered keys that is lost
 	late   float64 // delay of load reports in seconds; gossip drops them after one second
 	old    int     // number of balancers that do not spread load, as in an older release
@@ -42,11 +44,13 @@ type member struct {
 	loads    loads.Tracker
 	choices  choices.Sharer
 	fetching map[*member]bool
+	outliers outlier.Pool
+	nodes    []*outlier.Node
 }
 
 func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	in := place.Input{Pool: "p", Hash: place.HashFor(fmt.Sprint("replay", seed)),
-		Policy: core.Policy{Homes: core.DefaultHomes, WalkFloor: core.DefaultWalkFloor}}
+		Policy: core.Policy{Homes: s.homes, WalkFloor: core.DefaultWalkFloor}}
 	for i := range p.nodes {
 		in.Nodes = append(in.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%04d", i)), Weight: core.WeightOne})
 	}
@@ -61,6 +65,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	for i := range p.balancers {
 		m := &member{id: core.Incarnation{byte(i)}, fetching: map[*member]bool{}, pool: &core.PoolView{ID: in.Pool, Table: table, Live: &core.PoolLive{}}}
 		m.pool.Settings.NoSpread = !s.spread || i < s.old
+		m.outliers.IgnoreSlow = s.remember > 0
 		m.pool.Settings.Remember = s.remember
 		m.pool.Settings.MaxInFlight = p.hardLimit()
 		m.pool.Settings.QueueLen = maxRequests
@@ -68,6 +73,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		choices.Configure(m.pool.Live, s.remember, p.balancers > 1, 0)
 		for _, n := range table.Roster {
 			m.pool.Nodes = append(m.pool.Nodes, core.NodeView{ID: n.ID, Live: &core.Live{}})
+			m.nodes = append(m.nodes, new(outlier.Node))
 		}
 		c.members = append(c.members, m)
 		m.publish(p.serving())
@@ -88,10 +94,12 @@ func (m *member) publish(active int) {
 	views := []core.PoolView{*m.pool}
 	m.pool = &views[0]
 	m.pool.Nodes = slices.Clone(m.pool.Nodes)
-	for i := range active {
-		m.pool.Nodes[i].Weight = core.WeightOne
+	m.pool.ActiveNodes = active
+	m.pool.Weight = 0
+	for i, n := range m.nodes[:active] {
+		m.pool.Nodes[i].Weight = n.Share()
+		m.pool.Weight += uint64(n.Share())
 	}
-	m.pool.ActiveNodes, m.pool.Weight = active, uint64(active)*core.WeightOne
 	m.loads.Follow(views)
 	m.choices.Follow(views)
 }
@@ -100,6 +108,7 @@ func (c *roostCluster) clock() int64 { return int64(c.now * 1e9) }
 
 // tick simulates packages control and gossip: it sends a member's load reports to its peers.
 func (c *roostCluster) tick(from *member) {
+	c.judge(from)
 	for _, report := range from.loads.Tick(c.clock(), len(c.members) > 1) {
 		received, err := wire.DecodeLoads(wire.EncodeLoads(report))
 		if err != nil {
@@ -109,6 +118,31 @@ func (c *roostCluster) tick(from *member) {
 			if to != from && c.arrives() {
 				c.events.push(c.now+c.settings.late, func() { to.loads.Receive(from.id, received, c.clock()) })
 			}
+		}
+	}
+}
+
+// judge updates the shares of a member's nodes.
+func (c *roostCluster) judge(m *member) {
+	nodes := m.nodes[:m.pool.ActiveNodes]
+	for i, n := range nodes {
+		m.outliers.Collect(n, m.pool.Nodes[i].Live, c.clock())
+	}
+	if !m.outliers.Due(c.clock()) {
+		return
+	}
+	wasSuspect := make([]bool, len(nodes))
+	for i, n := range nodes {
+		wasSuspect[i] = n.Evidence != ""
+	}
+	m.outliers.Review(nodes, c.clock())
+	for i, n := range nodes {
+		if n.Evidence != "" && !wasSuspect[i] {
+			c.suspicions++
+			fmt.Println(int(c.now), i, n.Evidence, m.pool.Nodes[i].Live.InFlight.Load(), m.pool.Live.InFlight.Load())
+		}
+		if n.Share() != m.pool.Nodes[i].Weight {
+			m.publish(len(nodes))
 		}
 	}
 }
@@ -171,7 +205,7 @@ func (c *roostCluster) begin(r *request) int {
 	case core.NotRefused:
 		r.ticket.Drop()
 		return int(r.attempt.Node)
-	case core.RefusedFull:
+	case core.RefusedFull, core.RefusedFailingKey:
 		r.tried.QueuedAt = max(int64(r.at*1e9), 1)
 		r.ticket.Hold(pool, r.tried.Full)
 		return mustWait
@@ -179,9 +213,26 @@ func (c *roostCluster) begin(r *request) int {
 	panic("a healthy pool refused a request: " + refusal.String())
 }
 
-func (c *roostCluster) respond(r *request) { pick.BodyBegan(&r.attempt) }
+func (c *roostCluster) respond(r *request) {
+	r.responded = true
+	pick.HeadArrived(&r.attempt, 200, c.nanosOf(r))
+	pick.BodyBegan(&r.attempt)
+}
 
-func (c *roostCluster) end(r *request) { pick.Release(&r.attempt) }
+func (c *roostCluster) nanosOf(r *request) int64 { return int64((c.now - r.began) * 1e9) }
+
+func (c *roostCluster) end(r *request) {
+	o := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Nanos: c.nanosOf(r)}
+	switch {
+	case r.result == core.Failed:
+		o.Status = 500
+	case r.result == core.Abandoned:
+		o = core.Outcome{Stage: core.StageHead, Fault: core.FaultClientGone, Sent: true, Nanos: o.Nanos}
+	case !r.responded:
+		c.respond(r)
+	}
+	pick.Finish(c.members[r.balancer].pool, &r.attempt, &o, core.Replay{}, &r.tried, c.clock())
+}
 
 func (c *roostCluster) check() error {
 	for i, m := range c.members {
