@@ -9,11 +9,7 @@ import (
 )
 
 // A request is authenticated after its route has admitted the client, and before anything else uses
-// it. While Authenticating is true, the engine performs the check that NextAuth returns: it verifies a
-// password, or asks a service (auth_question.go). When none is left, Authenticated continues with the
-// route.
-//
-// There is usually one check. Routes that cover the request add theirs, and all must pass.
+// it. There is usually one check. Routes that cover the request add theirs, and all must pass.
 
 // authentication is the state of that step. It is separate from the exchange, because most requests
 // need none.
@@ -67,9 +63,6 @@ func (x *Exchange) stripField(name string) {
 	x.ReqBody.noTrailers = true // some servers merge trailers into the head's fields
 }
 
-// Authenticating reports whether the request has yet to be authenticated.
-func (x *Exchange) Authenticating() bool { return x.flags.authenticating }
-
 // NextAuth returns the check that the request must pass next, or nil if it has passed all.
 func (x *Exchange) NextAuth() *core.Auth {
 	if a := x.auth; a.passed < len(a.checks) {
@@ -92,22 +85,13 @@ func (x *Exchange) Authorization() (value string) {
 	return value
 }
 
-// PasswordPassed completes a check of basic auth.
-func (x *Exchange) PasswordPassed(user string) {
-	if x.Request.User == "" { // the check of the request's own route comes first
-		x.Request.User = user
-		x.Record.User = user
-	}
-	x.auth.passed++
-}
-
 func (x *Exchange) appendBasicChallenge(dst []byte) []byte {
 	dst = append(append(dst, `WWW-Authenticate: Basic realm="`...), x.NextAuth().Realm...)
 	return append(dst, "\", charset=\"UTF-8\"\r\n"...)
 }
 
-// Authenticated continues after the last check. Its results are those of Accept.
-func (x *Exchange) Authenticated(now int64) (reply LocalReply, ok bool) {
+// authenticated continues after the last check. Its results are those of Accept.
+func (x *Exchange) authenticated(now int64) (reply LocalReply, ok bool) {
 	x.flags.authenticating = false
 	for _, check := range x.auth.checks {
 		for _, name := range check.Copy {
@@ -122,7 +106,6 @@ func (x *Exchange) Authenticated(now int64) (reply LocalReply, ok bool) {
 		return reply, false
 	}
 	if x.KeyInBody { // the body has selected the route, so all of it is scanned
-		x.KeyInBody = false
 		return x.findKey(now)
 	}
 	return x.seekKey(now)

@@ -12,7 +12,7 @@ import (
 
 // Exchange is one request and its response. An engine may reuse it; Accept resets it.
 //
-// The engine first calls Accept. For each attempt it then calls Choose, AppendRequest,
+// The engine first calls Accept and Next. For each attempt it then calls Choose, AppendRequest,
 // HandleResponse for each response head, AppendInterim or AppendResponse, and End. Finally it calls
 // Finish. If Accept, Choose or End reports that no node will respond, the engine writes a local
 // reply with AppendReply.
@@ -107,7 +107,7 @@ type flags struct {
 	routeReplies   bool // the local reply is the route's own Reply
 	revalidated    bool // the response is a 304 for a copy that this proxy has compressed
 	hasAuth        bool // the request needs authentication, and Exchange.auth belongs to it
-	authenticating bool // see Authenticating
+	authenticating bool // the request has yet to pass its checks
 	asking         bool // see Asking
 	granted        bool // the current attempt at an authentication service has got a 2xx
 	noBody         bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
@@ -118,9 +118,8 @@ type flags struct {
 const MaxInterim = 16
 
 // Accept starts an exchange with a request head that was parsed from text. start is the arrival
-// time of the first byte; start and now are in Unix nanoseconds. If ok is true, the exchange has a
-// pool and a key, unless KeyInBody or KeyInMessage is set or it is Authenticating. Otherwise reply is the
-// response to send.
+// time of the first byte; start and now are in Unix nanoseconds. If ok is true, the exchange continues
+// with Next. Otherwise reply is the response to send.
 func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
@@ -245,7 +244,7 @@ func (x *Exchange) applyRoute(s *core.Snapshot, rt *core.Route, body route.Membe
 		}
 	}
 	if x.flags.authenticating {
-		return LocalReply{}, true // continues in Authenticated
+		return LocalReply{}, true // continues in Next
 	}
 	return x.answerOrForward()
 }

@@ -15,21 +15,8 @@
 // unread must leave canRead set and make sure that reading resumes, either by calling requeue or
 // when a pending flush completes.
 //
-// # A request
-//
-//  1. Package h1 parses the head, and route.Match finds the route. A route that restricts the path
-//     and refuses the client replaces that route (route/access.go).
-//  2. The rate limits by client apply, and then authentication (http_auth.go).
-//  3. route.Extract returns the key. If the key or the route depends on the body, the engine holds
-//     the body while one route.BodyScan searches it for both (key_body.go). The rate limits by key
-//     apply next.
-//  4. pick.Begin chooses a node. The request may first wait for a lookup (key_lookup.go), for other
-//     balancers that may know its session (key_recall.go), or in the pool's queue (http_queue.go).
-//  5. The engine takes an idle connection to the node, or dials. Package proxy writes a new head.
-//  6. Bodies stream in both directions through bounded buffers. pick.Finish ends the attempt as
-//     done, to be retried, or failed.
-//  7. Package proxy builds a core.Record, which package serve passes to the metrics, the access log
-//     and the traces. The engine reports the key and its node to package warm.
+// The engine does not order a request's steps: advance performs those that proxy.Exchange.Next
+// requires. docs/dev/architecture.md lists them.
 //
 // # How a tunnel ends
 //
