@@ -139,7 +139,6 @@ func (c *roostCluster) judge(m *member) {
 	for i, n := range nodes {
 		if n.Evidence != "" && !wasSuspect[i] {
 			c.suspicions++
-			fmt.Println(int(c.now), i, n.Evidence, m.pool.Nodes[i].Live.InFlight.Load(), m.pool.Live.InFlight.Load())
 		}
 		if n.Share() != m.pool.Nodes[i].Weight {
 			m.publish(len(nodes))
