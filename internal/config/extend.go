@@ -62,7 +62,7 @@ func NewBase(cfg *core.Config) *Base {
 
 // matchesAll reports whether m matches all requests of its clients.
 func matchesAll(m *core.Match) bool {
-	return len(m.Hosts) == 0 && len(m.Methods)+len(m.Fields)+len(m.Query)+len(m.JSON) == 0 && (len(m.Paths) == 0 || len(m.Paths[0].Segments) == 1 && m.Paths[0].Segments[0].Rest)
+	return m.Conditions()&^(core.MatchPath|core.MatchClient) == 0 && (len(m.Paths) == 0 || len(m.Paths[0].Segments) == 1 && m.Paths[0].Segments[0].Rest)
 }
 
 // Extended is a configuration with announced services.

@@ -1,6 +1,9 @@
 package core
 
-import "time"
+import (
+	"math/bits"
+	"time"
+)
 
 // Route is a compiled routing rule: a match, and the ways to extract a key from a matching request.
 // It is data rather than code, so that a snapshot can be compared, printed and explained. Package
@@ -37,6 +40,54 @@ type Route struct {
 	DefaultKey    bool `setting:"-"` // the route is for an announced service that specifies no key
 	NamesListener bool `setting:"-"` // the route takes precedence over its listeners' redirect to HTTPS
 	ChecksRewrite bool `setting:"-"` // other routes' restrictions may apply to the result of Rewrite
+}
+
+// RuleSet is a set of match conditions and route rules. Callers should mask out the members that they
+// handle and treat the rest with caution, so that a new member is never ignored.
+type RuleSet uint16
+
+const (
+	MatchHost RuleSet = 1 << iota
+	MatchPath
+	MatchMethods
+	MatchFields
+	MatchQuery
+	MatchJSON
+	MatchClient
+	RuleAllow
+	RuleAuth
+	RuleRate
+	RuleRespond
+	RuleRewrite
+	RuleCompress
+	RuleRequestHeaders
+	RuleResponseHeaders
+)
+
+// First returns the name of the first member's setting, or "" if s is empty.
+func (s RuleSet) First() string {
+	return [...]string{"match.host", "match.path", "match.methods", "match.headers", "match.query", "match.json", "match.client",
+		"allow", "auth", "rate", "respond", "rewrite", "compress", "request_headers", "response_headers", 16: ""}[bits.TrailingZeros16(uint16(s))]
+}
+
+func (s RuleSet) when(isSet bool) RuleSet {
+	if isSet {
+		return s
+	}
+	return 0
+}
+
+// Conditions returns the parts of m that are set.
+func (m *Match) Conditions() RuleSet {
+	return MatchHost.when(len(m.Hosts) > 0) | MatchPath.when(len(m.Paths) > 0) | MatchMethods.when(len(m.Methods) > 0) |
+		MatchFields.when(len(m.Fields) > 0) | MatchQuery.when(len(m.Query) > 0) | MatchJSON.when(m.JSON != nil) | MatchClient.when(m.Clients != nil)
+}
+
+// Rules returns the settings by which r refuses, answers or changes requests, or changes responses.
+func (r *Route) Rules() RuleSet {
+	return RuleAllow.when(r.Allow != nil) | RuleAuth.when(r.Auth != nil) | RuleRate.when(r.Rates != nil) |
+		RuleRespond.when(r.Reply != nil) | RuleRewrite.when(r.Rewrite != nil) | RuleCompress.when(r.Compress != AsListener) |
+		RuleRequestHeaders.when(len(r.Headers.Request) > 0) | RuleResponseHeaders.when(len(r.Headers.Response) > 0)
 }
 
 // Override is a route's value for a setting that its listeners have too.

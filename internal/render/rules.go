@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,11 @@ import (
 const (
 	matchJSON   = "match.json"
 	matchClient = "match.client"
+
+	// droppable holds the members with which a route may be left out; mandatoryHeaders has the exceptions.
+	droppable = core.MatchHost | core.MatchPath | core.MatchMethods | core.MatchFields | core.MatchQuery | core.RuleRequestHeaders | core.RuleResponseHeaders
+	// renderable holds the members that nginx or HAProxy can enforce. All others are refused.
+	renderable = droppable | core.MatchClient | core.RuleAllow | core.RuleAuth | core.RuleRespond | core.RuleRewrite | core.RuleCompress
 )
 
 // RuleError describes a rule that a file cannot enforce: a restriction, a match on the body or the client, a rewrite,
@@ -67,39 +73,27 @@ func (all *RuleErrors) omit(r *core.Route, reason string) {
 // machine, not for the cluster, and treat bursts, IPv6 networks and missing keys differently. nginx
 // cannot match a body, and HAProxy sees only its start and accepts repeated members.
 func (all *RuleErrors) refuseRoostOnly(l *core.Listener) {
+	tasks := map[string]string{"rate": "count requests across a cluster", matchJSON: "choose a route by the body"}
 	for _, r := range l.Routes {
-		if r.Rates != nil && !redirectsAll(l) {
-			all.add(l, r, "rate", "only Roost can count requests across a cluster; let Roost serve this listener")
-		}
-		if r.Match.JSON != nil && !redirectsAll(l) {
-			all.add(l, r, matchJSON, "only Roost can choose a route by the body; let Roost serve this listener")
+		for _, set := range []core.RuleSet{r.Rules(), r.Match.Conditions()} {
+			if setting := (set &^ renderable).First(); setting != "" && !redirectsAll(l) {
+				all.add(l, r, setting, "only Roost can "+cmp.Or(tasks[setting], "enforce it")+"; let Roost serve this listener")
+			}
 		}
 	}
 }
 
-// mandatoryRule returns the name of a setting of r that must not be dropped, or "".
+// mandatoryRule returns the name of a setting of r that must not be dropped, or "". That includes a
+// match on the body or the client, whose requests would reach a later route, and compress, which may protect secrets.
 func mandatoryRule(r *core.Route) string {
-	switch {
-	case r.Match.JSON != nil: // its requests would reach a later route's pool
-		return matchJSON
-	case r.Match.Clients != nil: // its clients would reach a later route, or lose their exemption
-		return matchClient
-	case r.Allow != nil:
-		return "allow"
-	case r.Auth != nil, r.Reserved != nil:
-		return authSetting
-	case r.Rates != nil:
-		return "rate"
-	case route.MayRefuse(r):
-		return "respond"
-	case r.Rewrite != nil:
-		return "rewrite"
-	case r.Reply != nil: // its headers belong to a response that is dropped with the route
-		return ""
-	case r.Compress != core.AsListener: // a route may keep its secrets from being compressed
-		return "compress"
+	set := (r.Match.Conditions() | r.Rules()) &^ droppable
+	if r.Reserved != nil {
+		set |= core.RuleAuth
 	}
-	return mandatoryHeaders(&r.Headers)
+	if r.Reply != nil && !route.MayRefuse(r) { // the response is dropped with its headers and compression
+		return (set &^ (core.RuleRespond | core.RuleCompress)).First()
+	}
+	return cmp.Or(set.First(), mandatoryHeaders(&r.Headers))
 }
 
 func mandatoryHeaders(h *core.HeaderRules) string {
@@ -129,14 +123,11 @@ func hasMandatoryRoutes(l *core.Listener) bool {
 func usesPool(r *core.Route, pool int) bool { return r.Reply == nil && int(r.Pool) == pool }
 
 // onlyForwards reports whether r passes all its requests to its pool unchanged.
-func onlyForwards(r *core.Route) bool {
-	return r.Match.Clients == nil && r.Allow == nil && r.Rates == nil && r.Auth == nil && r.Reply == nil && r.Rewrite == nil && r.Compress == core.AsListener &&
-		len(r.Headers.Request)+len(r.Headers.Response) == 0
-}
+func onlyForwards(r *core.Route) bool { return r.Match.Clients == nil && r.Rules() == 0 }
 
-// hasConditions reports whether m depends on more than host and path.
+// hasConditions reports whether m depends on more than host and path. It ignores the body, which refuseRoostOnly reports.
 func hasConditions(m *core.Match) bool {
-	return len(m.Methods)+len(m.Fields)+len(m.Query)+len(m.Clients) > 0
+	return m.Conditions()&^(core.MatchHost|core.MatchPath|core.MatchJSON) != 0
 }
 
 // hasRoutesBeforeRedirect reports whether l redirects to HTTPS, except for routes that name it.

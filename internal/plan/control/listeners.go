@@ -48,13 +48,15 @@ func retiredView(v core.ListenerView, now []core.Listener, refs map[core.PoolID]
 			return v
 		}
 	}
+	const droppable = core.MatchHost | core.MatchPath | core.MatchMethods | core.MatchFields | core.MatchQuery | core.MatchClient |
+		core.RuleRate | core.RuleRewrite | core.RuleCompress | core.RuleRequestHeaders | core.RuleResponseHeaders
 	routes := make([]*core.Route, 0, len(v.Routes))
 	for _, r := range v.Routes {
 		ref, ok := refs[r.PoolID]
 		r = withCurrentAuthPool(r, refs)
 		switch {
 		case r.Reply != nil:
-		case !ok && (r.Allow != nil || r.Auth != nil || r.Match.JSON != nil) && v.Settings.Protocol == core.ServesHTTP: // its requests must not reach a later route
+		case !ok && (r.Match.Conditions()|r.Rules())&^droppable != 0 && v.Settings.Protocol == core.ServesHTTP: // its requests must not reach a later route
 			r = &core.Route{Name: r.Name, Match: r.Match, Reply: &core.Reply{Status: 404}}
 		case !ok:
 			continue
