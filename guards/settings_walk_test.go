@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/route"
+	"roost/internal/traffic/jwt"
 )
 
 // A configField is a field at any depth of core.Config. Its path has the names of the Go fields, such as "Pools.Health.Rise", and stands
@@ -256,7 +256,7 @@ func (m *mutator) mutate(f configField, v reflect.Value, n int) {
 		*x = regexp.MustCompile("^.{" + digit + "}")
 		return
 	case *core.Verifier:
-		keys, err := route.NewKeys([]route.VerifyKey{{Material: []byte(strings.Repeat(digit, 32))}})
+		keys, err := jwt.NewKeys([]jwt.VerifyKey{{Material: []byte(strings.Repeat(digit, 32))}})
 		if err != nil {
 			m.t.Fatal(err)
 		}

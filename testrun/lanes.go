@@ -58,7 +58,7 @@ var (
 		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/intent", "./internal/plan/loads",
 		"./internal/plan/moves", "./internal/plan/place", "./internal/plan/preview", "./internal/render",
 		"./internal/services/lifecycle", "./internal/traffic/census", "./internal/traffic/h1", "./internal/traffic/h2",
-		"./internal/traffic/mqtt", "./internal/traffic/redirect", "./internal/traffic/route"}
+		"./internal/traffic/jwt", "./internal/traffic/mqtt", "./internal/traffic/redirect", "./internal/traffic/route", "./internal/traffic/shadow"}
 
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{

@@ -9,9 +9,10 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/route"
+	"roost/internal/traffic/shadow"
 )
 
-func (f *configDraft) checkAuth(d *decoder, order *route.Order) {
+func (f *configDraft) checkAuth(d *decoder, order *shadow.Order) {
 	if !slices.ContainsFunc(f.routes, func(r *routeDraft) bool { return r.rt.Auth != nil }) {
 		return
 	}
@@ -60,7 +61,7 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 
 // checkLoginPages warns if the pages of a forward auth service need a login themselves, so that browsers
 // are redirected in a loop.
-func (d *decoder) checkLoginPages(f *configDraft, order *route.Order) {
+func (d *decoder) checkLoginPages(f *configDraft, order *shadow.Order) {
 	open, guardsOthers := map[core.PoolID]bool{}, map[core.PoolID]bool{}
 	for _, r := range f.routes {
 		if a := r.rt.Auth; a == nil {
@@ -97,7 +98,7 @@ func loginPrefix(path string) string {
 	return ""
 }
 
-func takesCallback(order *route.Order, rt *core.Route, prefix string) bool {
+func takesCallback(order *shadow.Order, rt *core.Route, prefix string) bool {
 	callback := core.Match{Hosts: rt.Match.Hosts}
 	return route.AddPattern(&callback, prefix+"callback") == nil && order.First(&callback) == rt
 }

@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki"
-	"roost/internal/traffic/route"
+	"roost/internal/traffic/jwt"
 )
 
 // checkCertificate reports problems with the certificate files that would affect a TLS handshake.
@@ -69,7 +69,7 @@ func (d *decoder) checkDates(v value, leaf *x509.Certificate) {
 }
 
 // secret reads an HMAC secret.
-func (d *decoder) secret(v value) []route.VerifyKey {
+func (d *decoder) secret(v value) []jwt.VerifyKey {
 	file, ok := d.readSecretFile(v, "the secret")
 	if !ok {
 		return nil
@@ -84,11 +84,11 @@ func (d *decoder) secret(v value) []route.VerifyKey {
 		d.fail(v, CodeFile, fix, "%v", err)
 		return nil
 	}
-	return []route.VerifyKey{{Material: forms}}
+	return []jwt.VerifyKey{{Material: forms}}
 }
 
 // publicKeys reads the keys of a PEM or JWKS file.
-func (d *decoder) publicKeys(v value) (keys []route.VerifyKey) {
+func (d *decoder) publicKeys(v value) (keys []jwt.VerifyKey) {
 	file, ok := d.readWatchedFile(v, "the key")
 	if !ok {
 		return nil
@@ -101,8 +101,8 @@ func (d *decoder) publicKeys(v value) (keys []route.VerifyKey) {
 		d.warn(v, CodeFile, "", "tokens signed with this key are rejected: %s", why)
 	}
 	for i, k := range found {
-		key := route.VerifyKey{ID: k.ID, Alg: k.Alg, Material: k.Key}
-		_, err := route.NewKeys([]route.VerifyKey{key})
+		key := jwt.VerifyKey{ID: k.ID, Alg: k.Alg, Material: k.Key}
+		_, err := jwt.NewKeys([]jwt.VerifyKey{key})
 		// Skip an unusable key, unless no other key would remain. In that case the route reports
 		// the error.
 		if last := i == len(found)-1; err != nil && k.Alg != "" && (len(keys) > 0 || !last) {

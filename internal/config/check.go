@@ -10,6 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/route"
+	"roost/internal/traffic/shadow"
 )
 
 // config reads the whole configuration and cross-checks its parts. It returns a nil configuration
@@ -355,7 +356,7 @@ func (f *configDraft) checkOrder(d *decoder) {
 		routes[i] = &r.rt
 		kinds[i] = cached(&numbers, orderKind{r.onListeners, r.rt.NamesListener, r.answer != ""}, func(orderKind) int { return i })
 	}
-	order := route.NewOrder(routes, kinds)
+	order := shadow.NewOrder(routes, kinds)
 	f.checkOtherHosts(d, order)
 	f.checkAuth(d, order)
 	var redirecting listenerSet
@@ -378,9 +379,9 @@ func (f *configDraft) checkOrder(d *decoder) {
 		}
 		return nil, left
 	}
-	// shadow returns the route that shadows m for all its hosts. Otherwise it returns the indexes of the
+	// findShadow returns the route that shadows m for all its hosts. Otherwise it returns the indexes of the
 	// shadowed hosts.
-	shadow := func(i int, m *core.Match) (by *routeDraft, taken []int, left listenerSet) {
+	findShadow := func(i int, m *core.Match) (by *routeDraft, taken []int, left listenerSet) {
 		by, left = taker(i, m, "", f.routes[i].onListeners)
 		var last *routeDraft
 		for k := 0; by == nil && k < len(m.Hosts); k++ {
@@ -394,7 +395,7 @@ func (f *configDraft) checkOrder(d *decoder) {
 		return by, taken, left
 	}
 	for i, r := range f.routes {
-		by, taken, left := shadow(i, &r.rt.Match)
+		by, taken, left := findShadow(i, &r.rt.Match)
 		if by != nil {
 			d.warn(r.at, CodeUnreachable, "put the narrower route first", "this route is never reached: %s matches its requests first", by.at.path)
 			continue
@@ -405,12 +406,12 @@ func (f *configDraft) checkOrder(d *decoder) {
 			d.warn(at, CodeUnreachable, "", "requests for %s never reach this route: %s matches them first", quoted(r.rt.Match.Hosts[k]), t.at.path)
 		}
 		for member, part := range matchPerValue(&r.rt.Match) {
-			if t, _, _ := shadow(i, part); t != nil {
+			if t, _, _ := findShadow(i, part); t != nil {
 				d.warn(r.at, CodeUnreachable, "", "requests whose %s is %s never reach this route: %s matches them first", member.Path, quoted(member.Values[0]), t.at.path)
 			}
 		}
 		for network, part := range matchPerNetwork(&r.rt.Match) {
-			if t, _, _ := shadow(i, part); t != nil {
+			if t, _, _ := findShadow(i, part); t != nil {
 				d.warn(r.clients, CodeUnreachable, "", "clients in %s never reach this route: %s matches their requests first", network, t.at.path)
 				break // two long lists may have thousands in common
 			}

@@ -13,6 +13,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/plan/apps"
 	"roost/internal/traffic/route"
+	"roost/internal/traffic/shadow"
 )
 
 // maxKeyText is the maximum length of an announced key expression. Real ones are a word or two.
@@ -32,8 +33,8 @@ type Base struct {
 
 type baseListener struct {
 	*core.Listener
-	first int          // number of routes that precede the announced ones
-	order *route.Order // order of those routes, followed by a catch-all route
+	first int           // number of routes that precede the announced ones
+	order *shadow.Order // order of those routes, followed by a catch-all route
 }
 
 // NewBase indexes a configuration, which must not be modified afterwards.
@@ -55,7 +56,7 @@ func NewBase(cfg *core.Config) *Base {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		first := slices.DeleteFunc(slices.Clone(l.Routes), func(r *core.Route) bool { return b.fallbacks[r.Name] })
-		b.listeners[l.Name] = baseListener{l, len(first), route.NewOrder(append(first, &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: "/*", Segments: []core.Segment{{Capture: -1, Rest: true}}}}}}), nil)}
+		b.listeners[l.Name] = baseListener{l, len(first), shadow.NewOrder(append(first, &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: "/*", Segments: []core.Segment{{Capture: -1, Rest: true}}}}}}), nil)}
 	}
 	return b
 }

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost/internal/core"
+	"roost/internal/traffic/jwt"
 	"roost/internal/traffic/route"
 )
 
@@ -47,7 +48,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	}
 	var from value
 	var regex core.Matcher
-	var verify []route.VerifyKey
+	var verify []jwt.VerifyKey
 	var token value
 	var lookup *core.Lookup
 	var decode, lower bool
@@ -92,7 +93,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 		return
 	}
 	if len(verify) > 0 {
-		ks, err := route.NewKeys(verify)
+		ks, err := jwt.NewKeys(verify)
 		if err != nil {
 			d.fail(v, CodeFile, "", "the JWT cannot be checked: %v", err)
 			return

@@ -137,15 +137,6 @@ func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 			t.Errorf("captures for %s = %q, want %q", target, got, want)
 		}
 	}
-	for _, c := range []struct {
-		a, b string
-		want bool
-	}{{"/(a|b)/*", "/a/x /b", true}, {"/a /b", "/b", true}, {"/(a|b)", "/(b|c)", false}, {"/a", "/a /b", false}, {"/{x}", "/(a|b)", true}} {
-		order := NewOrder([]*core.Route{routeFor(t, strings.Fields(c.a)...), routeFor(t, strings.Fields(c.b)...)}, nil)
-		if got := len(order.Before(1, "")) > 0; got != c.want {
-			t.Errorf("patterns %s cover %s: got %v, want %v", c.a, c.b, got, c.want)
-		}
-	}
 }
 
 func TestDecodeAndLowerGiveOneKeyForEverySpelling(t *testing.T) {

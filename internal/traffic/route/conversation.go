@@ -76,7 +76,7 @@ func (c *chatSearch) beginValue(first byte, inArray bool) interest {
 		return c.enterIf(!c.ended)
 	case c.depth == bodyDepth:
 		return c.beginMember(first)
-	case c.inPrompt && isDigit(int(first)):
+	case c.inPrompt && isDigit(first):
 		return c.captureIf(true, tokenNumber)
 	case c.inPrompt && first == '"':
 		return c.captureIf(true, messageText)

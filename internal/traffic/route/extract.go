@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
+	"roost/internal/traffic/jwt"
 )
 
 // Extract returns the key of a request that matched rt, from the first of rt.Keys that yields one.
@@ -168,7 +169,7 @@ func appendPart(dst []byte, op *core.KeyOp, r *core.Request, now int64) (_ []byt
 		if op.Verify != nil && !op.Verify.Verify(t, now) {
 			return dst, false
 		}
-		return appendClaim(dst, t, op.Name)
+		return jwt.AppendClaim(dst, t, op.Name)
 	case core.FromClientIP:
 		return appendClientIP(dst, r)
 	case core.FromUser:

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"crypto/ed25519"
 	"encoding/base64"
 	"fmt"
 	"net/netip"
@@ -9,6 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/budgettest"
+	"roost/internal/traffic/jwt"
 )
 
 func jwtOf(claims string) string {
@@ -299,7 +301,7 @@ func TestKeyProgramReportsUnverifiedToken(t *testing.T) {
 			t.Errorf("key %s: Unverified() = %v with parse error %v, want %v and nil", text, p.Unverified(), err, want)
 		}
 	}
-	p, _ := ParseKey("jwt:a", Scope{Verify: &Keys{}})
+	p, _ := ParseKey("jwt:a", Scope{Verify: &jwt.Keys{}})
 	if p.Unverified() {
 		t.Error("Unverified() = true for a JWT key with verification keys, want false")
 	}
@@ -352,5 +354,30 @@ func BenchmarkMatchAndExtract(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestForgedTokenYieldsNoKey(t *testing.T) {
+	private := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	ks, err := jwt.NewKeys([]jwt.VerifyKey{{Material: private.Public()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := ParseKey("jwt:org", Scope{Verify: ks})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rt, want, err := Bind(&core.Route{Keys: []core.KeyProgram{p}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	encode := base64.RawURLEncoding.EncodeToString
+	good := encode([]byte(`{"alg":"EdDSA"}`)) + "." + encode([]byte(`{"org":"acme"}`))
+	good += "." + encode(ed25519.Sign(private, []byte(good)))
+	for token, key := range map[string]string{good: "acme", jwtOf(`{"org":"acme"}`): "", good[:len(good)-8]: ""} {
+		r := request("GET", "", "/", want, "Authorization: Bearer "+token)
+		if got, ok := Extract(rt, r, nil, 0); string(got) != key || ok != (key != "") {
+			t.Errorf("Extract from the token %s = %q, %v; want %q, %v", token, got, ok, key, key != "")
+		}
 	}
 }

@@ -26,9 +26,6 @@ func FuzzPattern(f *testing.F) {
 			return
 		}
 		rt := &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: text, Segments: segs}}}}
-		if !shadows(rt, rt) {
-			t.Fatalf("pattern %q does not cover itself", text)
-		}
 		lv := &core.ListenerView{Routes: []*core.Route{rt}}
 		if last := segs[len(segs)-1]; last.Rest && last.Capture < 0 {
 			return // the pattern also matches longer paths

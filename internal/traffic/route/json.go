@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
+	"roost/internal/traffic/jwt"
 )
 
 const (
@@ -243,7 +244,7 @@ func (s *jsonScan) beginScalar(b []byte) {
 		s.state = afterMinus
 	case c == '0':
 		s.state = afterZero
-	case isDigit(int(c)):
+	case isDigit(c):
 		s.state = afterInteger
 	default:
 		s.stop(BodyInvalid)
@@ -521,7 +522,7 @@ func (s *jsonScan) literalByte(b []byte) {
 // part of the number.
 func (s *jsonScan) numberByte(b []byte) int {
 	c, at := b[0], s.state
-	digit, whole := isDigit(int(c)), at == afterZero || at == afterInteger
+	digit, whole := isDigit(c), at == afterZero || at == afterInteger
 	switch {
 	case at == afterMinus && c == '0':
 		s.state = afterZero
@@ -556,7 +557,7 @@ type pathSearch struct {
 
 	depth  int // depth of the innermost container on the path
 	levels [maxJSONDepth + 1]pathLevel
-	name   nameMatch
+	name   jwt.NameMatch
 
 	capturing bool
 	ended     bool
@@ -573,12 +574,12 @@ type pathLevel struct {
 func (p *pathSearch) follows(depth int) bool { return !p.ended && p.depth == depth }
 
 func (p *pathSearch) beginName() {
-	p.name = nameMatch{want: p.path[p.levels[p.depth].offset:], ok: true}
+	p.name = jwt.NameMatch{Want: p.path[p.levels[p.depth].offset:], OK: true}
 }
 
 func (p *pathSearch) addName(text []byte) {
-	for i := 0; i < len(text) && p.name.ok; i++ {
-		p.name.add(text[i])
+	for i := 0; i < len(text) && p.name.OK; i++ {
+		p.name.Add(text[i])
 	}
 }
 
@@ -591,7 +592,7 @@ func (p *pathSearch) beginValue(c byte, inArray bool) interest {
 	}
 	rest, exact := p.path, false
 	if p.depth > 0 {
-		rest, exact = p.name.end()
+		rest, exact = p.name.End()
 	}
 	switch {
 	case exact && (isContainer(c) || c == 'n'):
@@ -633,3 +634,5 @@ func appendJSON(dst []byte, message, path string) (_ []byte, ok, more bool) {
 	}
 	return dst, false, s.open > 0
 }
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }

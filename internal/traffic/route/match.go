@@ -180,7 +180,7 @@ func (s *matcher) matchesBody(lv *core.ListenerView, rt *core.Route, place uint3
 
 // matchesConditions matches the method, the header fields, the query and the client.
 func matchesConditions(m *core.Match, r *core.Request) bool {
-	return matchesMethod(m.Methods, r.Method) && matchesFields(m.Fields, r) && (m.Query == nil || matchesQuery(m.Query, r.Query)) &&
+	return MatchesMethod(m.Methods, r.Method) && matchesFields(m.Fields, r) && (m.Query == nil || matchesQuery(m.Query, r.Query)) &&
 		MatchesClient(m, r.Client)
 }
 
@@ -234,9 +234,9 @@ func matchesHost(pattern, host string) bool {
 	return equalFold(host, pattern)
 }
 
-// matchesMethod reports whether methods allows method. GET also matches HEAD, which requests the
+// MatchesMethod reports whether methods allows method. GET also matches HEAD, which requests the
 // same resource without its content (RFC 9110, 9.3.2) and so belongs on the same home.
-func matchesMethod(methods []string, method string) bool {
+func MatchesMethod(methods []string, method string) bool {
 	for _, m := range methods {
 		if m == method || m == "GET" && method == "HEAD" {
 			return true
@@ -281,7 +281,7 @@ func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCapture
 			part, rest, more = strings.Cut(rest, "/")
 		}
 		if seg.Capture < 0 {
-			if !seg.Choice && part != seg.Literal || seg.Choice && !isChoice(seg.Literal, part) {
+			if !seg.Choice && part != seg.Literal || seg.Choice && !IsChoice(seg.Literal, part) {
 				return false
 			}
 			continue
@@ -294,8 +294,8 @@ func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCapture
 	return !more
 }
 
-// isChoice reports whether part is one of the alternatives in list.
-func isChoice(list, part string) bool {
+// IsChoice reports whether part is one of the alternatives in list.
+func IsChoice(list, part string) bool {
 	for choice := range strings.SplitSeq(list, "|") {
 		if choice == part {
 			return true

@@ -123,7 +123,7 @@ func (s *search) run(pc uint32, at, from, to int) bool {
 
 func runeOrEnd(r rune, size int) rune {
 	if size == 0 {
-		return end
+		return -1
 	}
 	return r
 }

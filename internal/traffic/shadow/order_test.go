@@ -1,13 +1,15 @@
-package route
+package shadow
 
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/traffic/route"
 )
 
 func randomConditions(random *rand.Rand) []core.FieldMatch {
@@ -135,4 +137,60 @@ func TestOrderStopsAtTheFirstDuplicateOfEachKind(t *testing.T) {
 	if got := order.Before(5, ""); !slices.Equal(got, []int{0, 2}) {
 		t.Errorf("Order.Before(5) = %v, want [0 2]", got)
 	}
+}
+
+func randomRoute(t *testing.T, random *rand.Rand) *core.Route {
+	var texts []string
+	for range oneOf(random, 0, 1, 1, 1, 1, 1, 1, 1, 2, 6) {
+		texts = append(texts, randomPattern(random))
+	}
+	rt := routeFor(t, texts...)
+	rt.Match.Clients = networksOf(oneOf(random, "", "", "", "", "10.0.0.0/8", "10.0.0.0/24 192.0.2.7/32", "192.0.2.0/24 ::/0", "0.0.0.0/0"))
+	if member := oneOf(random, "", "", "", "", "m", "o"); member != "" {
+		rt.Match.JSON = []core.MemberMatch{{Path: member, Values: []string{"1"}}}
+	}
+	return rt
+}
+
+func randomPattern(random *rand.Rand) string {
+	var text string
+	for i := range random.IntN(4) {
+		capture := fmt.Sprintf("{c%d}", i)
+		text += "/" + oneOf(random, "a", "a", "b", "b", "c", "A", "", capture, capture, "(a|b)", "(c|a%2Fb|a)", "a%2Fb", "a.", "a;b", ";", "...", "%2561", "é")
+	}
+	if text == "" {
+		return oneOf(random, "/", "/*", "/{rest...}")
+	}
+	return text + oneOf(random, "", "", "", "/", "/*", "/{rest...}")
+}
+
+func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+// routeFor returns a route that is named after its patterns.
+func routeFor(t testing.TB, patterns ...string) *core.Route {
+	t.Helper()
+	rt := &core.Route{Name: strings.Join(patterns, " ")}
+	for _, p := range patterns {
+		if err := route.AddPattern(&rt.Match, p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return rt
+}
+
+func modelIs(values ...string) core.MemberMatch {
+	return core.MemberMatch{Path: "model", Values: values}
+}
+
+func networksOf(list string) core.Networks {
+	var networks []netip.Prefix
+	for text := range strings.FieldsSeq(list) {
+		networks = append(networks, netip.MustParsePrefix(text))
+	}
+	return core.NetworksOf(networks...)
+}
+
+func matchesHosts(hosts []string, host string) bool {
+	lv := &core.ListenerView{Routes: []*core.Route{{Match: core.Match{Hosts: hosts}}}}
+	return route.Match(lv, &core.Request{Host: host, Target: "/"}) != nil
 }

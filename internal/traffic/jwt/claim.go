@@ -1,6 +1,8 @@
-package route
+// Package jwt reads claims from JSON Web Tokens without allocating, and verifies their signatures.
+package jwt
 
 import (
+	"encoding/hex"
 	"strings"
 	"unicode/utf8"
 
@@ -17,7 +19,6 @@ const (
 
 // splitJWT splits a JWT in compact form (RFC 7515, 3.1). Encrypted tokens, which have five parts,
 // are not supported.
-
 func splitJWT(token string) (head, claims, signature string, ok bool) {
 	if len(token) > maxToken {
 		return "", "", "", false
@@ -30,9 +31,9 @@ func splitJWT(token string) (head, claims, signature string, ok bool) {
 	return head, claims, signature, ok && strings.IndexByte(signature, '.') < 0
 }
 
-// appendClaim appends the value of a claim, without verifying the token. A string is decoded, and a
+// AppendClaim appends the value of a claim, without verifying the token. A string is decoded, and a
 // number or boolean is copied as written. Objects, arrays and null yield no key.
-func appendClaim(dst []byte, token, claim string) ([]byte, bool) {
+func AppendClaim(dst []byte, token, claim string) ([]byte, bool) {
 	_, claims, _, ok := splitJWT(token)
 	if !ok {
 		return dst, false
@@ -152,11 +153,11 @@ func (s *scanner) object(claim string, depth int) bool {
 		return true
 	}
 	for {
-		match := nameMatch{want: claim, ok: claim != ""}
+		match := NameMatch{Want: claim, OK: claim != ""}
 		if !s.memberName(&match) {
 			return false
 		}
-		switch rest, exact := match.end(); {
+		switch rest, exact := match.End(); {
 		case exact:
 			if !s.claim(depth - 1) {
 				return false
@@ -179,7 +180,7 @@ func (s *scanner) object(claim string, depth int) bool {
 }
 
 // memberName reads a member's name and the colon that follows it.
-func (s *scanner) memberName(match *nameMatch) bool {
+func (s *scanner) memberName(match *NameMatch) bool {
 	if !s.str(nil, match) {
 		return false
 	}
@@ -305,13 +306,13 @@ func (s *scanner) number(dst *[]byte) bool {
 func isDigit(c int) bool { return '0' <= c && c <= '9' }
 
 func appendTo(dst *[]byte, c byte) {
-	if dst != nil {
-		*dst = appendByte(*dst, c)
+	if dst != nil && len(*dst) < core.MaxKey {
+		*dst = append(*dst, c)
 	}
 }
 
 // str reads a string and passes its decoded octets to dst and match, either of which may be nil.
-func (s *scanner) str(dst *[]byte, match *nameMatch) bool {
+func (s *scanner) str(dst *[]byte, match *NameMatch) bool {
 	if !s.take('"') {
 		return false
 	}
@@ -330,11 +331,11 @@ func (s *scanner) str(dst *[]byte, match *nameMatch) bool {
 			var utf [utf8.UTFMax]byte
 			for _, c := range utf[:utf8.EncodeRune(utf[:], r)] {
 				appendTo(dst, c)
-				match.add(c)
+				match.Add(c)
 			}
 		default:
 			appendTo(dst, byte(s.c))
-			match.add(byte(s.c))
+			match.Add(byte(s.c))
 			s.next()
 		}
 	}
@@ -376,47 +377,44 @@ func (s *scanner) escape() (rune, bool) {
 	return 0, false
 }
 
-func (s *scanner) hex() (r rune, ok bool) {
-	for range 4 {
-		if s.c < 0 {
-			return 0, false
-		}
-		v := hexDigit(byte(s.c))
-		if v > 15 {
-			return 0, false
-		}
-		r = r<<4 | rune(v)
+func (s *scanner) hex() (rune, bool) {
+	var digits [4]byte
+	for i := range digits {
+		digits[i] = byte(s.c) // end becomes 0xFF, which is not a digit
 		s.next()
 	}
-	return r, true
+	var code [2]byte
+	_, err := hex.Decode(code[:], digits[:])
+	return rune(code[0])<<8 | rune(code[1]), err == nil
 }
 
-// nameMatch compares a member's name, octet by octet, with the claim being searched for. A nil
-// *nameMatch ignores its input.
-type nameMatch struct {
-	want string
+// NameMatch compares a member's name, octet by octet, with the claim being searched for. A nil
+// *NameMatch ignores its input. Paths of json: keys follow the same rules.
+type NameMatch struct {
+	Want string
 	n    int
-	ok   bool
+	OK   bool // the name matches so far; set it to begin
 }
 
-func (m *nameMatch) add(c byte) {
-	if m != nil && m.ok {
-		m.ok = m.n < len(m.want) && m.want[m.n] == c
+// Add compares the next octet of the name.
+func (m *NameMatch) Add(c byte) {
+	if m != nil && m.OK {
+		m.OK = m.n < len(m.Want) && m.Want[m.n] == c
 		m.n++
 	}
 }
 
-// end reports whether the member's name matched the whole claim name. If it matched a dot-separated
+// End reports whether the member's name matched the whole claim name. If it matched a dot-separated
 // prefix, rest is the part to search for inside the member.
-func (m *nameMatch) end() (rest string, exact bool) {
-	if !m.ok {
+func (m *NameMatch) End() (rest string, exact bool) {
+	if !m.OK {
 		return "", false
 	}
-	if m.n == len(m.want) {
+	if m.n == len(m.Want) {
 		return "", true
 	}
-	if m.want[m.n] == '.' {
-		return m.want[m.n+1:], false
+	if m.Want[m.n] == '.' {
+		return m.Want[m.n+1:], false
 	}
 	return "", false
 }

@@ -1,4 +1,4 @@
-package route
+package jwt
 
 import (
 	"crypto/ecdsa"
@@ -11,8 +11,6 @@ import (
 	"testing"
 
 	"github.com/golang-jwt/jwt/v5"
-
-	"roost/internal/core"
 )
 
 const now = 1_800_000_000
@@ -196,29 +194,6 @@ func TestTokenTimesHaveOneMinuteOfLeeway(t *testing.T) {
 	} {
 		if got := ks.Verify(sign(t, "HS256", is.hmac, nil, c.claims), now); got != c.want {
 			t.Errorf("Verify of the claims %v at time %d = %v, want %v", c.claims, now, got, c.want)
-		}
-	}
-}
-
-func TestForgedTokenYieldsNoKey(t *testing.T) {
-	is := newIssuer(t)
-	ks, err := NewKeys([]VerifyKey{{Material: is.ed.Public()}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	p, err := ParseKey("jwt:org", Scope{Verify: ks})
-	if err != nil {
-		t.Fatal(err)
-	}
-	rt, want, err := Bind(&core.Route{Keys: []core.KeyProgram{p}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	good := sign(t, "EdDSA", is.ed, nil, jwt.MapClaims{"org": "acme"})
-	for token, key := range map[string]string{good: "acme", jwtOf(`{"org":"acme"}`): "", good[:len(good)-8]: ""} {
-		r := request("GET", "", "/", want, "Authorization: Bearer "+token)
-		if got, ok := Extract(rt, r, nil, now); string(got) != key || ok != (key != "") {
-			t.Errorf("Extract from the token %s = %q, %v; want %q, %v", token, got, ok, key, key != "")
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package route
+package jwt
 
 import (
 	"encoding/base64"
@@ -59,7 +59,7 @@ func TestClaimsAreReadStrictly(t *testing.T) {
 		`{"c":"x","d":` + strings.Repeat("[", maxDepth) + strings.Repeat("]", maxDepth) + `}`:     "none",
 		`{"c":"x","d":` + strings.Repeat("[", maxDepth-1) + strings.Repeat("]", maxDepth-1) + `}`: "x",
 	} {
-		got, ok := appendClaim(nil, jwtOf(claims), "c")
+		got, ok := AppendClaim(nil, jwtOf(claims), "c")
 		if !ok {
 			got = []byte("none")
 		}
@@ -69,12 +69,12 @@ func TestClaimsAreReadStrictly(t *testing.T) {
 	}
 	for _, token := range []string{"", ".", "..", "a.b", "a.e30.c.d", "a.e30.c.d.e", "a.eyJjIjoxfQ==.s", "a.eyJjIjoxfQ=.s", "a.eyJjIjoxfR.s",
 		"a.eyJj+jox.s", "a. eyJjIjoxfQ.s", "a.eyJjIjoxfQA.s", "a.eyJjIjoxfQ" + strings.Repeat("A", maxToken) + ".s"} {
-		if got, ok := appendClaim(nil, token, "c"); ok {
-			t.Errorf("appendClaim of the malformed token %.40q = %q, want no claim", token, got)
+		if got, ok := AppendClaim(nil, token, "c"); ok {
+			t.Errorf("AppendClaim of the malformed token %.40q = %q, want no claim", token, got)
 		}
 	}
-	if got, ok := appendClaim(nil, "a.eyJjIjoxfQ.s", "c"); !ok || string(got) != "1" {
-		t.Errorf(`appendClaim of a well-formed token = %q, %v; want "1", true`, got, ok)
+	if got, ok := AppendClaim(nil, "a.eyJjIjoxfQ.s", "c"); !ok || string(got) != "1" {
+		t.Errorf(`AppendClaim of a well-formed token = %q, %v; want "1", true`, got, ok)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestClaimsAgreeWithEncodingJSON(t *testing.T) {
 			doc = string(b)
 		}
 		claim := []string{"a", "b", "a.b", "a.b.c", "b.c", "é.a"}[rnd.IntN(6)]
-		got, ok := appendClaim(nil, jwtOf(doc), claim)
+		got, ok := AppendClaim(nil, jwtOf(doc), claim)
 		want, state := modelClaim(doc, claim)
 		switch {
 		case state == "ambiguous":
@@ -217,27 +217,32 @@ func FuzzJWT(f *testing.F) {
 	f.Add(`{"c":"x","c":"y"}`, "c")
 	f.Fuzz(func(t *testing.T, doc, claim string) {
 		token := "e30." + base64.RawURLEncoding.EncodeToString([]byte(doc)) + ".c2ln"
-		got, ok := appendClaim([]byte("p"), token, claim)
-		again, ok2 := appendClaim(make([]byte, 1, 9), token, claim)
+		got, ok := AppendClaim([]byte("p"), token, claim)
+		again, ok2 := AppendClaim(make([]byte, 1, 9), token, claim)
 		if ok != ok2 || ok && string(got[1:]) != string(again[1:]) {
-			t.Fatalf("appendClaim depends on its buffer: got %q, %v and then %q, %v", got, ok, again, ok2)
+			t.Fatalf("AppendClaim depends on its buffer: got %q, %v and then %q, %v", got, ok, again, ok2)
 		}
 		if string(got[:1]) != "p" || !ok && len(got) != 1 {
-			t.Fatalf(`appendClaim to the buffer "p" = %q, %v; want the "p" kept, and nothing appended on failure`, got, ok)
+			t.Fatalf(`AppendClaim to the buffer "p" = %q, %v; want the "p" kept, and nothing appended on failure`, got, ok)
 		}
 		if ok && len(token) < 4000 {
 			if !json.Valid([]byte(doc)) {
-				t.Fatalf("appendClaim = %q for the invalid JSON %q, want no claim", got[1:], doc)
+				t.Fatalf("AppendClaim = %q for the invalid JSON %q, want no claim", got[1:], doc)
 			}
 			if want, state := modelClaim(doc, claim); state == "none" || state == "found" && string(got[1:]) != want {
 				t.Fatalf("claim %q of %q = %q, want %q (%s) as in encoding/json", claim, doc, got[1:], want, state)
 			}
 		}
 		// A payload that is not base64 must not cause a panic.
-		appendClaim(nil, "a."+doc+".b", claim)
+		AppendClaim(nil, "a."+doc+".b", claim)
 		head := base64.RawURLEncoding.EncodeToString([]byte(doc))
 		if (&Keys{}).Verify(doc, 0) || (&Keys{}).Verify(head+"."+head+".c2ln", 1) {
 			t.Fatal("Verify without any keys = true, want false")
 		}
 	})
+}
+
+func jwtOf(claims string) string {
+	e := base64.RawURLEncoding
+	return e.EncodeToString([]byte(`{"alg":"RS256"}`)) + "." + e.EncodeToString([]byte(claims)) + ".c2ln"
 }

@@ -1,4 +1,4 @@
-package route
+package shadow
 
 // This file decides whether one match covers another. order_features.go must agree with it.
 
@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/traffic/route"
 )
 
 // covers reports whether a matches every request that b matches, ignoring hosts.
@@ -35,7 +36,7 @@ next:
 
 func coversMethods(a, b []string) bool {
 	for _, m := range b {
-		if !matchesMethod(a, m) {
+		if !route.MatchesMethod(a, m) {
 			return false
 		}
 	}
@@ -97,7 +98,7 @@ func coversLiteral(a, b *core.Segment) bool {
 		return !b.Choice && a.Literal == b.Literal
 	}
 	if !b.Choice {
-		return isChoice(a.Literal, b.Literal)
+		return route.IsChoice(a.Literal, b.Literal)
 	}
-	return !slices.ContainsFunc(strings.Split(b.Literal, "|"), func(choice string) bool { return !isChoice(a.Literal, choice) })
+	return !slices.ContainsFunc(strings.Split(b.Literal, "|"), func(choice string) bool { return !route.IsChoice(a.Literal, choice) })
 }
