@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
+	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 )
@@ -29,12 +30,29 @@ type Peer struct {
 	Resumed  bool // the client presented Cert in an earlier connection of its TLS session
 }
 
+// outgoing is one request to a pool: the client's own, or a subrequest. Code for attempts reads it,
+// rather than the client's head and route.
+type outgoing struct {
+	Pool      *core.PoolView
+	port      *string // name of the nodes' port; a pointer keeps the exchange in its size class
+	tried     core.Tried
+	method    h1.Method
+	bodiless  bool // the client's body is not sent
+	Redirects bool // the client may be redirected to its node
+	sendToAll bool
+	traced    bool // each attempt gets a span in Exchange.Trace
+	upgrade   bool // an allowed upgrade protocol is requested
+	grpc      bool
+}
+
 // attempts holds the state that Exchange and TCPSession share: the client, the key, the pool, and
 // the attempts at the pool's nodes.
 type attempts struct {
+	*outgoing          // the current request: own, or a subrequest
+	own       outgoing // the client's request
+
 	Request core.Request
 	Key     core.Key
-	Pool    *core.PoolView
 	Attempt core.Attempt
 	Record  core.Record
 	Lookup  *core.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
@@ -44,8 +62,9 @@ type attempts struct {
 	peer     *Peer
 	scratch  []byte
 	began    int64 // start time of the current attempt
-	tried    core.Tried
 	fault    core.Fault
+	step     core.Step // result of the last attempt
+	status   uint16    // status of the node's response, or 0
 	keyed    bool
 	program  uint8  // see KeyRule.program
 	valueLen uint16 // see value
@@ -61,6 +80,7 @@ func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start int64)
 	if cap(scratch) < core.MaxKey {
 		scratch = make([]byte, 0, core.MaxKey)
 	}
+	x.outgoing = &x.own
 	x.scratch, x.listener, x.peer = scratch, s.Listener(p.Listener), p
 	x.Request.SNI, x.Request.Cert, x.Request.TLVs = p.SNI, p.Cert, p.TLVs
 	x.Record.Start, x.Record.Listener, x.Record.Client, x.Record.ClientPort = start, p.Listener, p.Addr, p.Port
@@ -78,6 +98,9 @@ func (x *attempts) useRoute(s *core.Snapshot, rt *core.Route) (reply LocalReply,
 		return LocalReply{404, "no_route", "no route matches this request"}, false
 	}
 	x.Record.Route = rt
+	x.own.Redirects = rt.Redirect != nil
+	x.own.port = &rt.Port
+	x.own.sendToAll = rt.SendToAll
 	if rt.Allow != nil && !route.Allows(rt, x.Request.Client) {
 		return LocalReply{403, "address_forbidden", "this address is not allowed"}, false
 	}
@@ -146,8 +169,8 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 	return LocalReply{}, true
 }
 
-// choose starts the next attempt. lastStatus is the response status of the previous one, or 0.
-func (x *attempts) choose(lastStatus uint16, rnd uint64, now int64) core.Refusal {
+// choose starts the next attempt.
+func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	var k *core.Key
 	if x.keyed {
 		k = &x.Key
@@ -157,7 +180,7 @@ func (x *attempts) choose(lastStatus uint16, rnd uint64, now int64) core.Refusal
 		return refused
 	}
 	if r := &x.Record; r.Tries > 0 && r.Left.Node == "" && r.Node != a.ID {
-		r.Left = core.LeftNode{Node: r.Node, Status: lastStatus, Fault: x.fault}
+		r.Left = core.LeftNode{Node: r.Node, Status: x.status, Fault: x.fault}
 	}
 	x.start(a, now)
 	return core.NotRefused
@@ -165,7 +188,7 @@ func (x *attempts) choose(lastStatus uint16, rnd uint64, now int64) core.Refusal
 
 // start makes a the current attempt.
 func (x *attempts) start(a core.Attempt, now int64) {
-	a.Port = x.Record.Route.Port
+	a.Port = *x.port
 	if a.Port != "" {
 		a.Addr = x.Pool.Nodes[a.Node].AddrOf(a.Port)
 	}

@@ -14,10 +14,10 @@ import (
 // authentication is the state of that step. It is separate from the exchange, because most requests
 // need none.
 type authentication struct {
-	checks   []authCheck
-	passed   int // number of checks that have passed
-	question question
-	grant    forwardauth.Grant
+	checks     []authCheck
+	passed     int // number of checks that have passed
+	subrequest subrequest
+	grant      forwardauth.Grant
 }
 
 type authCheck struct {
@@ -138,8 +138,8 @@ func (x *Exchange) AuthMemory() int {
 
 // finishAuth completes the record of a request that has not passed.
 func (x *Exchange) finishAuth() {
-	if x.flags.asking {
-		x.endQuestion()
+	if x.InSubrequest() {
+		x.endSubrequest()
 	}
 	clear(x.auth.checks)
 }

@@ -10,7 +10,7 @@ import (
 // compresses reports whether compression is on for the request's route. It is off for the responses of
 // an authentication service, which often hold a secret beside the client's own URL.
 func (x *Exchange) compresses() bool {
-	return x.Record.Route != nil && !x.flags.asking && x.Record.Route.Compresses(&x.listener.Settings)
+	return x.Record.Route != nil && !x.InSubrequest() && x.Record.Route.Compresses(&x.listener.Settings)
 }
 
 // compressResponse chooses the coding of a node's response, and edits its head. The status line

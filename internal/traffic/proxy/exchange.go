@@ -54,9 +54,7 @@ type Exchange struct {
 	report   report
 	pool     core.PoolView // target of Pool once the response is being forwarded
 	headAt   int64         // arrival time of the response head; 0 until then
-	step     core.Step     // result of the last attempt
 	reason   h1.Reason     // the parse error, for FaultClientFrames
-	status   uint16        // status of the node's response
 	interims uint8
 	fanOut   fanOut
 	flags    flags
@@ -89,8 +87,6 @@ type Env struct {
 // flags holds facts discovered while a request is processed.
 type flags struct {
 	trusted        bool // the peer's forwarding fields are trusted
-	upgrade        bool // the client requested an allowed upgrade protocol
-	grpc           bool
 	earlyData      bool
 	continued      bool // 100 (Continue) was forwarded
 	expect         bool // Expect: 100-continue is forwarded to the node
@@ -108,7 +104,6 @@ type flags struct {
 	revalidated    bool // the response is a 304 for a copy that this proxy has compressed
 	hasAuth        bool // the request needs authentication, and Exchange.auth belongs to it
 	authenticating bool // the request has yet to pass its checks
-	asking         bool // see Asking
 	granted        bool // the current attempt at an authentication service has got a 2xx
 	noBody         bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
 }
@@ -123,7 +118,8 @@ const MaxInterim = 16
 func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
-	x.flags.grpc = isGRPC(h, text)
+	x.own.method = h.Method
+	x.own.grpc = isGRPC(h, text)
 	x.ReqBody.Body = h1.RequestBody(h)
 	x.ReqBody.Chunked = h.Chunked
 	x.ReqBody.Limit = x.listener.Settings.MaxBody
@@ -190,7 +186,7 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 		return LocalReply{413, "body_too_large", "request body is over the limit"}, false
 	}
 
-	x.flags.upgrade = h.Upgrade.Len() > 0 && h.Minor > 0 && x.offersUpgrade()
+	x.own.upgrade = h.Upgrade.Len() > 0 && h.Minor > 0 && x.offersUpgrade()
 	x.flags.expect = h.Expect100 && h.Minor > 0 && x.ReqBody.Body.Framing != h1.NoBody
 
 	if routeInBody {
@@ -257,7 +253,7 @@ func (x *Exchange) answerOrForward() (reply LocalReply, ok bool) {
 		return x.routeReply(), false
 	}
 	if rt.SendToAll {
-		x.flags.upgrade = false
+		x.own.upgrade = false
 		if x.head.Length > int64(x.Pool.Settings.ReplayBody) {
 			return badBodyReply(0), false
 		}
@@ -397,14 +393,14 @@ func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
 	x.pool.Settings = x.Pool.Settings
 	x.Key.Size = uint32(min(max(x.head.Length, 0), math.MaxUint32))
 	x.tried.Kind = x.kind()
-	if x.flags.asking {
-		x.pool.Settings.ConnectTimeout = x.limitToQuestion(x.pool.Settings.ConnectTimeout, now)
+	if x.InSubrequest() {
+		x.pool.Settings.ConnectTimeout = x.limitToSubrequest(x.pool.Settings.ConnectTimeout, now)
 	}
 	var refused core.Refusal
-	if x.Record.Route.SendToAll {
+	if x.sendToAll {
 		refused = x.chooseNext(now)
 	} else {
-		refused = x.choose(x.status, rnd, now)
+		refused = x.choose(rnd, now)
 	}
 	if refused != core.RefusedUnknownKey && refused != core.RefusedUnknownNode {
 		x.Key.Recall, x.Key.AwaitNode = false, false // only the first choice waits for other balancers
@@ -412,7 +408,7 @@ func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
 	if refused == core.NotRefused {
 		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false
 		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
-		if x.Trace != nil {
+		if x.traced {
 			x.beginAttemptSpan(now)
 		}
 	}
@@ -425,7 +421,7 @@ func (x *Exchange) Settings() *core.PoolSettings { return &x.pool.Settings }
 // Refused returns the reply for when Choose starts no attempt. If an earlier attempt failed, the
 // reply describes that failure.
 func (x *Exchange) Refused(r core.Refusal) LocalReply {
-	if x.sendsToAll() && r == core.RefusedTried {
+	if x.sendToAll && r == core.RefusedTried {
 		return x.fanOutReply()
 	}
 	if x.fault != core.NoFault {
@@ -436,12 +432,15 @@ func (x *Exchange) Refused(r core.Refusal) LocalReply {
 
 // Idempotent reports whether the request's method is idempotent (RFC 9110, 9.2.2).
 func (x *Exchange) Idempotent() bool {
-	switch x.head.Method {
+	switch x.method {
 	case h1.GET, h1.HEAD, h1.OPTIONS, h1.TRACE, h1.PUT, h1.DELETE:
 		return true
 	}
-	return x.flags.asking // a question is a GET
+	return false
 }
+
+// BodyDone reports whether the current request has no more body to send.
+func (x *Exchange) BodyDone() bool { return x.ReqBody.Body.Done() || x.bodiless }
 
 // HTTP2 reports whether the request must be sent to the node over HTTP/2.
 func (x *Exchange) HTTP2() bool {
@@ -449,7 +448,7 @@ func (x *Exchange) HTTP2() bool {
 	case set.SendProxy != 0:
 		return false // a PROXY header is for one client, but HTTP/2 connections are shared
 	case set.Protocol == core.ProtocolH2C:
-		return !x.flags.upgrade // HTTP/2 has no Upgrade
+		return !x.upgrade // HTTP/2 has no Upgrade
 	case set.Protocol == core.ProtocolHTTP1:
 		return false
 	}

@@ -34,7 +34,7 @@ func parseGRPCStatus[T string | []byte](value T) core.GRPCStatus {
 }
 
 // GRPC reports whether the request is a gRPC call.
-func (x *Exchange) GRPC() bool { return x.flags.grpc }
+func (x *Exchange) GRPC() bool { return x.grpc }
 
 func isGRPC(h *h1.Head, text string) bool {
 	if !h.TETrailers || !h.Seen.Has(h1.ContentType) {

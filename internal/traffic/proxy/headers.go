@@ -104,8 +104,7 @@ func (x *Exchange) editResponse(dst []byte, start int, h *h1.Head, text string, 
 	if !x.flags.hasAuth {
 		return x.applyResponseRules(dst, start, rt, h, text, caching)
 	}
-	if x.flags.asking { // rules that are meant for the node's content must not make caches keep a login redirect
-		rt = x.auth.question.route
+	if x.InSubrequest() { // rules that are meant for the node's content must not make caches keep a login redirect
 		caching = route.LessCaching
 	}
 	return x.addGrantedCookies(x.applyResponseRules(dst, start, rt, h, text, caching), start)

@@ -61,7 +61,7 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	if x.listener.Settings.RequestIDs && x.head == nil {
 		x.identify()
 	}
-	if x.flags.grpc && r.Code == codeTooManyRequests {
+	if x.grpc && r.Code == codeTooManyRequests {
 		return x.appendResourceExhausted(dst, r, now)
 	}
 	dst = x.appendVersion(dst)

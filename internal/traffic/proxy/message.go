@@ -41,7 +41,7 @@ func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
 // needsMessage reports whether the key depends on the first message of a WebSocket.
 func (x *Exchange) needsMessage(now int64) bool {
 	rt := x.Record.Route
-	return x.flags.upgrade && x.ReqBody.Body.Done() && rt.ReadsMessage() && x.OpensWebSocket() &&
+	return x.upgrade && x.ReqBody.Body.Done() && rt.ReadsMessage() && x.OpensWebSocket() &&
 		route.NeedsMoreBytes(rt, &x.Request, x.scratch, now/1e9)
 }
 

@@ -12,10 +12,10 @@ import (
 // kind returns how the request waits in its pool. Clients that send a session header also send it
 // when they list the models.
 func (x *Exchange) kind() core.RequestKind {
-	if !x.Pool.KeepsConversations() || x.Record.Route.SendToAll {
+	if !x.Pool.KeepsConversations() || x.sendToAll {
 		return core.Ordinary
 	}
-	m := x.head.Method
+	m := x.method
 	if (m == h1.GET || m == h1.HEAD || m == h1.OPTIONS) && (!x.keyed || strings.HasSuffix(x.Request.Path, "/models")) {
 		return core.Query
 	}
@@ -36,8 +36,8 @@ func (x *Exchange) Enqueued(r core.Refusal, now int64) (timeout, rest time.Durat
 		t.QueuedAt = now
 	}
 	timeout = x.Pool.Settings.QueueTimeout
-	if x.flags.asking {
-		timeout = min(timeout, x.QuestionTimeLeft(now))
+	if x.InSubrequest() {
+		timeout = min(timeout, x.SubrequestTimeLeft(now))
 	}
 	return min(timeout, max(timeout-time.Duration(now-t.QueuedAt), time.Millisecond)), x.StillQueued(r)
 }

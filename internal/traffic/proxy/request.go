@@ -15,8 +15,8 @@ import (
 // Expect is forwarded, as RFC 9110, 10.1.1 requires, because only the node can decide whether to
 // accept the body. The node's 100 (Continue) comes back through HandleResponse.
 func (x *Exchange) AppendRequest(dst []byte) []byte {
-	if x.flags.asking {
-		return x.appendQuestion(dst)
+	if x.InSubrequest() {
+		return x.appendSubrequest(dst)
 	}
 	h, t := x.head, x.text
 	dst = append(dst, x.Request.Method...)
@@ -153,14 +153,14 @@ func (x *Exchange) appendControl(dst []byte) []byte {
 		dst = append(dst, "Expect: 100-continue\r\n"...)
 	}
 	switch {
-	case h.TETrailers && x.flags.upgrade:
+	case h.TETrailers && x.upgrade:
 		dst = append(dst, "TE: trailers\r\nConnection: TE, Upgrade\r\n"...)
 	case h.TETrailers:
 		dst = append(dst, "TE: trailers\r\nConnection: TE\r\n"...) // RFC 9110, 10.1.4
-	case x.flags.upgrade:
+	case x.upgrade:
 		dst = append(dst, "Connection: Upgrade\r\n"...)
 	}
-	if x.flags.upgrade {
+	if x.upgrade {
 		dst = x.appendUpgrade(dst)
 	}
 	return append(dst, "\r\n"...)

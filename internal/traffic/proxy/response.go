@@ -34,9 +34,9 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		return x.interim(h)
 	}
 	x.headAt, x.status = now, h.Status
-	x.ResBody = Flow{Body: h1.ResponseBody(h, x.head.Method), report: &x.report, metadata: x.GRPC()}
+	x.ResBody = Flow{Body: h1.ResponseBody(h, x.method), report: &x.report, metadata: x.GRPC()}
 	x.ResBody.Chunked = x.ResBody.Body.Framing == h1.ByChunks && x.head.Minor > 0
-	if x.Trace != nil && x.GRPC() { // a call that fails at once has its status in the head
+	if x.traced && x.GRPC() { // a call that fails at once has its status in the head
 		x.ResBody.status = parseGRPCStatus(fieldValue(h, text, grpcStatusField))
 	}
 	x.flags.busy = h.Status == 503 && h.Seen.Has(h1.RetryAfter)
@@ -48,10 +48,10 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		}
 	}
 	pick.HeadArrived(&x.Attempt, x.status, now-x.began)
-	if x.flags.asking {
+	if x.InSubrequest() {
 		return x.handleAnswer(h, text, now)
 	}
-	if x.Record.Route.SendToAll && h.Status != 101 {
+	if x.sendToAll && h.Status != 101 {
 		x.end(core.StageHead, core.NoFault, now)
 		return Retry
 	}
@@ -61,7 +61,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		}
 	}
 	if h.Status == 101 {
-		if !x.flags.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
+		if !x.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
 			x.status = 0   // do not count this as a response
 			return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
 		}
@@ -135,7 +135,7 @@ func (x *Exchange) interim(h *h1.Head) Action {
 	switch {
 	case x.interims > MaxInterim:
 		return Invalid
-	case x.Switched || x.flags.asking:
+	case x.Switched || x.InSubrequest():
 		return Skip
 	case x.head.Minor == 0:
 		return Skip // HTTP/1.0 has no 1xx responses (RFC 9110, 15.2)
@@ -283,7 +283,7 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int6
 			x.reason = r
 		}
 	}
-	if x.flags.asking && x.cutShort(now) {
+	if x.InSubrequest() && x.cutShort(now) {
 		x.Excused = true
 	}
 	x.fault, x.Record.Fault = fault, fault
@@ -293,7 +293,7 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int6
 	case fault != core.NoFault:
 		return core.StepFail
 	}
-	if x.step == core.StepRetry && !x.Replayable && x.sendsToAll() && pick.NextOfAll(x.Pool, x.fanOut.next) != core.NoNode {
+	if x.step == core.StepRetry && !x.Replayable && x.sendToAll && pick.NextOfAll(x.Pool, x.fanOut.next) != core.NoNode {
 		x.fault = core.FaultClientFrames // a chunked body has outgrown the buffer
 		return core.StepFail
 	}
@@ -315,10 +315,10 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 		}
 	}
 	x.Record.NodeNanos, x.Record.Wait = o.Nanos, int64(x.report.wait)
-	if x.Trace != nil {
+	if x.traced {
 		x.endAttemptSpan(fault, now)
 	}
-	if x.sendsToAll() {
+	if x.sendToAll {
 		x.step = x.endAtNode(&o, now)
 	} else if x.Excused {
 		x.step = pick.FinishExcused(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
@@ -338,7 +338,7 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault 
 		fault = core.FaultRelay
 	}
 	replay := x.replay()
-	if x.HTTP2() && x.head.Method != h1.GET && x.head.Method != h1.HEAD {
+	if x.HTTP2() && x.method != h1.GET && x.method != h1.HEAD {
 		replay.Idempotent = false // cannot be withdrawn from a shared connection
 	}
 	if x.Sent && x.Attempt.Via == nil && x.began < x.Attempt.Live.RecoveredAt.Load() {
@@ -358,7 +358,7 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault 
 // hasAlternative reports whether the snapshot has another node, or another path to the node, for
 // the request.
 func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint64, now int64) bool {
-	if x.sendsToAll() {
+	if x.sendToAll {
 		return true // the next node
 	}
 	if limit := int64(x.Pool.Settings.HeadTimeout); limit > 0 && now-x.Record.Start > limit {

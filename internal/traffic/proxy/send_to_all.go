@@ -19,8 +19,6 @@ type fanOut struct {
 	failed uint16
 }
 
-func (x *Exchange) sendsToAll() bool { return x.Record.Route != nil && x.Record.Route.SendToAll }
-
 // chooseNext starts the attempt at the next node. It returns RefusedTried after the last one.
 func (x *Exchange) chooseNext(now int64) core.Refusal {
 	ref := pick.NextOfAll(x.Pool, x.fanOut.next)

@@ -94,7 +94,7 @@ func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start int64) {
 func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rates: x.Rates}} }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal { return x.choose(0, rnd, now) }
+func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal { return x.choose(rnd, now) }
 
 // Refused returns the reason to record when Choose starts no attempt. If an earlier attempt failed,
 // the reason describes that failure.

@@ -40,6 +40,7 @@ func (x *Exchange) BeginTrace(random func() uint64) {
 		x.spareTrace = new(core.Trace)
 	}
 	x.Trace = x.spareTrace
+	x.own.traced = true
 	*x.Trace = core.Trace{Parent: parent.span, Span: newSpanID(random), Flags: parent.flags & (flagSampled | flagRandomID)}
 	for i := range x.Trace.Attempts {
 		x.Trace.Attempts[i].Span = newSpanID(random)

@@ -39,7 +39,7 @@ func fieldValue(h *h1.Head, text, name string) string {
 // OpensWebSocket reports whether the request is a valid upgrade to WebSocket that the listener
 // allows.
 func (x *Exchange) OpensWebSocket() bool {
-	return x.flags.upgrade && x.ReqBody.Body.Done() && x.head.Method == h1.GET && x.upgradeRequested("websocket") &&
+	return x.upgrade && x.ReqBody.Body.Done() && x.head.Method == h1.GET && x.upgradeRequested("websocket") &&
 		fieldValue(x.head, x.text, "sec-websocket-version") == "13" && len(fieldValue(x.head, x.text, keyField)) == keySize
 }
 

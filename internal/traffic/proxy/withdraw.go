@@ -15,4 +15,4 @@ func (x *attempts) Withdraw() {
 }
 
 // AsksUpgrade reports whether the request may become a tunnel.
-func (x *Exchange) AsksUpgrade() bool { return x.flags.upgrade }
+func (x *Exchange) AsksUpgrade() bool { return x.upgrade }

@@ -44,7 +44,6 @@ type dialing struct {
 	conns    *idleConns // the node's connection pool; nil for a tunnel
 
 	addrs    []netip.AddrPort
-	tried    int    // number of addrs tried
 	target   target // address currently being dialed
 	began    int64
 	deadline int64 // 0 if there is none
@@ -54,6 +53,7 @@ type dialing struct {
 	id       int32 // identifies this dial, so that late results of earlier dials are ignored
 	fault    core.Fault
 	http2    bool
+	tried    uint16 // number of addrs tried
 
 	backlog     *backlog // throttle backlog in which the dial is waiting, or nil
 	place       int      // position in the backlog
@@ -194,7 +194,7 @@ func (l *loop) resolve(d *dialing, host, port string) {
 
 // dialNext connects to the next address. If none is left, it fails the dial with the first error.
 func (l *loop) dialNext(d *dialing) {
-	for d.tried < len(d.addrs) {
+	for int(d.tried) < len(d.addrs) {
 		addr := d.addrs[d.tried]
 		d.tried++
 		ip := addr.Addr().Unmap()
@@ -243,7 +243,7 @@ func (l *loop) connect(d *dialing) {
 	}
 	if d.deadline != 0 {
 		left := time.Duration(d.deadline - l.mono)
-		if more := len(d.addrs) - d.tried; more > 0 {
+		if more := len(d.addrs) - int(d.tried); more > 0 {
 			left = min(left, max(left/time.Duration(more+1), minDialTime))
 		}
 		l.arm(node, max(left, 1))

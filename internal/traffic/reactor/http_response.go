@@ -130,7 +130,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		case proxy.Granted:
 			return l.readGrant(ex, b, errno)
 		case proxy.Forward:
-			if ex.Asking() && !l.discardBody(ex) { // the authentication service has denied the request
+			if ex.InSubrequest() && !l.discardBody(ex) { // the authentication service has denied the request
 				ex.Close = true
 				ex.Uploading = true
 			}

@@ -13,9 +13,9 @@ import (
 // a limit, so that the request can be retried on another node. sendRequest sends the first part,
 // and loop.upload sends the rest.
 type upload struct {
-	replay    []byte // everything sent so far, while replayable
-	replayBuf []byte // backing array of replay, unless lentBuf is set
-	lentBuf   []byte // the loop's read buffer that backs replay, if any (lendReadBuf)
+	replay    []byte             // everything sent so far, while replayable
+	replayBuf []byte             // backing array of replay, unless lentBuf is set
+	lentBuf   *[readBufSize]byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
 	replayable   bool
 	complete     bool  // the whole body has been received
@@ -44,7 +44,7 @@ func (u *upload) retry() { u.sent, u.stopped, u.upgrading = false, false, false 
 // large piece is returned as body instead, to be written after out. used is the number of input
 // bytes consumed. The output is retained for replay as long as the upload is replayable.
 func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte, used int, err error) {
-	if ex.ReqBody.Body.Done() {
+	if ex.BodyDone() {
 		u.complete = true
 		return out, nil, 0, nil
 	}
@@ -87,7 +87,8 @@ func (l *loop) lendReadBuf(u *upload, body []byte) bool {
 	if at := cap(l.readBuf) - cap(body); l.lentReadBufs >= maxLentBufs || at < 0 || &body[0] != &l.readBuf[at] {
 		return false
 	}
-	u.replay, u.lentBuf = body[:len(body):len(body)], l.readBuf
+	u.replay = body[:len(body):len(body)]
+	u.lentBuf = (*[readBufSize]byte)(l.readBuf)
 	l.lentReadBufs++
 	if free, ok := l.freeReadBufs.get(); ok {
 		l.readBuf = free
@@ -106,7 +107,7 @@ func (u *upload) reset(l *loop) {
 func (u *upload) freeReplay(l *loop) {
 	if u.lentBuf != nil {
 		l.lentReadBufs--
-		l.freeReadBufs.put(u.lentBuf, maxLentBufs)
+		l.freeReadBufs.put(u.lentBuf[:], maxLentBufs)
 	} else {
 		u.replayBuf = emptied(u.replay)
 	}

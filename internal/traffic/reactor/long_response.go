@@ -44,7 +44,7 @@ const (
 // followResponse starts tracking a streaming response. It is called before the response head is
 // forwarded, with the head's text.
 func (l *loop) followResponse(ex *exchange, head string) {
-	if ex.Settings().Moves.Rate == 0 || ex.Asking() {
+	if ex.Settings().Moves.Rate == 0 || ex.InSubrequest() {
 		return
 	}
 	switch ex.FollowStream(&ex.res, head) {

@@ -84,7 +84,7 @@ func (l *loop) redirectAfterFirstMessage(t *tunnel) {
 // redirectExchange is like redirectTCP for an HTTP request.
 func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	how := ex.Record.Route.Redirect
-	if how == nil || !how.AtStart || ex.Carried {
+	if !ex.Redirects || !how.AtStart || ex.Carried {
 		return false
 	}
 	notice := l.redirects.startNotice(ex.client, &ex.Record, ex.Pool, ex.Attempt.Node)

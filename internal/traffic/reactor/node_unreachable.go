@@ -35,8 +35,8 @@ func (l *loop) awaitHead(ex *exchange) {
 	if ex.Settings().HeadTimeout > 0 {
 		ex.headDeadline = l.mono + int64(ex.Settings().HeadTimeout)
 	}
-	if ex.Asking() { // the question's timeout also covers sending it
-		ex.headDeadline = min(ex.headDeadline, l.mono+int64(ex.QuestionTimeLeft(l.now)))
+	if ex.InSubrequest() { // the subrequest's timeout also covers sending it
+		ex.headDeadline = min(ex.headDeadline, l.mono+int64(ex.SubrequestTimeLeft(l.now)))
 	} else if ex.node.writeBlocked() { // the body timeout applies until the request is flushed
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 		return

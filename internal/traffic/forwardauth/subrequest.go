@@ -1,7 +1,7 @@
 // Package forwardauth decides what an authentication service receives, and what its response adds to
-// a request. The request to the service is called the question.
+// a request. The request to the service is called the subrequest.
 //
-// The question is a GET without a body. It has the client's fields, and describes the original request
+// The subrequest is a GET without a body. It has the client's fields, and describes the original request
 // in the fields that Traefik and Caddy use. Services base their decision on that description, so no
 // part of it comes from a field that the client has chosen.
 package forwardauth
@@ -47,7 +47,7 @@ func appendClient(dst []byte, client netip.Addr) []byte {
 const withheld h1.FieldSet = 1<<h1.Forwarded | 1<<h1.XForwardedFor | 1<<h1.XForwardedHost | 1<<h1.XForwardedProto |
 	1<<h1.ContentType | 1<<h1.Expect | 1<<h1.Trailer | 1<<h1.MaxForwards
 
-// Withholds reports whether a field of the client is left out of the question. Such a field describes
+// Withholds reports whether a field of the client is left out of the subrequest. Such a field describes
 // the original request, or its body, or could turn the service's 200 into a 206, 304 or 412.
 func Withholds(id h1.FieldID, name string) bool {
 	if id != h1.Other {
