@@ -218,7 +218,7 @@ func explainRequests(cfg *core.Config) (string, error) {
 		if i == len(requests) { // limits show only under load
 			setInFlight(snap, 2)
 		}
-		a, err := explain.Explain(snap, q, false)
+		a, err := explain.Explain(snap, q, nil)
 		if err != nil {
 			fmt.Fprintln(&out, "refused:", err)
 			continue

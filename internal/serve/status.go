@@ -150,7 +150,7 @@ func (b *Balancer) Explain(q api.Request) (api.Explanation, error) {
 	if s == nil {
 		return api.Explanation{}, errNoTable
 	}
-	e, err := explain.Explain(s, q, true)
+	e, err := explain.Explain(s, q, &explain.Live{Rates: b.engine.rates, Started: b.engine.Started()})
 	if err != nil {
 		return api.Explanation{}, err
 	}

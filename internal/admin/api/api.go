@@ -216,7 +216,7 @@ type Request struct {
 	URL      string   `json:"url" minLength:"1" example:"http://app.example.com/r/app/hello" doc:"http://host/path?query, or only /path"`
 	Fields   []string `json:"fields,omitempty" doc:"header fields, each as 'Name: value'"`
 	Client   string   `json:"client,omitempty" doc:"the address that the request comes from, which may be a trusted proxy's"`
-	Listener string   `json:"listener,omitempty" doc:"name of the listener; defaults to the first"`
+	Listener string   `json:"listener,omitempty" doc:"name of the listener; defaults to the one on the port of url, or else the first"`
 	Given    []string `json:"given,omitempty" doc:"parts of the key that a URL cannot express, each as 'SOURCE=value'"`
 	Body     *Body    `json:"body,omitempty" doc:"the result of searching the request's body for body_members; omitted for a request without a body"`
 }
@@ -264,7 +264,7 @@ type Explanation struct {
 	BeforeRedirect   bool           `json:"before_redirect,omitempty" doc:"the route names the listener, and so comes before its redirect to HTTPS"`
 	Resembles        bool           `json:"resembles,omitempty" doc:"the path does not match the route, but a node could read it as one that the route restricts"`
 	Allowed          *bool          `json:"allowed,omitempty" doc:"whether the route's allow list admits the client; omitted if the route has none"`
-	Rates            []string       `json:"rates,omitempty" doc:"the rate limits of the route and of others that restrict the path, with the client or key that they count the request for; whether they are exceeded now is not shown"`
+	Rates            []string       `json:"rates,omitempty" doc:"the rate limits of the route and of others that restrict the path, with the client or key that they count the request for; status is 429 if one is exceeded now"`
 	Auth             []string       `json:"auth,omitempty" doc:"the authentication of the route and of others that restrict the path; the rest of the explanation assumes that the request passes"`
 	Status           uint16         `json:"status,omitempty" doc:"status of the balancer's own response; omitted if a node responds, and for TCP"`
 	Location         string         `json:"location,omitempty" doc:"destination of the route's redirect"`

@@ -44,7 +44,7 @@ pools: { app: { nodes: [ a=10.0.0.1:80 ] }, login: { nodes: [ l=10.0.0.2:80 ] } 
 		{URL: "/", Given: []string{"header:X-Org=acme"}},
 		{URL: "/public", Fields: []string{"X-Org: forged"}},
 	} {
-		a, err := explain.Explain(snap, q, false)
+		a, err := explain.Explain(snap, q, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,13 +6,46 @@ import (
 	"slices"
 	"strings"
 
+	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
 
 // A request body is not sent to the balancer: it is too large for the API, and may be confidential.
-// Instead a first explanation lists the parts that it needs, ScanBody finds them, and a second
-// request passes them as given parts.
+// Instead an explanation lists the members and key parts that it needs, and the next request has them.
+
+// maxBodyRead ends the reading of an endless body.
+const maxBodyRead = 16 << 30
+
+// ReadBody returns as much of body as WithBody needs, and its whole length.
+func ReadBody(body io.Reader) (text []byte, length int64, err error) {
+	text, err = io.ReadAll(io.LimitReader(body, route.MaxBodyScan+1))
+	if len(text) > route.MaxBodyScan {
+		length, err = io.Copy(io.Discard, io.LimitReader(body, maxBodyRead))
+	}
+	return text, length + int64(len(text)), err
+}
+
+// WithBody explains a request with the results of ReadBody, in up to three calls of explain.
+func WithBody(explain func(api.Request) (*api.Explanation, error), q api.Request, text []byte, length int64) (*api.Explanation, error) {
+	q.Fields = withLength(q.Fields, length)
+	first := q
+	first.Given = nil // these belong to a route that is not known yet
+	a, err := explain(first)
+	if err != nil {
+		return nil, err
+	}
+	q.Body = scanMembers(text, a.BodyMembers)
+	if a, err = explain(q); err != nil || len(a.BodyParts) == 0 {
+		return a, err
+	}
+	given, notes := scanParts(text, a.BodyParts)
+	q.Given = slices.Concat(q.Given, given)
+	if a, err = explain(q); err == nil {
+		a.Notes = append(notes, a.Notes...)
+	}
+	return a, err
+}
 
 const conversationPart = "conversation"
 
@@ -37,9 +70,9 @@ func bodyParts(rt *core.Route, r *core.Request, now int64) (parts []string) {
 	return parts
 }
 
-// ScanBody searches body for the BodyParts of an explanation, as the data path does. It returns them
+// scanParts searches text for the BodyParts of an explanation, as the data path does. It returns them
 // as values for Request.Given, and a note on each part that is missing.
-func ScanBody(body io.Reader, parts []string) (given, notes []string, err error) {
+func scanParts(text []byte, parts []string) (given, notes []string) {
 	var ops []core.KeyOp
 	for _, part := range parts {
 		op := core.KeyOp{From: core.FromConversation}
@@ -48,15 +81,11 @@ func ScanBody(body io.Reader, parts []string) (given, notes []string, err error)
 		}
 		ops = append(ops, op)
 	}
-	text, err := io.ReadAll(io.LimitReader(body, route.MaxBodyScan))
-	if err != nil {
-		return nil, nil, err
-	}
 	var scan route.BodyScan
 	scan.Reset(&core.Route{Keys: []core.KeyProgram{{Ops: ops}}})
 	scan.Write(text)
 	searched := "the body"
-	if len(text) == route.MaxBodyScan {
+	if len(text) >= route.MaxBodyScan {
 		searched = fmt.Sprintf("the first %d MiB of the body", route.MaxBodyScan>>20)
 	}
 	for i, part := range parts {
@@ -70,5 +99,5 @@ func ScanBody(body io.Reader, parts []string) (given, notes []string, err error)
 			notes = append(notes, fmt.Sprintf("%s was not found in %s", part, searched))
 		}
 	}
-	return given, notes, nil
+	return given, notes
 }

@@ -1,8 +1,6 @@
 package explain
 
 import (
-	"fmt"
-
 	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
@@ -12,8 +10,8 @@ const maxClientNotes = 3
 
 // noteClients records the network by which rt matches, and the earlier routes that would take the request
 // from another client. rt may be nil.
-func (s *steps) noteClients(rt *core.Route) {
-	client, left := s.facts.Request.Client, maxClientNotes
+func (s *report) noteClients(rt *core.Route, r core.Request) {
+	client, left := r.Client, maxClientNotes
 	for _, earlier := range s.lv.Routes {
 		if earlier == rt || left == 0 {
 			break
@@ -21,15 +19,15 @@ func (s *steps) noteClients(rt *core.Route) {
 		if route.MatchesClient(&earlier.Match, client) {
 			continue
 		}
-		other, alone := *s.facts.Request, core.ListenerView{Routes: []*core.Route{earlier}}
+		other, alone := r, core.ListenerView{Routes: []*core.Route{earlier}}
 		other.Client = earlier.Match.Clients[0].Addr()
-		if found, _ := route.MatchHead(&alone, &other, s.redirects()); found != nil {
-			s.a.Notes = append(s.a.Notes, fmt.Sprintf("route %s is skipped, because its match.client does not have %s; try another address with --client", earlier.Name, client))
+		if found, _ := route.MatchHead(&alone, &other, s.found.MustRedirect); found != nil {
+			s.note("route %s is skipped, because its match.client does not have %s; try another address with --client", earlier.Name, client)
 			left--
 		}
 	}
 	if rt != nil && rt.Match.Clients != nil {
 		network := rt.Match.Clients[rt.Match.Clients.Index(client.Unmap().WithZone(""))]
-		s.a.Notes = append(s.a.Notes, fmt.Sprintf("the route matches the client %s by the network %s", client, network))
+		s.note("the route matches the client %s by the network %s", client, network)
 	}
 }

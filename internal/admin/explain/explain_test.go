@@ -103,10 +103,12 @@ func TestExplanationsMatchGoldenFiles(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			snap := snapshot(t)
+			var live *explain.Live
 			if c.live {
+				live = &explain.Live{}
 				snap = busy(t)
 			}
-			a, err := explain.Explain(snap, c.q, c.live)
+			a, err := explain.Explain(snap, c.q, live)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -121,7 +123,7 @@ func TestExplainLeavesSnapshotCountersUnchanged(t *testing.T) {
 	snap := busy(t)
 	p := &snap.Pools[0]
 	for range 10 {
-		if _, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, true); err != nil {
+		if _, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, &explain.Live{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -149,13 +151,13 @@ func TestInvalidRequestErrorNamesThePart(t *testing.T) {
 		{api.Request{URL: "/x", Listener: "old"}, `no listener "old"; available: web`},
 		{api.Request{URL: "/x", Client: "nobody"}, `"nobody" is not an IP address`},
 	} {
-		_, err := explain.Explain(snap, c.q, false)
+		_, err := explain.Explain(snap, c.q, nil)
 		var refused *core.ChangeError
 		if !errors.As(err, &refused) || refused.Code != core.CodeBadChange || !strings.Contains(refused.Text, c.want) {
 			t.Errorf("Explain(%+v) = %v, want a %s error with %q", c.q, err, core.CodeBadChange, c.want)
 		}
 	}
-	if a, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, false); err != nil || a.Listener != "web" {
+	if a, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, nil); err != nil || a.Listener != "web" {
 		t.Errorf("Explain without a listener = %+v, %v; want web, the first listener in use", a, err)
 	}
 }
@@ -190,7 +192,7 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 	p.Nodes[0].Live.Overloaded.Store(true)
 	var got bytes.Buffer
 	for range 2 { // the first call must not affect the second
-		a, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, true)
+		a, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, &explain.Live{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -263,7 +265,7 @@ func TestExplainReportsRelayedNode(t *testing.T) {
 		n := &snap.Pools[0].Nodes[i]
 		n.Via = &core.RelayPath{Member: "lb2", Pool: "fn", Node: n.ID}
 	}
-	a, err := explain.Explain(snap, api.Request{URL: "http://x/r/app/hello"}, true)
+	a, err := explain.Explain(snap, api.Request{URL: "http://x/r/app/hello"}, &explain.Live{})
 	if err != nil || a.Via != "lb2" || !strings.Contains(strings.Join(a.Notes, "\n"), "is relayed through lb2") {
 		t.Errorf("Explain = %+v, %v; want Via lb2 and a note on the relay", a, err)
 	}

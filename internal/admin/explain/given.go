@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/traffic/route"
 )
@@ -48,44 +47,48 @@ func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found 
 	return found
 }
 
-// findKey extracts the key and records in a how it was derived.
-func findKey(a *api.Explanation, rt *core.Route, r *core.Request, now int64) []byte {
-	key, ok := route.Extract(rt, r, nil, now)
-	a.Key, a.HasKey = string(key), ok
+// describeKey records the key and how it was derived. rt is the result of withGiven. It returns the
+// subject of the route's limits by key.
+func (s *report) describeKey(rt *core.Route) (subject string) {
+	a, r, now := s.a, &s.x.Request, s.now/1e9
+	if route.KeyNeedsAuth(rt) {
+		s.note("the key comes from authentication, so it and its node are an example; pass the real one with --given user=NAME or --given header:NAME=value")
+	}
+	value, index, ok := route.ExtractValue(rt, r, nil, now)
+	a.Key = string(s.x.Key.Bytes)
+	a.HasKey = a.Key != ""
+	if a.HasKey {
+		s.x.Key.Hash = s.x.Pool.Table.Hash.Sum(s.x.Key.Bytes)
+		a.Slot = s.x.Pool.Table.SlotOf(s.x.Key.Hash)
+	}
 	a.BodyParts = bodyParts(rt, r, now)
 	switch {
 	case a.BodyParts != nil:
-		a.Notes = append(a.Notes, "the key is read from the client's first message or body, which is not available here; pass it with --body FILE or --given SOURCE=value")
+		s.note("the key is read from the client's first message or body, which is not available here; pass it with --body FILE or --given SOURCE=value")
 	case !route.NeedsMoreBytes(rt, r, nil, now):
 	case rt.ReadsMessage():
-		a.Notes = append(a.Notes, "the key is read from the client's first message, which is not available here; pass it with --given SOURCE=value")
+		s.note("the key is read from the client's first message, which is not available here; pass it with --given SOURCE=value")
 	case !ok:
-		a.Notes = append(a.Notes, "the key is read from the connection's first bytes, which are not available here")
+		s.note("the key is read from the connection's first bytes, which are not available here")
 	}
-	if ok {
-		findKeyProgram(a, rt, r, now)
-	} else if rt.Reads(core.FromCert) {
-		a.Notes = append(a.Notes, "the key is read from the client's certificate, which is not available here")
-	}
-	return key
-}
-
-func findKeyProgram(a *api.Explanation, rt *core.Route, r *core.Request, now int64) {
-	for _, p := range rt.Keys {
-		lookup := p.Lookup
-		if lookup != nil {
-			p.Lookup = &core.Lookup{} // an empty lookup yields the unmapped value
+	switch {
+	case index >= 0:
+		p := &rt.Keys[index]
+		a.KeyProgram, a.Unverified = p.Text, p.Unverified()
+		a.KeyDecoded, a.KeyLowered = p.Decode, p.Lower
+		if p.Lookup != nil {
+			s.note("%s", lookupNote(p.Lookup, string(value)))
 		}
-		if value, ok := route.Extract(&core.Route{Keys: []core.KeyProgram{p}}, r, nil, now); ok {
-			a.KeyProgram, a.Unverified = p.Text, p.Unverified()
-			a.KeyDecoded, a.KeyLowered = p.Decode, p.Lower
-			if lookup != nil {
-				a.Notes = append(a.Notes, lookupNote(lookup, string(value)))
-			}
-			return
-		}
+		return "the key"
+	case ok:
+		a.KeyProgram = "client_ip (on_missing_key)"
+	case rt.Reads(core.FromCert):
+		s.note("the key is read from the client's certificate, which is not available here")
 	}
-	a.KeyProgram = "client_ip (on_missing_key)"
+	if !ok && rt.OnMissing == core.MissingSetCookie && s.x.Reply.Status == 0 {
+		s.noteNewCookie(s.x.Record.Route)
+	}
+	return s.rateClient() + ", because the request has no key"
 }
 
 // lookupNote describes a group lookup. It never includes the URL, which may contain a secret.

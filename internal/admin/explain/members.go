@@ -2,18 +2,13 @@ package explain
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
 )
-
-// If the route depends on the body, a first explanation lists the members that routes match.
-// ScanMembers finds them, and a second request passes them as Request.Body.
 
 // memberKinds returns the API's name of each route.MemberKind.
 func memberKinds() []string {
@@ -25,15 +20,10 @@ func bodyFaults() []string {
 	return []string{route.BodyInvalid: "invalid", route.BodyAmbiguous: "ambiguous", route.BodyTooComplex: "too_complex", route.BodyTooLarge: "too_large"}
 }
 
-// ReadBody reads as much of body as ScanMembers needs to tell whether it is too large.
-func ReadBody(body io.Reader) ([]byte, error) {
-	return io.ReadAll(io.LimitReader(body, route.MaxBodyScan+1))
-}
-
-// ScanMembers searches text for the BodyMembers of an explanation, as the data path does. It returns
-// nil for an empty body.
-func ScanMembers(text []byte, paths []string) *api.Body {
-	if len(text) == 0 {
+// scanMembers searches text for the BodyMembers of an explanation, as the data path does. It returns
+// nil if either is empty.
+func scanMembers(text []byte, paths []string) *api.Body {
+	if len(text) == 0 || len(paths) == 0 {
 		return nil
 	}
 	var scan route.BodyScan
@@ -63,43 +53,22 @@ func (g givenMembers) Member(path string) route.Member {
 	return route.Member{}
 }
 
-// match returns the request's route, or nil. ok is false if the body is refused.
-func (s *steps) match(beforeRedirect bool) (rt *core.Route, ok bool) {
-	r := s.facts.Request
+// noteMembers records the members of the body on which the route of r depends.
+func (s *report) noteMembers(r core.Request) {
 	var scan route.BodyScan
-	scan.ResetForMatch(s.lv, r, beforeRedirect)
-	paths := scan.MemberPaths()
-	if s.body == nil {
+	scan.ResetForMatch(s.lv, &r, s.found.MustRedirect)
+	switch paths := scan.MemberPaths(); {
+	case paths == nil:
+	case s.x.KeyInBody && s.x.RouteInBody() && s.cause() == s.x.Reply.Text:
+		s.x.Reply.Text = fmt.Sprintf("routes match %s, but %s", strings.Join(paths, ", "), s.x.Reply.Text)
+	case s.x.Members == nil:
 		s.a.BodyMembers = paths
-		if paths != nil {
-			s.a.Notes = append(s.a.Notes, fmt.Sprintf("the route depends on %s in the body; this is the result without a body, so pass one with --body FILE", strings.Join(paths, ", ")))
-		}
-		return route.MatchBody(s.lv, r, beforeRedirect, nil), true
-	}
-	rt, needsBody := route.MatchHead(s.lv, r, beforeRedirect)
-	if !needsBody {
-		return rt, true
-	}
-	if fault := s.bodyFault(); fault != route.NoBodyFault {
-		reply := proxy.BodyFaultReply(fault)
-		s.refuse(reply.Status, reply.Code, fmt.Sprintf("routes match %s, but %s", strings.Join(paths, ", "), reply.Text))
-		return nil, false
-	}
-	members := givenMembers(s.body.Members)
-	for _, path := range paths {
-		s.a.Notes = append(s.a.Notes, describeMember(path, members.Member(path)))
-	}
-	return route.MatchBody(s.lv, r, beforeRedirect, members), true
-}
-
-// bodyFault returns the reason why the request's body cannot select a route.
-func (s *steps) bodyFault() route.BodyFault {
-	for _, f := range s.fields {
-		if name, value, _ := strings.Cut(f, ":"); route.EncodesBody(strings.TrimSpace(name), strings.TrimSpace(value)) {
-			return route.BodyEncoded
+		s.note("the route depends on %s in the body; this is the result without a body, so pass one with --body FILE", strings.Join(paths, ", "))
+	case s.x.Fault == route.NoBodyFault:
+		for _, path := range paths {
+			s.note("%s", describeMember(path, s.x.Members.Member(path)))
 		}
 	}
-	return route.BodyFault(max(slices.Index(bodyFaults(), s.body.Fault), 0))
 }
 
 func describeMember(path string, m route.Member) string {

@@ -31,7 +31,7 @@ pools: { p: { nodes: [ "a:1883", "b:1883" ] } }
 		{"tls://sites.example", "sites", "", "first bytes, which are not available here"},
 		{"tls://example.org", "", "", "no route matches; the connection is closed with code no_route"},
 	} {
-		a, err := explain.Explain(snap, api.Request{URL: c.url}, false)
+		a, err := explain.Explain(snap, api.Request{URL: c.url}, nil)
 		if err != nil || a.Route != c.route || a.Key != c.key || !strings.Contains(strings.Join(a.Notes, "\n"), c.note) {
 			t.Errorf("Explain(%s) = %+v, %v; want route %q, key %q and a note with %q", c.url, a, err, c.route, c.key, c.note)
 		}
@@ -55,7 +55,7 @@ pools: { p: { nodes: [ "a:80" ] } }
 		q    api.Request
 		want bool
 	}{{api.Request{URL: "/devices"}, true}, {api.Request{URL: "/devices", Fields: []string{"X-Device: 7"}}, false}, {api.Request{URL: "/"}, false}} {
-		a, err := explain.Explain(snap, c.q, false)
+		a, err := explain.Explain(snap, c.q, nil)
 		if err != nil || slices.Contains(a.Notes, note) != c.want {
 			t.Errorf("Explain(%+v) = %+v, %v; want a note on the client certificate: %t", c.q, a, err, c.want)
 		}

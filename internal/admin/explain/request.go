@@ -3,133 +3,112 @@ package explain
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
 )
 
-// findListener returns the configured listener with the given name. If name is empty, it returns
-// the first listener, preferring one that does not redirect.
-func findListener(snap *core.Snapshot, name string) (*core.ListenerView, error) {
+// findListener returns the configured listener with the given name. If name is empty, it prefers one
+// with the URL's address or port, then one that does not redirect, and then the first.
+func findListener(snap *core.Snapshot, name string, u *url.URL) (id core.ListenerID, _ error) {
+	port := cmp.Or(u.Port(), map[string]string{"http": "80", "ws": "80", "https": "443", "wss": "443"}[u.Scheme])
 	var names []string
-	var first *core.ListenerView
+	best := -1
 	for i := range snap.Listeners {
 		lv := &snap.Listeners[i]
 		if lv.Name == "" || lv.Retired {
 			continue
 		}
-		if name == "" && lv.Settings.RedirectPort == 0 || lv.Name == name {
-			return lv, nil
+		names = append(names, lv.Name)
+		rank := slices.Index([]bool{lv.Address == net.JoinHostPort(u.Hostname(), port), strings.HasSuffix(lv.Address, ":"+port), lv.Settings.RedirectPort == 0, true}, true)
+		if lv.Name == name || name == "" && (best < 0 || rank < best) {
+			id = core.ListenerID(i)
+			best = rank
 		}
-		names, first = append(names, lv.Name), cmp.Or(first, lv)
 	}
-	if name == "" && first != nil {
-		return first, nil
+	if best < 0 {
+		return 0, badRequest("there is no listener %q; available: %s", name, strings.Join(names, ", "))
 	}
-	return nil, badRequest("there is no listener %q; available: %s", name, strings.Join(names, ", "))
+	return id, nil
 }
 
-// parseRequest converts q to the Request that the engine would build from the request head.
-func parseRequest(lv *core.ListenerView, q api.Request) (*core.Request, error) {
-	u, err := parseURL(q.URL)
+// parseRequest returns the connection and the head of a client that sends q.
+func parseRequest(snap *core.Snapshot, q api.Request) (p proxy.Peer, head string, _ error) {
+	u, target, err := splitURL(q.URL)
 	if err != nil {
-		return nil, badRequest("invalid URL: %v", err)
+		return p, "", err
 	}
-	if u.Opaque != "" || (u.Host == "" && !strings.HasPrefix(q.URL, "/")) {
-		return nil, badRequest("invalid URL %q: expected http://host/path or /path", q.URL)
+	if p.Listener, err = findListener(snap, q.Listener, u); err != nil {
+		return p, "", err
 	}
-	r := &core.Request{Method: q.Method, Scheme: u.Scheme, Host: u.Host, Target: rawPath(u)}
-	if q.Client == "" {
-		q.Client = DefaultClient
-	}
-	r.Client, err = netip.ParseAddr(q.Client)
+	client, err := netip.ParseAddr(cmp.Or(q.Client, DefaultClient))
 	if err != nil {
-		return nil, badRequest("invalid client: %q is not an IP address", q.Client)
+		return p, "", badRequest("invalid client: %q is not an IP address", q.Client)
 	}
-	if r.Method == "" {
-		r.Method = "GET"
+	set := &snap.Listener(p.Listener).Settings
+	p.Addr = client.Unmap()
+	p.TLS = (u.Scheme == "https" || u.Scheme == "wss") && set.RedirectPort == 0 // a listener that redirects has no TLS
+	if p.TLS || set.Protocol == core.ServesTCP {
+		p.SNI = route.Hostname(u.Host)
 	}
-	if r.Scheme == "https" || lv.Settings.Protocol == core.ServesTCP {
-		r.SNI = route.Hostname(r.Host)
+	head = cmp.Or(q.Method, "GET") + " " + target + " HTTP/1.1\r\n"
+	if !hasField(q.Fields, "host") {
+		head += "Host: " + cmp.Or(u.Host, proxy.NoHost) + "\r\n"
 	}
-	if lv.Settings.Protocol == core.ServesTCP {
-		r.Method, r.Host, r.Target = "", r.SNI, ""
-		return r, nil
-	}
-	if r.Target == "" {
-		r.Target = "/"
-	}
-	if u.RawQuery != "" {
-		r.Target += "?" + u.RawQuery
+	if q.Body != nil {
+		q.Fields = withLength(q.Fields, 1) // earlier releases send no length
 	}
 	for _, f := range q.Fields {
 		name, value, ok := strings.Cut(f, ":")
-		if !ok {
-			return nil, badRequest("invalid header field %q: expected 'Name: value'", f)
+		if !ok || strings.ContainsAny(f, "\r\n") {
+			return p, "", badRequest("invalid header field %q: expected 'Name: value'", f)
 		}
-		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
-		if name == "host" {
-			r.Host = value
-		}
-		for i, w := range lv.FieldNames {
-			if w == name && r.Present&(1<<i) == 0 {
-				r.Fields[i] = value
-				r.Present |= 1 << i
-			}
-		}
+		head += strings.TrimSpace(name) + ":" + value + "\r\n"
 	}
-	return r, nil
+	return p, head + "\r\n", nil
 }
 
-// parseURL parses a URL, or a request target. In a target, two leading slashes do not begin a host.
-func parseURL(text string) (*url.URL, error) {
-	if strings.HasPrefix(text, "//") {
-		text = "//" + text
-	}
-	return url.Parse(text)
+func hasField(fields []string, name string) bool {
+	return slices.ContainsFunc(fields, func(field string) bool {
+		got, _, _ := strings.Cut(field, ":")
+		return strings.EqualFold(strings.TrimSpace(got), name)
+	})
 }
 
-// rawPath returns the path of u as it was written. It encodes only bytes that a target cannot have.
-func rawPath(u *url.URL) string {
-	var b strings.Builder
-	for _, c := range []byte(cmp.Or(u.RawPath, u.EscapedPath())) {
+// withLength adds Content-Length to fields that do not frame a body yet.
+func withLength(fields []string, length int64) []string {
+	if hasField(fields, "content-length") || hasField(fields, "transfer-encoding") {
+		return fields
+	}
+	return append(slices.Clip(fields), fmt.Sprint("Content-Length: ", length))
+}
+
+// splitURL returns the scheme and host of a URL, if any, and its request target as it was written. It
+// encodes only bytes that a target cannot have.
+func splitURL(text string) (_ *url.URL, target string, _ error) {
+	parts := regexp.MustCompile(`^([^/?#]+://[^/?#]+)?/?([^#]*)`).FindStringSubmatch(text)
+	u, err := url.Parse(parts[1])
+	if err != nil {
+		return nil, "", badRequest("invalid URL: %v", err)
+	}
+	if u.Host == "" && !strings.HasPrefix(text, "/") {
+		return nil, "", badRequest("invalid URL %q: expected http://host/path or /path", text)
+	}
+	b := []byte("/")
+	for _, c := range []byte(parts[2]) {
 		if c <= ' ' || c >= 0x7f {
-			fmt.Fprintf(&b, "%%%02X", c)
+			b = fmt.Appendf(b, "%%%02X", c)
 		} else {
-			b.WriteByte(c)
+			b = append(b, c)
 		}
 	}
-	return b.String()
-}
-
-// findOrigin applies the listener's trusted proxies to a request whose peer is r.Client.
-func findOrigin(lv *core.ListenerView, r *core.Request, fields []string) (proxy.Origin, error) {
-	if lv.Settings.Protocol == core.ServesTCP {
-		return proxy.Origin{Client: r.Client}, nil
-	}
-	text := "GET / HTTP/1.0\r\n"
-	for _, f := range fields {
-		name, value, _ := strings.Cut(f, ":")
-		name = strings.ToLower(strings.TrimSpace(name))
-		if slices.Contains([]string{"forwarded", "x-forwarded-for", "x-forwarded-proto", "x-request-id"}, name) {
-			text += name + ": " + strings.TrimSpace(value) + "\r\n"
-		}
-	}
-	text += "\r\n"
-	var parser h1.Parser
-	var head h1.Head
-	parser.Reset(h1.Request)
-	if _, err := parser.Parse([]byte(text), &head); err != nil {
-		return proxy.Origin{}, badRequest("invalid header field: %v", err)
-	}
-	// A listener that redirects to HTTPS has no TLS, whatever the URL's scheme is.
-	peer := proxy.Peer{Addr: r.Client.Unmap(), TLS: r.Scheme == "https" && lv.Settings.RedirectPort == 0}
-	return proxy.FindOrigin(lv, &peer, &head, text), nil
+	return u, string(b), nil
 }

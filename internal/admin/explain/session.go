@@ -15,10 +15,8 @@ import (
 // describeSession is like remembered, for a pool that keeps sessions. The node is the one that pick
 // chooses, or that the request would wait for.
 func describeSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered, core.NodeRef) {
-	trial := copyPool(p)
-	copyChoice(trial, p, k.Hash)
 	var tried core.Tried
-	attempt, refusal := pick.Begin(trial, k, &tried, 0, now)
+	attempt, refusal := pick.Begin(copyPool(p, k.Hash), k, &tried, 0, now)
 	chosen := core.NoNode
 	switch {
 	case refusal == core.RefusedFull:

@@ -46,7 +46,7 @@ func sessionSnapshot(t *testing.T) (*core.Snapshot, *core.PoolView) {
 
 func explainText(t *testing.T, snap *core.Snapshot, q api.Request) (*api.Explanation, string) {
 	t.Helper()
-	a, err := explain.Explain(snap, q, true)
+	a, err := explain.Explain(snap, q, &explain.Live{})
 	if err != nil {
 		t.Fatal(err)
 	}

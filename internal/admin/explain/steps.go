@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/traffic/compress"
+	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
 )
 
@@ -17,162 +19,148 @@ const (
 	whyRedirect = "redirect"
 )
 
-// newRequestID stands for a request ID that the balancer would generate.
-const newRequestID = "<random>"
-
-// steps applies the rules of a listener and its routes to one request, in the order of
-// proxy.Exchange.Accept, and records the results in a.
-type steps struct {
-	a      *api.Explanation
-	lv     *core.ListenerView
-	fields []string  // as in api.Request
-	body   *api.Body // likewise
-	facts  route.Facts
-
-	hasOwnKey bool // the key comes from the request, not from on_missing_key
+// report puts the results of a dry run into words. It decides nothing.
+type report struct {
+	a     *api.Explanation
+	lv    *core.ListenerView
+	x     *proxy.DryRun
+	found proxy.Findings
+	now   int64 // Unix nanoseconds
 }
 
-// refuse records that the balancer responds with an error of its own.
-func (s *steps) refuse(status uint16, code, cause string) {
-	s.a.Why = code
-	if s.lv.Settings.Protocol == core.ServesTCP {
-		s.a.Notes = append(s.a.Notes, cause+"; the connection is closed with code "+code)
-		return
-	}
-	s.a.Status = status
-	s.a.Notes = append(s.a.Notes, fmt.Sprintf("%s; the response is %d %s", cause, status, code))
+func (s *report) note(format string, args ...any) {
+	s.a.Notes = append(s.a.Notes, fmt.Sprintf(format, args...))
 }
 
-// redirects reports whether the listener redirects the request to HTTPS, unless a route names it.
-func (s *steps) redirects() bool { return s.lv.Settings.RedirectPort != 0 && s.facts.Scheme != "https" }
-
-// findRoute returns the request's route, or nil if the listener responds.
-func (s *steps) findRoute() *core.Route {
-	redirects := s.redirects()
-	rt, ok := s.match(redirects)
-	if ok {
-		s.noteClients(rt)
+// describeRoute records the steps of a request that has a route. given is the result of withGiven.
+func (s *report) describeRoute(rt, given *core.Route) {
+	a, x := s.a, s.x
+	a.Route = rt.Name
+	if s.found.MustRedirect {
+		a.BeforeRedirect = true
+		s.note("the route names the listener, so it comes before the redirect to HTTPS")
 	}
-	switch {
-	case !ok:
-	case rt == nil && redirects:
-		s.refuse(308, "https_required", "the listener redirects to HTTPS")
-	case rt == nil:
-		s.refuse(404, "no_route", "no route matches")
-	case redirects:
-		s.a.BeforeRedirect = true
-		s.a.Notes = append(s.a.Notes, "the route names the listener, so it comes before the redirect to HTTPS")
-	}
-	return rt
-}
-
-// admit reports whether the route's allow list admits the client.
-func (s *steps) admit(rt *core.Route) bool {
-	r := s.facts.Request
-	if r.Covered && route.Refuses(rt, r.Client) {
+	refuses := route.Refuses(rt, x.Request.Client)
+	if x.Request.Covered && refuses {
 		s.noteCovering(rt)
 	}
-	if rt.Allow == nil {
-		return true
-	}
-	s.a.Allowed = new(route.Allows(rt, r.Client))
-	if !*s.a.Allowed {
-		s.refuse(403, "address_forbidden", "the client is not in the route's allow list")
-	}
-	return *s.a.Allowed
-}
-
-// reply reports whether the route responds itself.
-func (s *steps) reply(rt *core.Route) bool {
-	switch reply := rt.Reply; {
-	case reply == nil:
-		return false
-	case s.lv.Settings.Protocol == core.ServesTCP:
-		s.refuse(403, "address_forbidden", "the route blocks the client")
-	case reply.Location == nil:
-		s.a.Why, s.a.Status, s.a.ContentType, s.a.BodyBytes = whyRespond, reply.Status, reply.Type, len(reply.Body)
-	default:
-		if location, ok := s.target(rt, reply.Location); ok {
-			s.a.Why, s.a.Status, s.a.Location = whyRedirect, reply.Status, location
+	if rt.Allow != nil {
+		a.Allowed = new(route.Allows(rt, x.Request.Client))
+		if !*a.Allowed {
+			return
 		}
 	}
-	return true
-}
-
-// rewrite reports whether the request has a target that may be sent to a node.
-func (s *steps) rewrite(rt *core.Route) (ok bool) {
-	if rt.Rewrite == nil {
-		return true
+	if rt.Reserved != nil {
+		s.note("these headers of the client are removed, because the pool gets them from authentication: %s", strings.Join(rt.Reserved, ", "))
 	}
-	target, ok := s.target(rt, rt.Rewrite)
-	if ok && route.NeedsSlash(rt, s.facts.Request) && !s.hasField("Upgrade") {
-		s.a.Location = string(route.AppendWithSlash(nil, s.facts.Request))
-		s.refuse(307, "slash_required", "the rewrite removes the whole path, so the client is redirected to "+s.a.Location)
-		return false
+	s.describeAuth(rt.Auth, "")
+	byKey := ""
+	if x.Pool != nil && (x.Reply.Status == 0 || x.Reply.Status == 429 || x.Reply.Code == "key_missing") {
+		s.describePool(rt)
+		byKey = s.describeKey(given)
+		if x.Reply.Status == 0 {
+			s.forward(rt)
+		}
 	}
-	s.a.Target = target
-	return ok
+	s.describeRates(rt, byKey)
+	if x.Request.Covered && !refuses {
+		s.describeCovering()
+	}
 }
 
-func (s *steps) hasField(name string) bool {
-	return slices.ContainsFunc(s.fields, func(field string) bool {
-		got, _, _ := strings.Cut(field, ":")
-		return strings.EqualFold(strings.TrimSpace(got), name)
-	})
+// target returns the result of the route's rewrite or redirect t, which may be nil.
+func (s *report) target(t *core.Template) string {
+	if t == nil {
+		return ""
+	}
+	target, _ := route.AppendTarget(nil, t, &s.x.Record.Route.Match, &s.x.Request, s.found.Scheme)
+	return string(target)
 }
 
-func (s *steps) target(rt *core.Route, t *core.Template) (text string, ok bool) {
-	target, ok := route.AppendTarget(nil, t, &rt.Match, s.facts.Request, s.facts.Scheme)
+// describeReply records the balancer's own response.
+func (s *report) describeReply(rt *core.Route, reply proxy.LocalReply) {
+	a := s.a
+	a.Why = cmp.Or(a.Why, reply.Code)
+	if s.lv.Settings.Protocol == core.ServesTCP {
+		s.note("%s; the connection is closed with code %s", s.cause(), reply.Code)
+		return
+	}
+	a.Status = reply.Status
+	switch reply.Code {
+	case "https_required":
+		a.Status = 308 // also for a URL without a host, because clients send one
+	case "slash_required":
+		a.Location = string(route.AppendWithSlash(nil, &s.x.Request))
+	}
 	switch {
-	case ok:
-	case s.facts.Request.Host == "" && slices.Contains(t.Ops, core.KeyOp{From: core.FromHost}):
-		s.refuse(400, "path_unsafe", t.Text+" needs a host, but the URL has none")
+	case reply.Code != "":
+		s.note("%s; the response is %d %s", s.cause(), a.Status, reply.Code)
+	case rt == nil:
+		a.Why = "max_forwards"
+		s.note("Max-Forwards is 0, so the balancer responds with %d", a.Status)
+	case rt.Reply.Location == nil:
+		a.Why, a.ContentType, a.BodyBytes = whyRespond, rt.Reply.Type, len(rt.Reply.Body)
 	default:
-		s.refuse(400, "path_unsafe", t.Text+" would have a dot segment or begin with two slashes")
+		a.Why, a.Location = whyRedirect, s.target(rt.Reply.Location)
 	}
-	return string(target), ok
 }
 
-// editResponse records the changes to the response, whether that comes from a node or not. rt may
+// cause returns the text of a refusal, with the details that clients do not get.
+func (s *report) cause() string {
+	switch rt := s.x.Record.Route; s.x.Reply.Code {
+	case "https_required":
+		return "the listener redirects to HTTPS"
+	case "no_route":
+		return "no route matches"
+	case "key_missing":
+		return "the request has no key"
+	case "pool_empty", "pool_full", "owner_unreachable":
+		return "no node can accept the request"
+	case "slash_required":
+		return "the rewrite removes the whole path, so the client is redirected to " + s.a.Location
+	case "address_forbidden":
+		if s.a.Allowed == nil || *s.a.Allowed {
+			return "the route blocks the client"
+		}
+		return "the client is not in the route's allow list"
+	case "path_unsafe":
+		t := rt.Rewrite
+		if rt.Reply != nil {
+			t = rt.Reply.Location
+		}
+		if s.x.Request.Host == "" && slices.Contains(t.Ops, core.KeyOp{From: core.FromHost}) {
+			return t.Text + " needs a host, but the URL has none"
+		}
+		return t.Text + " would have a dot segment or begin with two slashes"
+	}
+	return s.x.Reply.Text
+}
+
+// describeResponse records the changes to the response, whether that comes from a node or not. rt may
 // be nil.
-func (s *steps) editResponse(rt *core.Route) {
+func (s *report) describeResponse(rt *core.Route) {
 	var ofRoute []core.HeaderRule
 	if rt != nil {
 		ofRoute = rt.Headers.Response
 	}
-	caching := route.CachingOf(s.a.Status)
-	if s.a.Status != 0 && s.a.Why != whyRespond && s.a.Why != whyRedirect {
-		caching = route.NoCaching
-	}
-	s.a.ResponseHeaders = s.headerChanges(s.lv.Settings.Headers.Response, ofRoute, caching)
+	s.a.ResponseHeaders = s.headerChanges(s.lv.Settings.Headers.Response, ofRoute, s.found.Caching)
 	if rt != nil && rt.Compresses(&s.lv.Settings) && (s.a.Status == 0 || s.a.BodyBytes >= compress.MinBody) {
-		s.a.Compress = s.coding().String()
+		s.a.Compress = s.found.Coding.String()
 	}
 	if s.a.Status >= 400 && s.a.BodyBytes == 0 && s.lv.Settings.ErrorPage != "" {
-		s.a.Notes = append(s.a.Notes, "browsers get the listener's error_page with this response")
+		s.note("browsers get the listener's error_page with this response")
 	}
 }
 
-// coding returns the coding that the request selects.
-func (s *steps) coding() compress.Coding {
-	if s.facts.Request.Method == "HEAD" {
-		return compress.Identity
-	}
-	var req compress.Request
-	for _, field := range s.fields {
-		name, value, _ := strings.Cut(field, ":")
-		req.AddField(strings.TrimSpace(name), value)
-	}
-	return req.Coding()
-}
-
-func (s *steps) headerChanges(ofListener, ofRoute []core.HeaderRule, caching route.Caching) (changes []api.HeaderChange) {
+func (s *report) headerChanges(ofListener, ofRoute []core.HeaderRule, caching route.Caching) (changes []api.HeaderChange) {
+	id := core.RequestID{Given: cmp.Or(s.x.Record.RequestID.Given, "<random>")}
+	facts := route.Facts{Request: &s.x.Request, ID: &id, Scheme: s.found.Scheme, Now: s.now / 1e9}
 	for i, rule := range slices.Concat(ofListener, ofRoute) {
 		c := api.HeaderChange{From: "listener", Name: rule.Name}
 		if i >= len(ofListener) {
 			c.From = "route"
 		}
-		line := caching.EditFields(nil, 0, []core.HeaderRule{rule}, &s.facts)
+		line := caching.EditFields(nil, 0, []core.HeaderRule{rule}, &facts)
 		_, value, written := strings.Cut(strings.TrimSuffix(string(line), "\r\n"), ": ")
 		switch {
 		case written && rule.Append:

@@ -85,7 +85,7 @@ func TestStepsOfRoutesMatchGoldenFile(t *testing.T) {
 		{URL: "/gone", Listener: "plain"},
 		{URL: "tcp://a.test", Listener: "raw"},
 	} {
-		a, err := explain.Explain(snap, q, false)
+		a, err := explain.Explain(snap, q, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

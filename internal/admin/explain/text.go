@@ -116,7 +116,7 @@ func writeSteps(w io.Writer, a *api.Explanation) {
 		fmt.Fprintf(w, "respond\t%d\n", a.Status)
 	case a.HasKey:
 		fmt.Fprintf(w, "key\t%q by %s%s\n", a.Key, a.KeyProgram, keyOptions(a))
-	case a.Pool != "":
+	case a.Pool != "" && a.KeyProgram == "": // a rate limit may refuse a request before its key is read
 		fmt.Fprintf(w, "key\tnone\n")
 	}
 	if a.Target != "" {

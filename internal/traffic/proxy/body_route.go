@@ -5,10 +5,10 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// BodyFaultReply returns the reply to a request whose route depends on a body with the given fault.
+// bodyFaultReply returns the reply to a request whose route depends on a body with the given fault.
 // Passing such a request on to a later route could take it to a model that it did not name, or past
 // a restriction.
-func BodyFaultReply(f route.BodyFault) LocalReply {
+func bodyFaultReply(f route.BodyFault) LocalReply {
 	switch f {
 	case route.BodyAmbiguous:
 		return LocalReply{400, "json_ambiguous", "a JSON member that selects the route is repeated, or written in another letter case"}
@@ -29,11 +29,11 @@ func BodyFaultReply(f route.BodyFault) LocalReply {
 func (x *Exchange) awaitRoute() (reply LocalReply, ok bool) {
 	x.KeyInBody = true
 	if x.head.Length > route.MaxBodyScan {
-		return BodyFaultReply(route.BodyTooLarge), false
+		return bodyFaultReply(route.BodyTooLarge), false
 	}
 	for i := range x.head.Fields {
 		if f := &x.head.Fields[i]; route.EncodesBody(f.Name.In(x.text), f.Value.In(x.text)) {
-			return BodyFaultReply(route.BodyEncoded), false
+			return bodyFaultReply(route.BodyEncoded), false
 		}
 	}
 	return LocalReply{}, true
@@ -51,20 +51,24 @@ func (x *Exchange) findBodyRoute(s *core.Snapshot, p *BodyPeek, err error, now i
 	}
 	switch {
 	case p.scan.Fault() != route.NoBodyFault:
-		return Reject, BodyFaultReply(p.scan.Fault())
+		return Reject, bodyFaultReply(p.scan.Fault())
 	case err != nil:
 		return Reject, framingReply(err)
 	case p.framing > maxBodyFraming:
-		return Reject, BodyFaultReply(route.BodyTooLarge)
+		return Reject, bodyFaultReply(route.BodyTooLarge)
 	case !p.body.Body.Done():
 		return NeedMore, LocalReply{}
 	}
+	return x.useMembers(s, &p.scan, now)
+}
+
+func (x *Exchange) useMembers(s *core.Snapshot, body route.Members, now int64) (PeekResult, LocalReply) {
 	mustRedirect := x.mustRedirect()
-	rt := route.MatchBody(x.listener, &x.Request, mustRedirect, &p.scan)
+	rt := route.MatchBody(x.listener, &x.Request, mustRedirect, body)
 	if mustRedirect && rt == nil {
 		return Reject, x.redirect()
 	}
-	reply, ok := x.applyRoute(s, rt, &p.scan, now)
+	reply, ok := x.applyRoute(s, rt, body, now)
 	if ok && !x.flags.authenticating {
 		reply, ok = x.findKey(now)
 	}

@@ -56,3 +56,8 @@ func (x *Exchange) QueuedAt() int64 { return x.tried.QueuedAt }
 
 // WaitsFor returns the node for which the request must wait after a refusal, or NoNode if any will do.
 func (x *Exchange) WaitsFor() core.NodeRef { return x.tried.Full }
+
+// MayPark reports whether a refusal may end within moments, so that the client should wait.
+func MayPark(r core.Refusal, pool *core.PoolView) bool {
+	return r == core.RefusedOwnerInDoubt || pool.AwaitsNodes && (r == core.RefusedEmpty || r == core.RefusedOwner)
+}

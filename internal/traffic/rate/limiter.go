@@ -19,6 +19,7 @@ type Limiter struct {
 	secret [2]uint64
 	peers  atomic.Int64
 	busy   chan struct{}
+	dry    bool // see ReadOnly
 
 	_         [128]byte // avoids false sharing with the fields that every request reads
 	uncounted atomic.Uint64
@@ -28,6 +29,13 @@ type Limiter struct {
 
 // New returns a Limiter that admits all requests until Enable is called. secret must be random.
 func New(secret [2]uint64) *Limiter { return &Limiter{secret: secret, busy: make(chan struct{}, 1)} }
+
+// ReadOnly returns a view of l whose Take and Refund change no bucket.
+func (l *Limiter) ReadOnly() *Limiter {
+	view := &Limiter{dry: true}
+	view.table.Store(l.table.Load())
+	return view
+}
 
 // Enable allocates the table, unless it exists.
 func (l *Limiter) Enable() {
@@ -53,6 +61,9 @@ func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, now int64) (
 	t := l.table.Load()
 	if t == nil {
 		return 0
+	}
+	if l.dry {
+		return time.Duration(t.longestWait(rt.Rates, byKey, subject, now))
 	}
 	for i := range rt.Rates {
 		r := &rt.Rates[i]
@@ -82,7 +93,7 @@ func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, now int64) (
 
 // Refund undoes a successful call of Take, for a request that another limit has refused.
 func (l *Limiter) Refund(rt *core.Route, byKey bool, subject Subject, now int64) {
-	if t := l.table.Load(); t != nil {
+	if t := l.table.Load(); t != nil && !l.dry {
 		l.refund(t, rt.Rates, byKey, subject, now)
 	}
 }

@@ -87,11 +87,6 @@ func (l *loop) runWaiter(d *dialing) {
 	}
 }
 
-// mayPark reports whether a refusal may end within moments, so that the client should wait.
-func mayPark(r core.Refusal, pool *core.PoolView) bool {
-	return r == core.RefusedOwnerInDoubt || pool.AwaitsNodes && (r == core.RefusedEmpty || r == core.RefusedOwner)
-}
-
 // park makes d wait for its key's owner, or for a ready node. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
 func (l *loop) park(d *dialing, pool *core.PoolView) bool {
