@@ -38,7 +38,7 @@ cli
 var (
 	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/sourcekind compat/frozen
 		format/dburl format/dockerrun format/htpasswd format/human format/pki format/proxyproto format/textfile
-		traffic/census traffic/compress traffic/forwardauth traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/redirect traffic/route
+		traffic/buffer traffic/census traffic/compress traffic/forwardauth traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/redirect traffic/route
 		traffic/jwt traffic/shadow traffic/sniff traffic/sticky traffic/warm traffic/wsframe
 		plan/apps plan/catchup plan/health plan/intent plan/loads plan/moves plan/outlier plan/place plan/preview plan/replica
 		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
@@ -50,7 +50,7 @@ var (
 // packages import other packages that do I/O.
 var (
 	shared  = strings.Fields(`machine/atomicfile machine/idle machine/watch discover/rest`)
-	joining = strings.Fields(`traffic/reactor plan/ledger plan/wire store/stores admin/view services services/supervisor cluster/peers cluster/seeds
+	joining = strings.Fields(`traffic/kernel traffic/reactor plan/ledger plan/wire store/stores admin/view services services/supervisor cluster/peers cluster/seeds
 		cluster/peers/peerstest cluster/rates cluster/remember
 		discover discover/agent discover/announced serve serve/persist compat/fnlb compat/scrimplb cli cli/top`)
 )

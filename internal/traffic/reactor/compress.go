@@ -1,11 +1,15 @@
 package reactor
 
 import (
+	"runtime/debug"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
+	"roost/internal/traffic/compress/workers"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/pick"
 )
 
@@ -15,7 +19,7 @@ import (
 //	compressResponse    the head says that the body is compressed; compressReply for a route's reply
 //	gatherResponse      add bytes from the node to the next piece
 //	sendPiece           the piece is full, the last, or overdue (flushOverdue); queue it for a worker
-//	pieceEncoded        the worker has finished (compress_workers.go)
+//	pieceEncoded        the worker has finished (package workers)
 //	writePiece          write the piece as a chunk, and resume the response
 
 // gatherFor is how long a piece waits for more bytes. Nodes often write a large body in small parts,
@@ -24,26 +28,19 @@ const gatherFor = 5 * time.Millisecond
 
 // compression is the state of a response that is being compressed.
 type compression struct {
-	ex     *exchange // nil if the exchange has ended while a worker has the piece
-	loop   *loop
-	finish func(*loop) // calls pieceEncoded; created once, so that a piece does not allocate
+	ex *exchange // nil if the exchange has ended while a worker has the piece
 
 	end     []byte // the last chunk and the trailers
 	dueAt   int64  // when the piece is sent even if it is not full; 0 if it is not waiting
 	lent    int    // memory of the buffers that a worker has
-	working bool   // a worker owns the fields below
+	working bool   // a worker owns the Job
 
-	stream  compress.Stream
-	piece   *buffer // nil if empty; the worker replaces the content by its encoding
-	history *buffer // the bytes before the piece; may be nil
-	last    bool    // the piece ends the body
-	failed  bool    // the worker has panicked
-	queued  int64   // bytes that count against the workers' limit
+	workers.Job
 }
 
 // duePiece is an entry of loop.duePieces. It is stale if its time is no longer the compression's dueAt.
 type duePiece struct {
-	client token
+	client kernel.Token
 	at     int64
 }
 
@@ -58,19 +55,20 @@ func (c *compression) memory() int {
 	case c.working:
 		return c.lent
 	}
-	return c.piece.size() + c.history.size()
+	return c.Piece.Size() + c.History.Size()
 }
 
 func (l *loop) beginCompression(ex *exchange) *compression {
-	c, ok := l.freeCompressions.get()
+	c, ok := l.freeCompressions.Get()
 	if !ok {
-		c = &compression{loop: l}
-		c.finish = func(l *loop) { l.pieceEncoded(c) }
+		c = new(compression)
+		finish := func(l *loop) { l.pieceEncoded(c) }
+		c.Done = func() { l.post(finish) } // created once, so that a piece does not allocate
 	}
 	c.ex = ex
-	c.stream = compress.Stream{Coding: ex.Coding}
+	c.Stream = compress.Stream{Coding: ex.Coding}
 	ex.compression = c
-	l.engine.compressors.responses[ex.Coding].Add(1)
+	l.engine.compressors.Responses[ex.Coding].Add(1)
 	return c
 }
 
@@ -109,10 +107,10 @@ func (l *loop) sendNotModified(ex *exchange, head, b []byte, end bool) bool {
 // compressReply queues the body of a route's own reply, whose head has been written.
 func (l *loop) compressReply(ex *exchange) {
 	c, body := l.beginCompression(ex), ex.Record.Route.Reply.Body
-	c.piece = l.buffers.get(len(body))
-	c.piece.b = append(c.piece.b, body...)
+	c.Piece = l.buffers.Get(len(body))
+	c.Piece.B = append(c.Piece.B, body...)
 	c.end = append(h1.AppendLastChunk(c.end), "\r\n"...)
-	c.last = true
+	c.Last = true
 	if !l.sendPiece(c) {
 		ex.Record.Aborted = true
 		ex.Close = true
@@ -124,28 +122,28 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 	c, node, body := ex.compression, ex.node, &ex.ResBody
 	if len(b) > 0 {
 		pick.BodyBegan(&ex.Attempt)
-		c.piece = l.buffers.reserve(c.piece, len(b))
+		c.Piece = l.buffers.Reserve(c.Piece, len(b))
 		var used int
 		var invalid error
-		if c.piece.b, c.end, used, invalid = body.Decode(c.piece.b, c.end, b); invalid != nil {
+		if c.Piece.B, c.end, used, invalid = body.Decode(c.Piece.B, c.end, b); invalid != nil {
 			return l.failAttempt(ex, core.StageBody, core.FaultProtocol, invalid)
 		}
 		b = b[used:]
 	}
-	c.last = body.Body.Done()
+	c.Last = body.Body.Done()
 	switch {
-	case end && !c.last:
+	case end && !c.Last:
 		return l.failAttempt(ex, core.StageBody, core.FaultReset, h1.ErrTruncated)
-	case c.last || ex.readSize() < compress.MinPiece:
+	case c.Last || ex.readSize() < compress.MinPiece:
 		if !l.sendPiece(c) {
 			return l.failAttempt(ex, core.StageBody, core.FaultClientGone, errClientGone)
 		}
-	case c.piece != nil && c.dueAt == 0:
+	case c.Piece != nil && c.dueAt == 0:
 		c.dueAt = l.mono + int64(gatherFor)
 		l.duePieces = append(l.duePieces, duePiece{ex.client.token(), c.dueAt})
 		l.wakeBy(c.dueAt)
 	}
-	if c.last {
+	if c.Last {
 		l.freeInput(node)
 		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
 	}
@@ -158,8 +156,8 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 // of an uncompressed response, so the same limits on memory hold.
 func (ex *exchange) readSize() int {
 	size := ex.client.readSize()
-	if c := ex.compression; c != nil && c.piece != nil {
-		return max(1, min(size, compress.MaxPiece)-len(c.piece.b))
+	if c := ex.compression; c != nil && c.Piece != nil {
+		return max(1, min(size, compress.MaxPiece)-len(c.Piece.B))
 	}
 	return size
 }
@@ -196,21 +194,21 @@ func (l *loop) flushPiece(ex *exchange) {
 func (l *loop) sendPiece(c *compression) bool {
 	c.dueAt = 0
 	var piece []byte
-	if c.piece != nil {
-		piece = c.piece.b
+	if c.Piece != nil {
+		piece = c.Piece.B
 	}
 	if len(piece) >= compress.MinPiece && l.queuePiece(c) {
 		return true
 	}
-	l.freeBuffer(&c.history)
-	if len(piece) == 0 && !c.last {
-		l.freeBuffer(&c.piece)
+	l.freeBuffer(&c.History)
+	if len(piece) == 0 && !c.Last {
+		l.freeBuffer(&c.Piece)
 		return true
 	}
-	stored := l.buffers.get(len(piece) + pieceOverhead)
-	stored.b = c.stream.Store(stored.b, piece, c.last)
-	l.freeBuffer(&c.piece)
-	c.piece = stored
+	stored := l.buffers.Get(len(piece) + pieceOverhead)
+	stored.B = c.Stream.Store(stored.B, piece, c.Last)
+	l.freeBuffer(&c.Piece)
+	c.Piece = stored
 	return l.writePiece(c)
 }
 
@@ -218,12 +216,12 @@ func (l *loop) sendPiece(c *compression) bool {
 const pieceOverhead = 128
 
 func (l *loop) queuePiece(c *compression) bool {
-	if n := c.stream.HistoryFor(len(c.piece.b)); n > 0 && !c.last {
+	if n := c.Stream.HistoryFor(len(c.Piece.B)); n > 0 && !c.Last {
 		l.reserveHistory(c, n)
 	}
 	c.lent = c.memory()
 	c.working = true
-	if !l.engine.compressors.submit(c) {
+	if !l.engine.compressors.Submit(&c.Job) {
 		c.working = false
 	}
 	return c.working
@@ -231,33 +229,15 @@ func (l *loop) queuePiece(c *compression) bool {
 
 // reserveHistory makes room for a history of n bytes, so that the worker does not allocate.
 func (l *loop) reserveHistory(c *compression, n int) {
-	if c.history.size() >= n {
+	if c.History.Size() >= n {
 		return
 	}
-	larger := l.buffers.get(n)
-	if c.history != nil {
-		larger.b = append(larger.b, c.history.b...)
-		l.buffers.put(c.history)
+	larger := l.buffers.Get(n)
+	if c.History != nil {
+		larger.B = append(larger.B, c.History.B...)
+		l.buffers.Put(c.History)
 	}
-	c.history = larger
-}
-
-// encode runs on a worker. It replaces the piece by its encoding, and the history by the piece's end.
-func (c *compression) encode(e *compress.Encoder, scratch []byte) []byte {
-	var history []byte
-	piece := c.piece.b
-	keep := c.stream.HistoryFor(len(piece))
-	if c.history != nil {
-		history = c.history.b[max(0, len(c.history.b)-keep):]
-	}
-	out := e.Encode(scratch[:0], &c.stream, history, piece, c.last)
-	if c.history != nil && !c.last {
-		fromPiece := min(keep, len(piece))
-		history = history[max(0, len(history)+fromPiece-keep):]
-		c.history.b = append(append(c.history.b[:0], history...), piece[len(piece)-fromPiece:]...)
-	}
-	c.piece.b = append(piece[:0], out...)
-	return out
+	c.History = larger
 }
 
 // pieceEncoded runs on the loop when a worker has finished.
@@ -270,7 +250,7 @@ func (l *loop) pieceEncoded(c *compression) {
 	client := ex.client
 	defer l.recoverPanic(client)
 	switch {
-	case c.failed:
+	case c.Failed:
 		l.forceAbort(client)
 	case !l.writePiece(c):
 		l.clientGone(ex)
@@ -284,14 +264,14 @@ func (l *loop) pieceEncoded(c *compression) {
 
 // writePiece writes an encoded piece as a chunk. It returns false if the client's connection is broken.
 func (l *loop) writePiece(c *compression) bool {
-	out := h1.AppendChunk(l.writeBuf[:0], len(c.piece.b))
-	out = append(append(out, c.piece.b...), "\r\n"...)
-	if c.last {
+	out := h1.AppendChunk(l.writeBuf[:0], len(c.Piece.B))
+	out = append(append(out, c.Piece.B...), "\r\n"...)
+	if c.Last {
 		out = append(out, c.end...)
 	}
 	l.keepWriteBuf(out)
-	c.ex.Record.BytesOut += int64(len(c.piece.b))
-	l.freeBuffer(&c.piece)
+	c.ex.Record.BytesOut += int64(len(c.Piece.B))
+	l.freeBuffer(&c.Piece)
 	return l.write(c.ex.client, out, nil) == 0
 }
 
@@ -301,26 +281,47 @@ func (l *loop) endCompression(ex *exchange) {
 	ex.compression = nil
 	c.ex = nil
 	if c.working { // the loop may have stopped when the worker finishes
-		l.buffers.abandon(c.piece)
-		l.buffers.abandon(c.history)
+		l.buffers.Abandon(c.Piece)
+		l.buffers.Abandon(c.History)
 		return
 	}
-	l.freeBuffer(&c.piece)
-	l.freeBuffer(&c.history)
-	*c = compression{loop: l, finish: c.finish, end: emptied(c.end)}
-	l.freeCompressions.put(c, maxFreeExchanges)
+	l.freeBuffer(&c.Piece)
+	l.freeBuffer(&c.History)
+	*c = compression{Job: workers.Job{Done: c.Done}, end: emptied(c.end)}
+	l.freeCompressions.Put(c, maxFreeExchanges)
 }
 
 // shrinkCompression frees the history of a stream that has made no progress for a while.
 func (l *loop) shrinkCompression(ex *exchange) {
 	if c := ex.compression; c != nil && !c.working && l.mono-ex.lastProgress >= int64(sweepEvery) {
-		l.freeBuffer(&c.history)
+		l.freeBuffer(&c.History)
 	}
 }
 
-func (l *loop) freeBuffer(b **buffer) {
+func (l *loop) freeBuffer(b **buffer.Buffer) {
 	if *b != nil {
-		l.buffers.put(*b)
+		l.buffers.Put(*b)
 		*b = nil
 	}
+}
+
+func (e *Engine) initCompressors() {
+	p := &e.compressors
+	*p = workers.Pool{Go: e.background.Go, Stop: e.ctx.Done(), ReserveProcs: e.opts.ReserveProcs, Freed: e.opts.Freed}
+	p.Workers = max(1, e.opts.Loops/2) // the other CPUs stay free for the loops
+	p.Backlog = int64(p.Workers) * workers.BacklogPerWorker
+	if e.opts.Memory > 0 {
+		p.Backlog = min(p.Backlog, e.opts.Memory/16)
+	}
+	p.Panicked = func(cause any) {
+		e.Panics.Add(1)
+		e.opts.Log.Error("recovered from a panic during compression; response aborted", "panic", cause, "stack", string(debug.Stack()))
+	}
+}
+
+// Compression returns the statistics of compression.
+func (e *Engine) Compression() core.CompressionStats {
+	p := &e.compressors
+	return core.CompressionStats{Gzip: p.Responses[compress.Gzip].Load(), Zstd: p.Responses[compress.Zstd].Load(),
+		Busy: p.Responses[compress.Identity].Load(), StoredPieces: p.Stored.Load()}
 }

@@ -11,11 +11,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
-	"roost/internal/machine/clocktest"
 	"roost/internal/machine/waittest"
-	"roost/internal/traffic/compress"
+	"roost/internal/traffic/buffer"
+	"roost/internal/traffic/compress/workers"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -66,10 +65,16 @@ func wantBody(t *testing.T, res *http.Response, coding string, want []byte) int 
 // holdWorkers sets the backlog, and keeps the workers from starting until the returned function is called.
 func (p *compressing) holdWorkers(backlog int64) (release func()) {
 	pool := &p.engine.compressors
-	pool.backlog = backlog
-	pool.start.Do(func() { pool.queue = make(chan *compression, 100) })
+	pool.Backlog = backlog
+	held, release := context.WithCancel(p.engine.ctx)
+	pool.Go = func(work func()) {
+		p.engine.background.Go(func() {
+			<-held.Done()
+			work()
+		})
+	}
 	onLoops(p.engine.Engine, func(*loop) {})
-	return func() { p.engine.background.Go(pool.work) }
+	return release
 }
 
 // held returns the memory of all responses, the number that are blocked by their client, and the
@@ -101,7 +106,7 @@ func TestResponsesAreNotCompressedWhileWorkersAreBusy(t *testing.T) {
 		}
 		w.Write(body)
 	}))
-	release := p.holdWorkers(minQueuedPiece)
+	release := p.holdWorkers(workers.MinQueuedPiece)
 	client := rawClient(t, false)
 	var late [3]*http.Response
 	for i := range late {
@@ -129,11 +134,14 @@ func TestClientMayLeaveWhileAWorkerHasItsPiece(t *testing.T) {
 	t.Parallel()
 	body := records(1, 60<<10)
 	p := startCompressing(t, nil, jsonNode(t, body))
-	release := p.holdWorkers(backlogPerWorker)
+	release := p.holdWorkers(workers.BacklogPerWorker)
 	client := rawClient(t, true)
 	for i, path := range []string{"/", "/endless"} {
 		res := p.mustGet(client, path, "gzip")
-		waittest.For(t, "the piece is queued for a worker", func() bool { return len(p.engine.compressors.queue) == i+1 })
+		waittest.For(t, "the piece is queued for a worker", func() bool {
+			_, _, working := p.held()
+			return working == 1
+		})
 		res.Body.Close()
 		if r := p.Wait(i + 1); !r.Aborted {
 			t.Errorf("%s is not recorded as aborted", path)
@@ -141,7 +149,7 @@ func TestClientMayLeaveWhileAWorkerHasItsPiece(t *testing.T) {
 	}
 	release()
 	wantBody(t, p.mustGet(client, "/", "gzip"), "gzip", body)
-	if n := p.engine.compressors.queued.Load(); n != 0 {
+	if n := p.engine.compressors.Queued.Load(); n != 0 {
 		t.Errorf("%d bytes count as queued after all responses have ended, want 0", n)
 	}
 }
@@ -171,7 +179,7 @@ func TestSlowReadersHoldOnePieceAndNoWorker(t *testing.T) {
 				memory, blocked, _ = p.held()
 				return blocked == readers
 			})
-			if limit := int64(blockSize + 64<<10); memory/readers > limit { // output and history
+			if limit := int64(buffer.BlockSize + 64<<10); memory/readers > limit { // output and history
 				t.Errorf("a slow reader holds %d bytes, want at most %d", memory/readers, limit)
 			}
 			if sent := wantBody(t, p.mustGet(rawClient(t, http2), "/", "gzip"), "gzip", body); sent > len(body)/2 {
@@ -220,7 +228,7 @@ func testTinyMessages(t *testing.T, coding string) {
 			http.NewResponseController(w).Flush()
 		}
 	}))
-	p.holdWorkers(backlogPerWorker)
+	p.holdWorkers(workers.BacklogPerWorker)
 	next <- "token 0\n"
 	r, err := decoder(coding, p.mustGet(rawClient(t, false), "/", coding).Body)
 	if err != nil {
@@ -234,20 +242,4 @@ func testTinyMessages(t *testing.T, coding string) {
 		}
 		next <- fmt.Sprintf("token %d\n", i+1)
 	}
-}
-
-func TestIdleWorkerReleasesItsEncoder(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
-		freed := make(chan int, 1)
-		ctx, stop := context.WithCancel(t.Context())
-		e := &Engine{ctx: ctx, opts: Options{Freed: func(n int) { freed <- n }}}
-		defer e.background.Wait()
-		defer stop()
-		e.compressors.init(e)
-		began := time.Now()
-		e.compressors.submit(&compression{loop: &loop{ended: true}, stream: compress.Stream{Coding: compress.Gzip}, piece: &buffer{b: records(1, 3000)}})
-		if n, after := <-freed, time.Since(began); n != compress.EncoderSize || after < keepEncoderFor || after > 2*keepEncoderFor {
-			t.Errorf("the idle worker freed %d bytes after %v, want %d after %v to %v", n, after, compress.EncoderSize, keepEncoderFor, 2*keepEncoderFor)
-		}
-	})
 }

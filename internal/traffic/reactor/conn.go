@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"roost/internal/core"
+	"roost/internal/traffic/buffer"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/proxy"
 )
 
@@ -39,9 +41,9 @@ type conn struct {
 	prev, next int32 // 1 + the index of the neighboring connection; 0 if none
 	deadline   int64 // 0 if there is none
 
-	input    *buffer // bytes read but not yet consumed
-	output   *buffer // unsent output
-	pipe     *pipe   // spliced unsent output, which precedes output; may be nil
+	input    *buffer.Buffer // bytes read but not yet consumed
+	output   *buffer.Buffer // unsent output
+	pipe     *kernel.Pipe   // spliced unsent output, which precedes output; may be nil
 	exchange *exchange
 	tunnel   *tunnel
 	tls      *tlsConn // nil for cleartext
@@ -104,7 +106,7 @@ func (a address) addr() netip.Addr {
 	return netip.AddrFrom16(a).Unmap()
 }
 
-func (c *conn) token() token { return token{c.index, c.gen} }
+func (c *conn) token() kernel.Token { return kernel.Token{Index: c.index, Gen: c.gen} }
 
 // settings returns the settings of the connection's listener.
 func (c *conn) settings(s *core.Snapshot) *core.ListenerSettings { return c.listener.settings(s) }
@@ -139,7 +141,7 @@ func (l *loop) recvSocket(c *conn, b []byte) (int, syscall.Errno) {
 }
 
 func (l *loop) recvKernel(c *conn, b []byte) (int, syscall.Errno) {
-	n, errno := l.kernel.recv(c.fd, b)
+	n, errno := l.kernel.Recv(c.fd, b)
 	l.bytesRead += n
 	if n == 0 && errno == 0 && c.bridged && l.bridges[c.index].broke.Load() {
 		return 0, syscall.ECONNRESET
@@ -163,13 +165,13 @@ func (l *loop) readInputUpTo(c *conn, limit, size int) ([]byte, syscall.Errno) {
 		return l.readBuf[:n], errno
 	}
 	in := c.input
-	in.grow(l, min(limit, 2*len(in.bytes())))
-	n, errno := l.recv(c, in.b[len(in.b):cap(in.b)])
+	in.Grow(&l.buffers, min(limit, 2*len(in.Bytes())))
+	n, errno := l.recv(c, in.B[len(in.B):cap(in.B)])
 	if errno == 0 && n == 0 {
 		errno = errEnd
 	}
-	in.b = in.b[:len(in.b)+n]
-	return in.bytes(), errno
+	in.B = in.B[:len(in.B)+n]
+	return in.Bytes(), errno
 }
 
 // readAgain makes the next read check a broken connection for remaining data without waiting for an
@@ -189,7 +191,7 @@ func (l *loop) input(c *conn) []byte {
 	if c.input == nil {
 		return nil
 	}
-	return c.input.bytes()
+	return c.input.Bytes()
 }
 
 // saveInput stores the unconsumed bytes b for later, replacing any saved input. b may be a suffix
@@ -198,18 +200,18 @@ func (l *loop) saveInput(c *conn, b []byte) {
 	switch {
 	case len(b) == 0:
 		l.freeInput(c)
-	case c.input != nil && c.input.endsWith(b):
-		c.input.off = len(c.input.b) - len(b)
+	case c.input != nil && c.input.EndsWith(b):
+		c.input.Off = len(c.input.B) - len(b)
 	default:
 		l.freeInput(c)
-		c.input = l.buffers.get(len(b))
-		c.input.b = append(c.input.b, b...)
+		c.input = l.buffers.Get(len(b))
+		c.input.B = append(c.input.B, b...)
 	}
 }
 
 func (l *loop) freeInput(c *conn) {
 	if c.input != nil {
-		l.buffers.put(c.input)
+		l.buffers.Put(c.input)
 		c.input = nil
 	}
 }
@@ -230,8 +232,8 @@ func (l *loop) write(c *conn, a, b []byte) syscall.Errno {
 // writeSocket is like write, but below the TLS layer.
 func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
 	if c.writeBlocked() {
-		c.output = l.buffers.reserve(c.output, len(a)+len(b))
-		c.output.b = append(append(c.output.b, a...), b...)
+		c.output = l.buffers.Reserve(c.output, len(a)+len(b))
+		c.output.B = append(append(c.output.B, a...), b...)
 		return 0
 	}
 	if l.addToOutbox(c, a, b) {
@@ -241,11 +243,11 @@ func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
 	var errno syscall.Errno
 	switch {
 	case len(a) == 0:
-		n, errno = l.kernel.send(c.fd, b)
+		n, errno = l.kernel.Send(c.fd, b)
 	case len(b) == 0:
-		n, errno = l.kernel.send(c.fd, a)
+		n, errno = l.kernel.Send(c.fd, a)
 	default:
-		n, errno = l.kernel.send2(c.fd, a, b)
+		n, errno = l.kernel.Send2(c.fd, a, b)
 	}
 	if errno == syscall.EINTR {
 		return l.writeSocket(c, a, b)
@@ -256,11 +258,11 @@ func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
 	if n == len(a)+len(b) {
 		return 0
 	}
-	c.output = l.buffers.get(len(a) + len(b) - n)
+	c.output = l.buffers.Get(len(a) + len(b) - n)
 	if n < len(a) {
-		c.output.b = append(append(c.output.b, a[n:]...), b...)
+		c.output.B = append(append(c.output.B, a[n:]...), b...)
 	} else {
-		c.output.b = append(c.output.b, b[n-len(a):]...)
+		c.output.B = append(c.output.B, b[n-len(a):]...)
 	}
 	return 0
 }
@@ -276,7 +278,7 @@ func (l *loop) flush(c *conn) syscall.Errno {
 		}
 	}
 	for c.output != nil {
-		n, errno := l.kernel.send(c.fd, c.output.bytes())
+		n, errno := l.kernel.Send(c.fd, c.output.Bytes())
 		switch {
 		case errno == syscall.EAGAIN:
 			return 0
@@ -293,9 +295,9 @@ func (l *loop) flush(c *conn) syscall.Errno {
 // wrote removes n bytes that the socket has accepted from the unsent output.
 func (l *loop) wrote(c *conn, n int) {
 	c.inOutbox = false
-	c.output.off += n
-	if c.output.off == len(c.output.b) {
-		l.buffers.put(c.output)
+	c.output.Off += n
+	if c.output.Off == len(c.output.B) {
+		l.buffers.Put(c.output)
 		c.output = nil
 	}
 }
@@ -303,10 +305,10 @@ func (l *loop) wrote(c *conn, n int) {
 // unsent returns the size of the unsent output in bytes.
 func (c *conn) unsent() (n int) {
 	if c.output != nil {
-		n = len(c.output.bytes())
+		n = len(c.output.Bytes())
 	}
 	if c.pipe != nil {
-		n += c.pipe.n
+		n += c.pipe.N
 	}
 	return n
 }
@@ -318,7 +320,7 @@ func (c *conn) writeBlocked() bool { return c.output != nil || c.pipe != nil }
 func (l *loop) freeOutput(c *conn) {
 	c.inOutbox = false
 	if c.output != nil {
-		l.buffers.put(c.output)
+		l.buffers.Put(c.output)
 		c.output = nil
 	}
 	if c.pipe != nil {
@@ -333,7 +335,7 @@ func (l *loop) shutdownWrite(c *conn) {
 		l.shutdownStream(c.stream)
 		return
 	}
-	l.kernel.shutdownWrite(c.fd)
+	l.kernel.ShutdownWrite(c.fd)
 }
 
 // unacked reports whether the remote host has stopped acknowledging the data sent to it.
@@ -341,7 +343,7 @@ func (l *loop) unacked(c *conn, suspect bool) bool {
 	if c = c.socket(); c != nil && c.bridged {
 		return l.bridges[c.index].unacked(suspect)
 	}
-	return c != nil && l.kernel.unacked(c.fd, suspect)
+	return c != nil && l.kernel.Unacked(c.fd, suspect)
 }
 
 // close closes a connection gracefully. The caller must end its exchange or tunnel.
@@ -349,7 +351,7 @@ func (l *loop) close(c *conn) {
 	if c.tls != nil && !c.closed && !c.writeBlocked() {
 		c.tls.closeNotify(l, c)
 	}
-	l.closeWith(c, l.kernel.close)
+	l.closeWith(c, l.kernel.Close)
 }
 
 // abort closes a connection with a reset, so that the data sent so far does not look complete.
@@ -357,7 +359,7 @@ func (l *loop) abort(c *conn) {
 	if c.bridged && !c.closed {
 		l.bridges[c.index].abort()
 	}
-	l.closeWith(c, l.kernel.abort)
+	l.closeWith(c, l.kernel.Abort)
 }
 
 func (l *loop) closeWith(c *conn, closeFD func(int32)) {
@@ -397,4 +399,4 @@ func (l *loop) release(c *conn) {
 }
 
 // socketAddr returns the socket's local address.
-func (l *loop) socketAddr(c *conn) netip.AddrPort { return l.kernel.localAddr(c.fd) }
+func (l *loop) socketAddr(c *conn) netip.AddrPort { return l.kernel.LocalAddr(c.fd) }

@@ -3,6 +3,8 @@ package reactor
 import (
 	"slices"
 	"unsafe"
+
+	"roost/internal/traffic/kernel"
 )
 
 // slab stores a loop's connections in chunks that never move. The entry of a closed connection can
@@ -79,11 +81,11 @@ func (s *slab) trim() int {
 func (s *slab) at(i int32) *conn { return &s.chunks[i/slabChunk][i%slabChunk] }
 
 // find returns the connection that t refers to, or nil if it is closed.
-func (s *slab) find(t token) *conn {
-	if t.index < 0 || int(t.index) >= len(s.chunks)*slabChunk || s.chunks[t.index/slabChunk] == nil {
+func (s *slab) find(t kernel.Token) *conn {
+	if t.Index < 0 || int(t.Index) >= len(s.chunks)*slabChunk || s.chunks[t.Index/slabChunk] == nil {
 		return nil
 	}
-	if c := s.at(t.index); c.gen == t.gen && !c.closed {
+	if c := s.at(t.Index); c.gen == t.Gen && !c.closed {
 		return c
 	}
 	return nil

@@ -5,6 +5,8 @@ package reactor
 import (
 	"testing"
 	"unsafe"
+
+	"roost/internal/traffic/kernel"
 )
 
 func TestSlabChunkWastesNoMemory(t *testing.T) {
@@ -16,7 +18,7 @@ func TestSlabChunkWastesNoMemory(t *testing.T) {
 
 func TestSlabDropsEmptyChunksAndRejectsTheirTokens(t *testing.T) {
 	var s slab
-	var tokens []token
+	var tokens []kernel.Token
 	for range 3 * slabChunk {
 		tokens = append(tokens, s.take().token())
 	}

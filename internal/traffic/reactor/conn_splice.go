@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/proxy"
 )
 
@@ -28,21 +29,16 @@ const (
 	pipePause = time.Second
 )
 
-// pipeSize is the requested pipe capacity. With half or twice this size, a 1 MiB body costs 1.2 to
-// 2 times as much. An unprivileged user may have 256 such pipes (pipe-user-pages-soft); further
-// pipes stay small.
-const pipeSize = 256 << 10
-
 // pipes is a loop's pool of pipes. A pipe that is not empty when it is returned is closed, because
 // its bytes would leak into another client's response.
 type pipes struct {
-	free    []*pipe
+	free    []*kernel.Pipe
 	open    int
 	retryAt int64 // no pipe is created before this time
 }
 
 // get returns an empty pipe, or nil.
-func (p *pipes) get(l *loop) *pipe {
+func (p *pipes) get(l *loop) *kernel.Pipe {
 	if n := len(p.free); n > 0 {
 		q := p.free[n-1]
 		p.free = p.free[:n-1]
@@ -51,14 +47,14 @@ func (p *pipes) get(l *loop) *pipe {
 	if p.open >= maxPipes || l.mono < p.retryAt || l.engine.descriptors.scarce() {
 		return nil
 	}
-	made, errno := l.kernel.pipe()
+	made, errno := l.kernel.Pipe()
 	if errno != 0 {
 		p.retryAt = l.mono + int64(pipePause)
 		return nil
 	}
 	p.open++
 	l.engine.descriptors.open.Add(2)
-	if made.size < minPipeSize {
+	if made.Size < minPipeSize {
 		p.closePipe(l, &made)
 		p.retryAt = l.mono + int64(pipePause)
 		return nil
@@ -66,17 +62,17 @@ func (p *pipes) get(l *loop) *pipe {
 	return &made
 }
 
-func (p *pipes) put(l *loop, q *pipe) {
-	if q.n > 0 {
+func (p *pipes) put(l *loop, q *kernel.Pipe) {
+	if q.N > 0 {
 		p.closePipe(l, q)
 		return
 	}
 	p.free = append(p.free, q)
 }
 
-func (p *pipes) closePipe(l *loop, q *pipe) {
-	l.kernel.close(q.r)
-	l.kernel.close(q.w)
+func (p *pipes) closePipe(l *loop, q *kernel.Pipe) {
+	l.kernel.Close(q.R)
+	l.kernel.Close(q.W)
 	p.open--
 	l.engine.descriptors.open.Add(-2)
 }
@@ -99,13 +95,13 @@ func (l *loop) spliceOnce(from, to *conn, limit int64) (n int, readErrno, writeE
 	if p == nil {
 		return 0, 0, 0, false
 	}
-	n, readErrno = l.kernel.splice(from.fd, p.w, int(min(limit, int64(p.size))))
+	n, readErrno = l.kernel.Splice(from.fd, p.W, int(min(limit, int64(p.Size))))
 	for readErrno == syscall.EINTR {
-		n, readErrno = l.kernel.splice(from.fd, p.w, int(min(limit, int64(p.size))))
+		n, readErrno = l.kernel.Splice(from.fd, p.W, int(min(limit, int64(p.Size))))
 	}
 	switch {
 	case n > 0:
-		to.pipe, p.n = p, n
+		to.pipe, p.N = p, n
 		l.bytesRead += n
 		return n, 0, l.flushPipe(to), true
 	case readErrno == 0:
@@ -120,8 +116,8 @@ func (l *loop) spliceOnce(from, to *conn, limit int64) (n int, readErrno, writeE
 // flushPipe sends the contents of the connection's pipe. Once empty, the pipe is returned to the
 // pool.
 func (l *loop) flushPipe(c *conn) syscall.Errno {
-	for p := c.pipe; p.n > 0; {
-		n, errno := l.kernel.splice(p.r, c.fd, p.n)
+	for p := c.pipe; p.N > 0; {
+		n, errno := l.kernel.Splice(p.R, c.fd, p.N)
 		switch {
 		case errno == syscall.EAGAIN:
 			return 0
@@ -132,7 +128,7 @@ func (l *loop) flushPipe(c *conn) syscall.Errno {
 		case errno != 0:
 			return errno
 		}
-		p.n -= n
+		p.N -= n
 	}
 	l.pipes.put(l, c.pipe)
 	c.pipe = nil
@@ -156,7 +152,7 @@ func spliceLimit(body *proxy.Flow) int64 {
 	if n := body.Raw(); n >= 0 {
 		return n
 	}
-	return pipeSize
+	return kernel.PipeSize
 }
 
 // spliceResponse forwards a response body through a pipe. It returns false if the caller must read

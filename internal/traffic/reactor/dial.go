@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // Dialing a node, for an exchange or a TCP session, takes these steps:
@@ -44,7 +45,7 @@ type dialing struct {
 	conns    *idleConns // the node's connection pool; nil for a tunnel
 
 	addrs    []netip.AddrPort
-	target   target // address currently being dialed
+	target   kernel.Target // address currently being dialed
 	began    int64
 	deadline int64 // 0 if there is none
 	err      error // error from the first address that failed
@@ -148,7 +149,7 @@ func (l *loop) continueDial(d *dialing) {
 
 func (l *loop) dialAddress(d *dialing, addr string) {
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
-		d.target = target{path: path}
+		d.target = kernel.Target{Path: path}
 		l.connect(d)
 		return
 	}
@@ -208,7 +209,7 @@ func (l *loop) dialNext(d *dialing) {
 			d.addError(core.FaultConnect, errConnectTimeout)
 			break
 		}
-		d.target = target{addr: netip.AddrPortFrom(ip, addr.Port()), shared: d.http2}
+		d.target = kernel.Target{Addr: netip.AddrPortFrom(ip, addr.Port()), Shared: d.http2}
 		l.connect(d)
 		return
 	}
@@ -262,7 +263,7 @@ func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	}
 	// Watch the socket only after connect. Earlier, epoll would report the unconnected socket once
 	// and then nothing more.
-	if errno := l.kernel.watch(fd, node.token()); errno != 0 {
+	if errno := l.kernel.Watch(fd, node.token()); errno != 0 {
 		l.dialFailed(d, core.FaultLocal, errno)
 		return nil
 	}
@@ -270,10 +271,10 @@ func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 }
 
 func (l *loop) connectDone(node *conn, events uint32) {
-	switch errno := l.kernel.socketError(node.fd); {
+	switch errno := l.kernel.SocketError(node.fd); {
 	case errno != 0:
 		l.addrFailed(dialingOf(node), errno)
-	case events&evOut != 0:
+	case events&kernel.EvOut != 0:
 		l.connected(dialingOf(node))
 	}
 }
@@ -409,7 +410,9 @@ func dialerFor(settings *core.PoolSettings, source uint64) *net.Dialer {
 			return errForbidden
 		}
 		var errno syscall.Errno
-		err = socket.Control(func(fd uintptr) { errno = bindSource(int(fd), sourceFor(to.Addr(), sourcesOf(settings), source)) })
+		err = socket.Control(func(fd uintptr) {
+			errno = kernel.BindSource(int(fd), sourceFor(to.Addr(), sourcesOf(settings), source))
+		})
 		if errno != 0 {
 			return errno
 		}

@@ -4,9 +4,8 @@ import (
 	"net/netip"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // The number of connections from one local address to one node port is limited by the number of
@@ -21,14 +20,14 @@ func sourcesOf(settings *core.PoolSettings) []netip.Addr {
 
 // dialFromAny dials from a random source address, and moves on to the next whenever an address is
 // out of ports.
-func (l *loop) dialFromAny(to *target, sources []netip.Addr) (fd int32, errno syscall.Errno) {
+func (l *loop) dialFromAny(to *kernel.Target, sources []netip.Addr) (fd int32, errno syscall.Errno) {
 	if len(sources) == 0 {
-		return l.kernel.dial(to)
+		return l.kernel.Dial(to)
 	}
 	first := l.random() >> 1
 	for i := range uint64(len(sources)) {
-		to.from = sourceFor(to.addr.Addr(), sources, first+i)
-		if fd, errno = l.kernel.dial(to); !outOfPorts(errno) {
+		to.From = sourceFor(to.Addr.Addr(), sources, first+i)
+		if fd, errno = l.kernel.Dial(to); !outOfPorts(errno) {
 			break
 		}
 	}
@@ -59,14 +58,4 @@ func sourceFor(to netip.Addr, sources []netip.Addr, n uint64) netip.Addr {
 // address that this machine does not have.
 func outOfPorts(errno syscall.Errno) bool {
 	return errno == syscall.EADDRNOTAVAIL || errno == syscall.EADDRINUSE
-}
-
-// bindSource binds fd to a source address. Where the system supports it, port selection is deferred
-// to connect, because a port reserved by bind cannot be used for any other node.
-func bindSource(fd int, from netip.Addr) syscall.Errno {
-	if !from.IsValid() {
-		return 0
-	}
-	setsockopt(fd, unix.IPPROTO_IP, ipBindNoPort, 1)
-	return bind(fd, &target{addr: netip.AddrPortFrom(from, 0)})
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // withFewPorts moves the test's thread into a new network namespace with 64 local ports. The thread
@@ -42,15 +43,15 @@ func TestSourceAddressesMultiplyLocalPorts(t *testing.T) {
 	ip := netip.MustParseAddr
 	foreign := ip("192.0.2.1")
 	sources := []netip.Addr{ip("127.0.0.2"), ip("::1"), foreign, ip("127.0.0.3")}
-	onKernel := func(open func() (kernel, error)) func(*testing.T, string, []netip.Addr) core.Fault {
+	onKernel := func(open func() (kernel.Kernel, error)) func(*testing.T, string, []netip.Addr) core.Fault {
 		k, err := open()
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(k.release)
+		t.Cleanup(k.Release)
 		l := &loop{kernel: k}
 		return func(t *testing.T, addr string, from []netip.Addr) core.Fault {
-			fd, errno := l.dialFromAny(&target{addr: netip.MustParseAddrPort(addr)}, from)
+			fd, errno := l.dialFromAny(&kernel.Target{Addr: netip.MustParseAddrPort(addr)}, from)
 			if errno != 0 && errno != syscall.EINPROGRESS {
 				return connectFault(errno)
 			}
@@ -59,8 +60,8 @@ func TestSourceAddressesMultiplyLocalPorts(t *testing.T) {
 		}
 	}
 	for name, dial := range map[string]func(*testing.T, string, []netip.Addr) core.Fault{
-		"epoll": onKernel(func() (kernel, error) { return openKernel(slog.New(slog.DiscardHandler)) }),
-		"poll":  onKernel(func() (kernel, error) { return openPoll() }),
+		"epoll": onKernel(func() (kernel.Kernel, error) { return kernel.Open(slog.New(slog.DiscardHandler)) }),
+		"poll":  onKernel(openPlainPoll),
 		"Dial": func(t *testing.T, addr string, from []netip.Addr) core.Fault {
 			c, fault, err := Dial(t.Context(), addr, &core.PoolSettings{Source: &from})
 			if err == nil {

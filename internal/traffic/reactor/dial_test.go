@@ -21,6 +21,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/kernel"
 )
 
 const (
@@ -88,7 +89,7 @@ func TestAForbiddenAddressIsNotDialled(t *testing.T) {
 
 func TestAnAddressKeepsItsZone(t *testing.T) {
 	for addr, want := range map[string]uint32{"[::1]:80": 0, "[::1%lo]:80": 1, "[::1%7]:80": 7} {
-		if got := (&target{addr: netip.MustParseAddrPort(addr)}).zone(); got != want {
+		if got := (&kernel.Target{Addr: netip.MustParseAddrPort(addr)}).Zone(); got != want {
 			t.Errorf("zone of %s = %d, want %d", addr, got, want)
 		}
 	}

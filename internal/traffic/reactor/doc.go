@@ -4,6 +4,8 @@
 // represented as a connection without a socket (h2_stream.go) and takes the same code path as
 // HTTP/1.1.
 //
+// Package kernel makes the system calls, buffer recycles memory, and compress/workers compresses.
+//
 // Start with engine.go, loop.go and http_exchange.go. Each event-driven file begins with a list of
 // its functions in call order.
 //

@@ -14,6 +14,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/basicauth"
+	"roost/internal/traffic/compress/workers"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
 )
@@ -89,7 +91,7 @@ type Engine struct {
 	descriptors descriptorBudget
 	heldBodies  atomic.Int64 // bytes that count against Options.BodyMemory
 
-	compressors compressors
+	compressors workers.Pool
 
 	nodeTLS nodeConfigs
 	lookups lookups
@@ -124,13 +126,13 @@ func (w *warning) dueEvery(mono int64, every time.Duration) bool {
 func New(opts Options) (*Engine, error) {
 	quiet := slog.New(slog.DiscardHandler)
 	log := cmp.Or(opts.Log, quiet)
-	return newEngine(opts, func() (kernel, error) {
+	return newEngine(opts, func() (kernel.Kernel, error) {
 		defer func() { log = quiet }() // every loop would log the same message
-		return openKernel(log)
+		return kernel.Open(log)
 	})
 }
 
-func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
+func newEngine(opts Options, open func() (kernel.Kernel, error)) (*Engine, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
@@ -152,15 +154,15 @@ func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
 	e := &Engine{opts: opts, started: opts.Now(), listeners: map[*listener]struct{}{}, counts: map[core.ListenerID]*listenerCounts{},
 		handshakeSlots: make(chan struct{}, max(cap(opts.Permits), 1))}
 	e.descriptors.setLimit(opts.Descriptors, opts.Loops)
-	e.compressors.init(e)
 	e.nodeTLS.of = map[core.Digest]*tls.Config{}
 	e.nodeTLS.slots = make(chan struct{}, cap(e.handshakeSlots))
 	e.ctx, e.cancel = context.WithCancel(context.Background())
+	e.initCompressors()
 	for i := range max(opts.Loops, 1) {
 		k, err := open()
 		if err != nil {
 			for _, l := range e.loops {
-				l.kernel.release()
+				l.kernel.Release()
 			}
 			return nil, fmt.Errorf("open an event loop: %w", err)
 		}

@@ -70,7 +70,7 @@ func (l *loop) handleFrame(s *session, f *h2.Frame) error {
 	case h2.Ping:
 		if f.Flags&h2.Ack == 0 {
 			out := l.framesOf(s, controlRoom)
-			out.b = append(h2.AppendHeader(out.b, h2.Ping, h2.Ack, 0, f.Size), f.Payload...)
+			out.B = append(h2.AppendHeader(out.B, h2.Ping, h2.Ack, 0, f.Size), f.Payload...)
 		}
 		return l.wasted(s, pings)
 	case h2.GoAway:
@@ -127,7 +127,7 @@ func (l *loop) openSessionWindow(s *session) {
 	used := sessionWindow - s.recvWindow
 	if used > sessionWindow/2 || used >= minUpdate && s.frames == nil && l.mono-s.lastProgress >= int64(maxSilence) {
 		out := l.framesOf(s, controlRoom)
-		out.b, s.recvWindow = h2.AppendWindowUpdate(out.b, 0, int(used)), sessionWindow
+		out.B, s.recvWindow = h2.AppendWindowUpdate(out.B, 0, int(used)), sessionWindow
 	}
 }
 
@@ -143,16 +143,16 @@ func (l *loop) onHeaders(s *session, f *h2.Frame) error {
 	}
 	block := f.Payload
 	if complete := f.Flags&h2.EndHeaders != 0; !complete || s.block != nil {
-		s.block = l.buffers.reserve(s.block, len(block))
-		s.block.b = append(s.block.b, block...)
-		if len(s.block.b) > max(maxBlock, 2*limit) {
+		s.block = l.buffers.Reserve(s.block, len(block))
+		s.block.B = append(s.block.B, block...)
+		if len(s.block.B) > max(maxBlock, 2*limit) {
 			return continuations.error()
 		}
 		if !complete {
 			return l.wasted(s, continuations)
 		}
-		defer l.buffers.put(s.block)
-		block, s.block = s.block.b, nil
+		defer l.buffers.Put(s.block)
+		block, s.block = s.block.B, nil
 	}
 	if err := l.blocks.Decode(&s.table, block, limit); err != nil {
 		return err
@@ -217,7 +217,7 @@ func (l *loop) refuseStream(s *session, id uint32, code h2.Code, why error) erro
 
 func (l *loop) sendReset(s *session, id uint32, code h2.Code) {
 	out := l.framesOf(s, controlRoom)
-	out.b, s.lastReset = h2.AppendReset(out.b, id, code), max(s.lastReset, id)
+	out.B, s.lastReset = h2.AppendReset(out.B, id, code), max(s.lastReset, id)
 }
 
 func (l *loop) onSettings(s *session, f *h2.Frame) error {
@@ -251,7 +251,7 @@ func (l *loop) onSettings(s *session, f *h2.Frame) error {
 		s.conn.idleConns.maxStreams = s.maxStreams
 	}
 	out := l.framesOf(s, controlRoom)
-	out.b = h2.AppendHeader(out.b, h2.Settings, h2.Ack, 0, 0)
+	out.B = h2.AppendHeader(out.B, h2.Settings, h2.Ack, 0, 0)
 	return l.wasted(s, settingsFrames)
 }
 

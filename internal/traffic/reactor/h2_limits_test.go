@@ -129,9 +129,9 @@ func TestIdleConnectionsAreClosedWhenDescriptorsAreScarce(t *testing.T) {
 func (s *testLoop) heldByBuffers() (n int) {
 	s.loop.slab.all(func(c *conn) {
 		if c.isStream() {
-			n += c.stream.text.size()
+			n += c.stream.text.Size()
 		}
-		n += c.output.size() + c.input.size()
+		n += c.output.Size() + c.input.Size()
 	})
 	return n
 }

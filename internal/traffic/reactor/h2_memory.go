@@ -28,7 +28,7 @@ type streamMemory struct {
 	streams   []*stream    // client streams
 	held      atomic.Int64 // bytes held by streams at the last measurement
 	full      bool         // the total of all loops was above 7/8 of the limit
-	checkFrom int64        // value of buffers.issued that triggers the next measurement
+	checkFrom int64        // value of buffers.Issued that triggers the next measurement
 	checkedAt int64
 }
 
@@ -46,7 +46,7 @@ var errStreamMemory = errors.New("HTTP/2 streams are at their memory limit")
 func (l *loop) trackStream(st *stream) {
 	st.index = int32(len(l.memory.streams))
 	l.memory.streams = append(l.memory.streams, st)
-	l.buffers.issued += silentStream
+	l.buffers.Issued += silentStream
 }
 
 func (l *loop) untrackStream(st *stream) {
@@ -64,7 +64,7 @@ func (st *stream) memory() int64 {
 	if ex := c.exchange; ex != nil {
 		n += len(ex.head) + ex.AuthMemory() + max(len(ex.upload.replay), len(ex.upload.lentBuf)) + ex.node.buffered() + ex.compression.memory()
 		if ex.search != nil { // a held body has its own limit
-			n += ex.search.message.size()
+			n += ex.search.message.Size()
 		}
 	} else if c.tunnel != nil {
 		n += c.tunnel.node.buffered()
@@ -77,9 +77,9 @@ func (c *conn) buffered() int {
 	if c == nil {
 		return 0
 	}
-	n := c.input.size() + c.output.size()
+	n := c.input.Size() + c.output.Size()
 	if c.isStream() {
-		n += c.stream.text.size()
+		n += c.stream.text.Size()
 	}
 	return n
 }
@@ -117,7 +117,7 @@ func (l *loop) checkStreamMemory() {
 		total = l.engine.heldByStreams()
 	}
 	m.full, m.checkedAt = total > limit/8*7, l.mono
-	m.checkFrom = l.buffers.issued + max((limit/8*7-total)/2, limit/32)/loops
+	m.checkFrom = l.buffers.Issued + max((limit/8*7-total)/2, limit/32)/loops
 }
 
 // measure updates the memory field of each session. It returns the sum and the maximum.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/traffic/h2"
+	"roost/internal/traffic/kernel"
 )
 
 // When a session cannot accept more DATA, its streams wait. This file chooses which stream writes
@@ -33,13 +34,13 @@ func (l *loop) resumeStreams(s *session) {
 			return
 		case s.fairCredit > 0 && oldest != urgent:
 			fair = true
-			l.onEvent(oldest.conn, evOut)
+			l.onEvent(oldest.conn, kernel.EvOut)
 		case last != nil && !last.closed && (last.stream.urgency < urgent.urgency || !urgent.urgency.Incremental()):
 			l.refillStream(last)
 			last = nil
 		default:
 			last = urgent.conn
-			l.onEvent(last, evOut)
+			l.onEvent(last, kernel.EvOut)
 		}
 		if sent := s.dataSent - before; fair {
 			s.fairCredit -= priorityShare * sent

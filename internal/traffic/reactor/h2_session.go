@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/h2"
 )
 
@@ -30,17 +31,17 @@ type session struct {
 	lastTaken  uint32    // highest ID served after the final GOAWAY; h2.MaxStream before it
 
 	table       h2.Table
-	block       *buffer // incomplete field block, while CONTINUATION frames follow
+	block       *buffer.Buffer // incomplete field block, while CONTINUATION frames follow
 	blockStream uint32
 	blockEnds   bool // the block ends its stream
 
-	frames      *buffer // frames not yet sent
-	dirty       bool    // in loop.dirtySessions
-	anyBlocked  bool    // some stream may have unsent output
-	shrinkTable bool    // see h2.Output
-	writes      int32   // number of writes by all streams; wraps around
-	dataSent    int64   // DATA bytes sent by all streams
-	fairCredit  int64   // bytes owed to streams held back by priorities (h2_schedule.go)
+	frames      *buffer.Buffer // frames not yet sent
+	dirty       bool           // in loop.dirtySessions
+	anyBlocked  bool           // some stream may have unsent output
+	shrinkTable bool           // see h2.Output
+	writes      int32          // number of writes by all streams; wraps around
+	dataSent    int64          // DATA bytes sent by all streams
+	fairCredit  int64          // bytes owed to streams held back by priorities (h2_schedule.go)
 
 	dataReceived int64 // DATA bytes received on all streams
 	memory       int64 // memory of a client's streams at the last measurement
@@ -101,10 +102,10 @@ func (l *loop) newSession(c *conn, settings ...h2.Setting) *session {
 	out := l.framesOf(s, controlRoom)
 	if c.toNode {
 		s.firstWindow = nodeWindow
-		out.b = append(out.b, h2.Preface...)
+		out.B = append(out.B, h2.Preface...)
 	}
-	out.b = h2.AppendSettings(out.b, append(settings, h2.Setting{ID: h2.InitialWindowSize, Value: uint32(s.firstWindow)})...)
-	out.b = h2.AppendWindowUpdate(out.b, 0, sessionWindow-h2.DefaultWindow)
+	out.B = h2.AppendSettings(out.B, append(settings, h2.Setting{ID: h2.InitialWindowSize, Value: uint32(s.firstWindow)})...)
+	out.B = h2.AppendWindowUpdate(out.B, 0, sessionWindow-h2.DefaultWindow)
 	l.requeue(c)
 	return s
 }
@@ -151,12 +152,12 @@ func (l *loop) handleInput(s *session, b []byte) {
 
 // framesOf returns the session's outgoing frame buffer, with room for n more bytes. Frames appended
 // to it are sent in the current turn.
-func (l *loop) framesOf(s *session, n int) *buffer {
+func (l *loop) framesOf(s *session, n int) *buffer.Buffer {
 	l.markDirty(s)
 	if s.frames == nil {
 		n = max(n, maxOutboxWrite) // other streams are likely to follow
 	}
-	s.frames = l.buffers.reserve(s.frames, n)
+	s.frames = l.buffers.Reserve(s.frames, n)
 	return s.frames
 }
 
@@ -175,7 +176,7 @@ func (s *session) room() int {
 	}
 	waiting := c.unsent()
 	if s.frames != nil {
-		waiting += len(s.frames.b)
+		waiting += len(s.frames.B)
 	}
 	return int(min(s.sendWindow, int64(maxFrames-waiting)))
 }
@@ -191,12 +192,12 @@ func (l *loop) sendFrames(s *session) {
 	if !s.conn.writeBlocked() {
 		s.lastProgress = l.mono
 	}
-	if _, broken := s.err.(syscall.Errno); len(out.b) > 0 && !broken {
-		if errno := l.writeBatched(s.conn, out.b, nil); errno != 0 {
+	if _, broken := s.err.(syscall.Errno); len(out.B) > 0 && !broken {
+		if errno := l.writeBatched(s.conn, out.B, nil); errno != 0 {
 			s.err = errno
 		}
 	}
-	l.buffers.put(out)
+	l.buffers.Put(out)
 }
 
 // flushSessions runs until no session has frames to send and no stream has a pending event.
@@ -295,7 +296,7 @@ func (l *loop) stopNewStreams(s *session) {
 		return
 	}
 	out := l.framesOf(s, controlRoom)
-	out.b = h2.AppendGoAway(out.b, s.lastTaken, h2.Error{})
+	out.B = h2.AppendGoAway(out.B, s.lastTaken, h2.Error{})
 }
 
 func (l *loop) failSession(s *session, why h2.Error) {
@@ -304,7 +305,7 @@ func (l *loop) failSession(s *session, why h2.Error) {
 		last = 0 // a node opens no streams
 	}
 	out := l.framesOf(s, controlRoom)
-	out.b = h2.AppendGoAway(out.b, last, why)
+	out.B = h2.AppendGoAway(out.B, last, why)
 	l.sendFrames(s)
 	if c.toNode {
 		l.closeSession(s, why)
@@ -342,9 +343,9 @@ func (l *loop) endSession(s *session, why error) {
 	for len(s.streams) > 0 {
 		l.breakStream(s.streams[len(s.streams)-1], why)
 	}
-	for _, b := range [...]*buffer{s.frames, s.block} {
+	for _, b := range [...]*buffer.Buffer{s.frames, s.block} {
 		if b != nil {
-			l.buffers.put(b)
+			l.buffers.Put(b)
 		}
 	}
 	if s.conn.toNode {

@@ -13,15 +13,16 @@ import (
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 	"roost/internal/traffic/h2"
+	"roost/internal/traffic/kernel"
 )
 
 // nonAllocatingKernel is a fake kernel whose wait does not allocate.
 type nonAllocatingKernel struct{ *fakeLoop }
 
-func (k nonAllocatingKernel) wait(events []event, _ time.Duration, _ bool) (n int, _ syscall.Errno) {
+func (k nonAllocatingKernel) Wait(events []kernel.Event, _ time.Duration, _ bool) (n int, _ syscall.Errno) {
 	for _, f := range k.fds {
 		if f != nil && f.changed {
-			events[n], f.changed = event{Events: f.events(), Fd: f.token.index, Pad: f.token.gen}, false
+			events[n], f.changed = kernel.Event{Events: f.events(), Fd: f.token.Index, Pad: f.token.Gen}, false
 			n++
 		}
 	}
@@ -103,7 +104,7 @@ func TestAnIdleSessionHoldsAtMost2KiB(t *testing.T) {
 	}
 	before := heapWith(fds[:10])
 	each := (heapWith(fds[10:]) - before) / sessions
-	if t.Logf("%d bytes each", each); each > 2048 || s.loop.slab.used != len(fds) || s.loop.buffers.lent != 0 {
-		t.Errorf("idle sessions hold %d bytes each, with %d connections and %d buffers in all; want at most 2048, %d and 0", each, s.loop.slab.used, s.loop.buffers.lent, len(fds))
+	if t.Logf("%d bytes each", each); each > 2048 || s.loop.slab.used != len(fds) || s.loop.buffers.Lent != 0 {
+		t.Errorf("idle sessions hold %d bytes each, with %d connections and %d buffers in all; want at most 2048, %d and 0", each, s.loop.slab.used, s.loop.buffers.Lent, len(fds))
 	}
 }

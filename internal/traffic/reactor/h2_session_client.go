@@ -46,7 +46,7 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	if slices.Contains(settings.Upgrades, "websocket") {
 		ours = append(ours, h2.Setting{ID: h2.EnableConnectProtocol, Value: 1})
 	}
-	l.kernel.limitUnsent(c.fd)
+	l.kernel.LimitUnsent(c.fd)
 	s := l.newSession(c, ours...)
 	s.streamLimit = streamLimit(settings)
 	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout
@@ -90,7 +90,7 @@ func (l *loop) onRequest(s *session, id uint32) error {
 		s.idleTimeout, s.sendTimeout = view.Settings.IdleTimeout, view.Settings.SendTimeout
 		if limit := streamLimit(&view.Settings); limit != s.streamLimit {
 			out := l.framesOf(s, controlRoom)
-			out.b, s.streamLimit = h2.AppendSettings(out.b, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)}), limit
+			out.B, s.streamLimit = h2.AppendSettings(out.B, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)}), limit
 		}
 	}
 	s.leave.peakStreams = max(s.leave.peakStreams, len(s.streams))
@@ -122,7 +122,7 @@ func (l *loop) startGracefulShutdown(s *session) {
 func (l *loop) sendFirstGoAway(s *session) {
 	if s.leave.firstGoAwayAt == 0 && s.lastTaken == h2.MaxStream {
 		out := l.framesOf(s, controlRoom)
-		out.b, s.leave.firstGoAwayAt = h2.AppendGoAway(out.b, h2.MaxStream, h2.Error{}), l.mono
+		out.B, s.leave.firstGoAwayAt = h2.AppendGoAway(out.B, h2.MaxStream, h2.Error{}), l.mono
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // This file handles HTTP/2 sessions with nodes. They never send PING, because gRPC servers allow
 // only one per 5 minutes and otherwise close the connection. TCP keep-alive detects a node that is
-// gone (kernel_socket.go).
+// gone (kernel/socket.go).
 //
 //	getStream           open a stream on a session that has room
 //	startNodeSession    no session had room, and one request dialed for all (dial_waiters.go)

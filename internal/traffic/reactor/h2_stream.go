@@ -5,7 +5,9 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/h2"
+	"roost/internal/traffic/kernel"
 )
 
 // stream makes an HTTP/2 stream look like a connection that carries a single HTTP/1.1 exchange, so
@@ -24,9 +26,9 @@ type stream struct {
 	err     error // why the stream broke; if set, it is no longer in session.streams
 
 	// Receive state.
-	text     *buffer // unread HTTP/1.1 text
-	length   int64   // remaining body length; -1 if unknown
-	openedAt int64   // when the window was last opened
+	text     *buffer.Buffer // unread HTTP/1.1 text
+	length   int64          // remaining body length; -1 if unknown
+	openedAt int64          // when the window was last opened
 	// receivedMark is session.dataReceived as of the last call to receivedMeanwhile, plus the bytes
 	// received on this stream since then.
 	receivedMark int64
@@ -70,7 +72,7 @@ func (c *conn) socket() *conn {
 }
 
 func (l *loop) openStream(s *session, sender h2.Sender) *stream {
-	st, ok := l.freeStreams.get()
+	st, ok := l.freeStreams.Get()
 	if !ok {
 		st = &stream{}
 	}
@@ -87,7 +89,7 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 
 func (l *loop) takeHead(st *stream, h *h2.Head) {
 	text := l.textOf(st, len(h.Text))
-	text.b = append(text.b, h.Text...)
+	text.B = append(text.B, h.Text...)
 	st.hasHead, st.length, st.chunked, st.ended, st.openedAt = !h.Interim, h.Length, h.Chunked, st.session.blockEnds, l.mono
 }
 
@@ -107,20 +109,20 @@ func (l *loop) takeData(st *stream, data []byte) {
 	st.receivedMark += int64(len(data))
 	text := l.textOf(st, len(chunkLine)+len(data)+len("\r\n"))
 	if !st.chunked {
-		text.b = append(text.b, data...)
+		text.B = append(text.B, data...)
 		return
 	}
-	if st.chunk == 0 || len(text.bytes()) < len(chunkLine)+int(st.chunk)+len("\r\n") {
-		text.b, st.chunk = append(text.b, chunkLine...), 0
+	if st.chunk == 0 || len(text.Bytes()) < len(chunkLine)+int(st.chunk)+len("\r\n") {
+		text.B, st.chunk = append(text.B, chunkLine...), 0
 	} else {
-		text.b = text.b[:len(text.b)-len("\r\n")]
+		text.B = text.B[:len(text.B)-len("\r\n")]
 	}
-	digits := text.b[len(text.b)-int(st.chunk)-len(chunkLine):][:6]
+	digits := text.B[len(text.B)-int(st.chunk)-len(chunkLine):][:6]
 	st.chunk += int32(len(data))
 	for i := range digits {
 		digits[i] = "0123456789abcdef"[st.chunk>>(20-4*i)&0xf]
 	}
-	text.b = append(append(text.b, data...), "\r\n"...)
+	text.B = append(append(text.B, data...), "\r\n"...)
 }
 
 // takeEnd ends the body. Trailers are dropped unless the body is chunked.
@@ -128,14 +130,14 @@ func (l *loop) takeEnd(st *stream, trailers []byte) {
 	st.ended = true
 	if l.wake(st); st.chunked {
 		text := l.textOf(st, len(trailers)+len("0\r\n\r\n"))
-		text.b = append(append(append(text.b, "0\r\n"...), trailers...), "\r\n"...)
+		text.B = append(append(append(text.B, "0\r\n"...), trailers...), "\r\n"...)
 	}
 }
 
 // textOf wakes the stream and returns its text buffer, with room for n more bytes.
-func (l *loop) textOf(st *stream, n int) *buffer {
+func (l *loop) textOf(st *stream, n int) *buffer.Buffer {
 	l.wake(st)
-	st.text = l.buffers.reserve(st.text, n)
+	st.text = l.buffers.Reserve(st.text, n)
 	return st.text
 }
 
@@ -148,15 +150,15 @@ func (l *loop) wake(st *stream) {
 
 // runStreams delivers a synthetic socket event to each woken stream.
 func (l *loop) runStreams() {
-	if l.buffers.issued >= l.memory.checkFrom {
+	if l.buffers.Issued >= l.memory.checkFrom {
 		l.checkStreamMemory()
 	}
 	for i := 0; i < len(l.wokenStreams); i++ {
 		if c := l.slab.find(l.wokenStreams[i]); c != nil {
-			events := uint32(evIn)
+			events := uint32(kernel.EvIn)
 			c.stream.woken = false
 			if c.stream.err != nil {
-				events |= evErr
+				events |= kernel.EvErr
 			}
 			l.onEvent(c, events)
 		}
@@ -170,9 +172,9 @@ func (l *loop) recvStream(c *conn, b []byte) (n int, errno syscall.Errno) {
 	st := c.stream
 	switch {
 	case st.text != nil:
-		n = copy(b, st.text.bytes())
-		st.text.off += n
-		if len(st.text.bytes()) == 0 {
+		n = copy(b, st.text.Bytes())
+		st.text.Off += n
+		if len(st.text.Bytes()) == 0 {
 			l.freeText(st)
 		}
 		l.openWindow(st)
@@ -193,7 +195,7 @@ const minRoundTrip = 5 * time.Millisecond
 func (l *loop) openWindow(st *stream) {
 	s, free := st.session, st.window-st.recvWindow
 	if st.text != nil {
-		free -= int32(len(st.text.bytes()))
+		free -= int32(len(st.text.Bytes()))
 	}
 	if free < st.window/2 || st.ended || st.err != nil || st.length >= 0 && st.length <= int64(st.recvWindow)/2 {
 		return
@@ -205,7 +207,7 @@ func (l *loop) openWindow(st *stream) {
 	}
 	st.recvWindow, st.openedAt = st.recvWindow+free, l.mono
 	out := l.framesOf(s, controlRoom)
-	out.b = h2.AppendWindowUpdate(out.b, st.sender.Stream, int(free))
+	out.B = h2.AppendWindowUpdate(out.B, st.sender.Stream, int(free))
 }
 
 // writeStream implements write for a stream. Data that exceeds the windows becomes unsent output.
@@ -218,8 +220,8 @@ func (l *loop) writeStream(c *conn, a, b []byte) syscall.Errno {
 		a, b = l.sendText(st, a, b)
 	}
 	if len(a)+len(b) > 0 {
-		c.output = l.buffers.reserve(c.output, len(a)+len(b))
-		c.output.b = append(append(c.output.b, a...), b...)
+		c.output = l.buffers.Reserve(c.output, len(a)+len(b))
+		c.output.B = append(append(c.output.B, a...), b...)
 		st.session.anyBlocked = true
 	}
 	return 0
@@ -227,7 +229,7 @@ func (l *loop) writeStream(c *conn, a, b []byte) syscall.Errno {
 
 // flushStream implements flush for a stream.
 func (l *loop) flushStream(c *conn) syscall.Errno {
-	st, text := c.stream, c.output.bytes()
+	st, text := c.stream, c.output.Bytes()
 	if st.err != nil {
 		return syscall.EPIPE
 	}
@@ -245,12 +247,12 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 	s, size := st.session, len(a)+len(b)
 	room := st.room()
 	frames := l.framesOf(s, min(size, len(a)+room)+controlRoom)
-	out := h2.Output{Frames: frames.b, Room: room, ShrinkTable: s.shrinkTable}
+	out := h2.Output{Frames: frames.B, Room: room, ShrinkTable: s.shrinkTable}
 	if a = st.sender.Send(&out, a); len(a) == 0 {
 		b = st.sender.Send(&out, b)
 	}
 	sent := int64(room - out.Room)
-	frames.b, s.shrinkTable = out.Frames, out.ShrinkTable
+	frames.B, s.shrinkTable = out.Frames, out.ShrinkTable
 	st.sendWindow, s.sendWindow, s.dataSent = st.sendWindow-sent, s.sendWindow-sent, s.dataSent+sent
 	s.writes++
 	st.lastWrite = s.writes
@@ -260,7 +262,7 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 	if sent >= tinyWrite || len(a)+len(b) == 0 {
 		s.waste.refundWaste(wastePerWrite)
 	}
-	if len(frames.b) >= flushFrom {
+	if len(frames.B) >= flushFrom {
 		l.sendFrames(s)
 	}
 	return a, b
@@ -283,9 +285,9 @@ func (c *conn) readSize() int {
 func (l *loop) shutdownStream(st *stream) {
 	if st.err == nil && !st.sender.Done() {
 		frames := l.framesOf(st.session, controlRoom)
-		out := h2.Output{Frames: frames.b}
+		out := h2.Output{Frames: frames.B}
 		st.sender.Close(&out)
-		frames.b = out.Frames
+		frames.B = out.Frames
 	}
 }
 
@@ -336,12 +338,12 @@ func (l *loop) closeStream(c *conn) {
 		l.untrackStream(st)
 	}
 	c.stream, c.fd, c.listener, *st = nil, -1, nil, stream{} // a listener counts only the session
-	l.freeStreams.put(st, 2*maxFreeExchanges)
+	l.freeStreams.Put(st, 2*maxFreeExchanges)
 }
 
 func (l *loop) freeText(st *stream) {
 	if st.text != nil {
-		l.buffers.put(st.text)
+		l.buffers.Put(st.text)
 		st.text = nil
 	}
 }

@@ -14,43 +14,44 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/warm"
 )
 
 // cannedKernel is a kernel that costs nothing, so that a benchmark measures only the engine. A client
 // sends the next request as soon as it has its response, and nodes respond at once.
 type cannedKernel struct {
-	kernel
-	names             []token // by descriptor; the first ones are the clients'
+	kernel.Kernel
+	names             []kernel.Token // by descriptor; the first ones are the clients'
 	clients           int32
 	pending           int32 // clients that are to be accepted
 	ready             []int32
 	request, response []byte
 }
 
-func (p *cannedKernel) wait(events []event, _ time.Duration, _ bool) (n int, _ syscall.Errno) {
+func (p *cannedKernel) Wait(events []kernel.Event, _ time.Duration, _ bool) (n int, _ syscall.Errno) {
 	if p.pending > 0 {
-		events[0] = event{Events: evIn, Fd: tokenListen}
+		events[0] = kernel.Event{Events: kernel.EvIn, Fd: kernel.TokenListen}
 		return 1, 0
 	}
 	for i, fd := range p.ready {
-		events[i] = event{Events: evIn | evOut, Fd: p.names[fd].index, Pad: p.names[fd].gen}
+		events[i] = kernel.Event{Events: kernel.EvIn | kernel.EvOut, Fd: p.names[fd].Index, Pad: p.names[fd].Gen}
 	}
 	n = len(p.ready)
 	p.ready = p.ready[:0]
 	return n, 0
 }
 
-func (p *cannedKernel) setOptions(int32) {}
+func (p *cannedKernel) SetOptions(int32) {}
 
-func (p *cannedKernel) listen(int32, token) syscall.Errno { return 0 }
+func (p *cannedKernel) Listen(int32, kernel.Token) syscall.Errno { return 0 }
 
-func (p *cannedKernel) watch(fd int32, t token) syscall.Errno {
+func (p *cannedKernel) Watch(fd int32, t kernel.Token) syscall.Errno {
 	p.names[fd] = t
 	return 0
 }
 
-func (p *cannedKernel) accept(int32) (int32, netip.AddrPort, syscall.Errno) {
+func (p *cannedKernel) Accept(int32) (int32, netip.AddrPort, syscall.Errno) {
 	if p.pending == 0 {
 		return 0, netip.AddrPort{}, syscall.EAGAIN
 	}
@@ -58,32 +59,32 @@ func (p *cannedKernel) accept(int32) (int32, netip.AddrPort, syscall.Errno) {
 	return p.pending, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 4711), 0
 }
 
-func (p *cannedKernel) dial(*target) (int32, syscall.Errno) {
-	p.names = append(p.names, token{})
+func (p *cannedKernel) Dial(*kernel.Target) (int32, syscall.Errno) {
+	p.names = append(p.names, kernel.Token{})
 	return int32(len(p.names) - 1), 0
 }
 
-func (p *cannedKernel) recv(fd int32, b []byte) (int, syscall.Errno) {
+func (p *cannedKernel) Recv(fd int32, b []byte) (int, syscall.Errno) {
 	if fd < p.clients {
 		return copy(b, p.request), 0
 	}
 	return copy(b, p.response), 0
 }
 
-func (p *cannedKernel) send(fd int32, b []byte) (int, syscall.Errno) {
+func (p *cannedKernel) Send(fd int32, b []byte) (int, syscall.Errno) {
 	p.ready = append(p.ready, fd)
 	return len(b), 0
 }
 
-func (p *cannedKernel) sendAll(all []ioOp) {
+func (p *cannedKernel) SendAll(all []kernel.Op) {
 	for i := range all {
-		all[i].n, all[i].errno = p.send(all[i].fd, all[i].b)
+		all[i].N, all[i].Errno = p.Send(all[i].FD, all[i].B)
 	}
 }
 
-func (p *cannedKernel) recvAll(all []ioOp) {
+func (p *cannedKernel) RecvAll(all []kernel.Op) {
 	for i := range all {
-		all[i].n, all[i].errno = p.recv(all[i].fd, all[i].b)
+		all[i].N, all[i].Errno = p.Recv(all[i].FD, all[i].B)
 	}
 }
 
@@ -96,7 +97,7 @@ func BenchmarkExchange(b *testing.B) {
 
 // benchmarkExchange runs the given number of clients, all of which are active in each turn.
 func benchmarkExchange(b *testing.B, clients int32) {
-	p := &cannedKernel{names: make([]token, clients), clients: clients, pending: clients,
+	p := &cannedKernel{names: make([]kernel.Token, clients), clients: clients, pending: clients,
 		request: []byte("GET /r/shop/cart?item=17 HTTP/1.1\r\nHost: shop.example\r\nUser-Agent: lean/1.0\r\nAccept: */*\r\nAccept-Encoding: gzip\r\n" +
 			"Cookie: session=0123456789abcdef\r\nX-Key: tenant-17\r\nX-Request-Id: 7f3c9a\r\n\r\n"),
 		response: []byte("HTTP/1.1 200 OK\r\nDate: Tue, 14 Nov 2023 22:13:20 GMT\r\nServer: node\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhello")}
@@ -106,7 +107,7 @@ func benchmarkExchange(b *testing.B, clients int32) {
 	var snap atomic.Pointer[core.Snapshot]
 	snap.Store(enginetest.Snapshot(&set, "192.0.2.11:80", "192.0.2.12:80", "192.0.2.13:80", "192.0.2.14:80"))
 	served := 0
-	e, err := newEngine(Options{Snapshot: &snap, Warm: warm.New(), Record: func(*core.Record) { served++ }}, func() (kernel, error) { return p, nil })
+	e, err := newEngine(Options{Snapshot: &snap, Warm: warm.New(), Record: func(*core.Record) { served++ }}, func() (kernel.Kernel, error) { return p, nil })
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -3,25 +3,27 @@
 package reactor
 
 import (
+	"log/slog"
 	"syscall"
 	"testing"
 	"time"
 
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/kernel"
 )
 
 // yielding is a kernel that releases the processor while it waits. testing.AllocsPerRun sets GOMAXPROCS to 1, so a loop
 // that kept it would let the client and the node run only every 10 ms.
-type yielding struct{ kernel }
+type yielding struct{ kernel.Kernel }
 
-func (k yielding) wait(events []event, d time.Duration, _ bool) (int, syscall.Errno) {
-	return k.kernel.wait(events, d, false)
+func (k yielding) Wait(events []kernel.Event, d time.Duration, _ bool) (int, syscall.Errno) {
+	return k.Kernel.Wait(events, d, false)
 }
 
 func openYielding(t testing.TB, o enginetest.Options) enginetest.Engine {
-	return openOn(t, o, func() (kernel, error) {
-		s, err := openEpoll()
+	return openOn(t, o, func() (kernel.Kernel, error) {
+		s, err := kernel.Open(slog.New(slog.DiscardHandler))
 		return yielding{s}, err
 	})
 }

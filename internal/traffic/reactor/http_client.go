@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/sniff"
 )
 
@@ -52,7 +53,7 @@ func (l *loop) readHead(c *conn) {
 		var b []byte
 		var errno syscall.Errno
 		if ex == nil && c.input != nil {
-			b = c.input.bytes() // a pipelined request
+			b = c.input.Bytes() // a pipelined request
 		} else {
 			limit := maxKeptBuf
 			if ex != nil {
@@ -189,7 +190,7 @@ func (l *loop) discardInput(c *conn) {
 		return
 	}
 	for range readBudget {
-		n, errno := l.kernel.recv(c.fd, l.readBuf)
+		n, errno := l.kernel.Recv(c.fd, l.readBuf)
 		switch {
 		case errno == syscall.EAGAIN:
 			c.canRead = false
@@ -239,7 +240,7 @@ func (l *loop) refuseConn(c *conn) {
 // refusedConns is a ring of over-limit connections that are lingering after their reply. Adding to
 // a full ring closes the oldest connection.
 type refusedConns struct {
-	conns [maxRefused]token
+	conns [maxRefused]kernel.Token
 	next  int
 }
 

@@ -90,7 +90,7 @@ func (l *loop) lendReadBuf(u *upload, body []byte) bool {
 	u.replay = body[:len(body):len(body)]
 	u.lentBuf = (*[readBufSize]byte)(l.readBuf)
 	l.lentReadBufs++
-	if free, ok := l.freeReadBufs.get(); ok {
+	if free, ok := l.freeReadBufs.Get(); ok {
 		l.readBuf = free
 	} else {
 		l.readBuf = make([]byte, readBufSize)
@@ -107,7 +107,7 @@ func (u *upload) reset(l *loop) {
 func (u *upload) freeReplay(l *loop) {
 	if u.lentBuf != nil {
 		l.lentReadBufs--
-		l.freeReadBufs.put(u.lentBuf[:], maxLentBufs)
+		l.freeReadBufs.Put(u.lentBuf[:], maxLentBufs)
 	} else {
 		u.replayBuf = emptied(u.replay)
 	}

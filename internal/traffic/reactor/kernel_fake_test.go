@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/traffic/kernel"
 )
 
 // fakeKernel is an in-memory kernel. A seed determines everything that varies in a real one: how much a socket
@@ -39,7 +41,7 @@ type fakeLoop struct {
 // fakeFD is an open descriptor.
 type fakeFD struct {
 	fd      int32
-	token   token
+	token   kernel.Token
 	watched *fakeLoop // nil: by no loop
 	changed bool      // something happened since the last event
 
@@ -55,7 +57,7 @@ type fakeFD struct {
 	window       int // how many more bytes it accepts
 	blocked      bool
 	writeClosed  bool // by the loop
-	sentLast     bool // an ioOp with last was sent in full
+	sentLast     bool // an Op with Last was sent in full
 	aborted      bool
 	closed       bool
 	connecting   bool
@@ -103,30 +105,30 @@ func (k *fakeKernel) at(fd int32) *fakeFD {
 func (f *fakeFD) events() (events uint32) {
 	switch {
 	case f.listening && len(f.queue) > 0:
-		return evIn
+		return kernel.EvIn
 	case f.listening || f.connecting:
 		return 0
 	case f.connectErrno != 0:
-		return evIn | evOut | evErr | evHup | evRdHup
+		return kernel.EvIn | kernel.EvOut | kernel.EvErr | kernel.EvHup | kernel.EvRdHup
 	case f.reset != 0:
-		return evIn | evOut | evErr | evHup | evRdHup
+		return kernel.EvIn | kernel.EvOut | kernel.EvErr | kernel.EvHup | kernel.EvRdHup
 	}
 	if len(f.in) > 0 || f.eof {
-		events |= evIn
+		events |= kernel.EvIn
 	}
 	if f.window > 0 {
-		events |= evOut
+		events |= kernel.EvOut
 	}
 	if f.eof {
-		events |= evRdHup
+		events |= kernel.EvRdHup
 		if f.writeClosed {
-			events |= evHup
+			events |= kernel.EvHup
 		}
 	}
 	return events
 }
 
-func (k *fakeLoop) wait(events []event, d time.Duration, _ bool) (int, syscall.Errno) {
+func (k *fakeLoop) Wait(events []kernel.Event, d time.Duration, _ bool) (int, syscall.Errno) {
 	k.step()
 	if k.oneIn(50) {
 		return 0, syscall.EINTR
@@ -148,7 +150,7 @@ func (k *fakeLoop) wait(events []event, d time.Duration, _ bool) (int, syscall.E
 	k.rnd.Shuffle(len(ready), func(i, j int) { ready[i], ready[j] = ready[j], ready[i] })
 	n := 0
 	if k.woken {
-		events[0] = event{Events: evIn, Fd: tokenWake}
+		events[0] = kernel.Event{Events: kernel.EvIn, Fd: kernel.TokenWake}
 		n = 1
 	}
 	some := (len(ready) + k.rnd.IntN(len(ready)+1) + 1) / 2
@@ -160,19 +162,19 @@ func (k *fakeLoop) wait(events []event, d time.Duration, _ bool) (int, syscall.E
 			break
 		}
 		f.changed = false
-		events[n] = event{Events: f.events(), Fd: f.token.index, Pad: f.token.gen}
+		events[n] = kernel.Event{Events: f.events(), Fd: f.token.Index, Pad: f.token.Gen}
 		n++
 	}
 	return n, 0
 }
 
-func (k *fakeLoop) wake() { k.woken = true }
+func (k *fakeLoop) Wake() { k.woken = true }
 
-func (k *fakeLoop) clearWake() { k.woken = false }
+func (k *fakeLoop) ClearWake() { k.woken = false }
 
-func (k *fakeLoop) release() {}
+func (k *fakeLoop) Release() {}
 
-func (k *fakeLoop) watch(fd int32, t token) syscall.Errno {
+func (k *fakeLoop) Watch(fd int32, t kernel.Token) syscall.Errno {
 	f := k.at(fd)
 	if f.watched != nil {
 		k.t.Fatalf("descriptor %d is watched twice", fd)
@@ -181,11 +183,11 @@ func (k *fakeLoop) watch(fd int32, t token) syscall.Errno {
 	return 0
 }
 
-func (k *fakeLoop) listen(fd int32, t token) syscall.Errno {
+func (k *fakeLoop) Listen(fd int32, t kernel.Token) syscall.Errno {
 	if k.outOfResources() {
 		return syscall.ENOMEM
 	}
-	return k.watch(fd, t)
+	return k.Watch(fd, t)
 }
 
 func (k *fakeKernel) outOfResources() bool {
@@ -196,7 +198,7 @@ func (k *fakeKernel) outOfResources() bool {
 	return true
 }
 
-func (k *fakeLoop) unwatch(fd int32) {
+func (k *fakeLoop) Unwatch(fd int32) {
 	f := k.at(fd)
 	if f.watched != k {
 		k.t.Fatalf("unwatch of descriptor %d, which this loop does not watch", fd)
@@ -204,7 +206,7 @@ func (k *fakeLoop) unwatch(fd int32) {
 	f.watched = nil
 }
 
-func (k *fakeKernel) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
+func (k *fakeKernel) Accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 	f := k.at(fd)
 	switch {
 	case k.outOfResources():
@@ -219,11 +221,11 @@ func (k *fakeKernel) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 	return k.add(c).fd, netip.MustParseAddrPort("192.0.2.1:4000"), 0
 }
 
-func (k *fakeKernel) dial(to *target) (int32, syscall.Errno) {
+func (k *fakeKernel) Dial(to *kernel.Target) (int32, syscall.Errno) {
 	if !k.dialsSucceed && k.oneIn(60) {
 		return 0, []syscall.Errno{syscall.EMFILE, syscall.ENETUNREACH, syscall.ECONNREFUSED}[k.rnd.IntN(3)]
 	}
-	f := k.onDial(to.addr.String())
+	f := k.onDial(to.Addr.String())
 	if f == nil {
 		f = &fakeFD{connectErrno: syscall.ECONNREFUSED}
 	}
@@ -238,25 +240,25 @@ func (k *fakeKernel) dial(to *target) (int32, syscall.Errno) {
 	return f.fd, 0
 }
 
-func (k *fakeKernel) setOptions(fd int32) { k.at(fd) }
+func (k *fakeKernel) SetOptions(fd int32) { k.at(fd) }
 
-func (k *fakeKernel) setKeepAlive(fd int32, _ time.Duration) { k.at(fd) }
+func (k *fakeKernel) SetKeepAlive(fd int32, _ time.Duration) { k.at(fd) }
 
-func (k *fakeKernel) limitUnsent(fd int32) { k.at(fd) }
+func (k *fakeKernel) LimitUnsent(fd int32) { k.at(fd) }
 
-func (k *fakeKernel) ackNow(fd int32) { k.at(fd) }
+func (k *fakeKernel) AckNow(fd int32) { k.at(fd) }
 
-func (k *fakeKernel) localAddr(int32) netip.AddrPort { return netip.AddrPort{} }
+func (k *fakeKernel) LocalAddr(int32) netip.AddrPort { return netip.AddrPort{} }
 
-// unacked returns true at random, regardless of the node, because a real kernel's result may be stale.
-func (k *fakeKernel) unacked(fd int32, _ bool) bool {
+// Unacked returns true at random, regardless of the node, because a real kernel's result may be stale.
+func (k *fakeKernel) Unacked(fd int32, _ bool) bool {
 	if f := k.at(fd); f.pipe != nil || f.listening || f.connecting {
 		k.t.Fatalf("unacked on descriptor %d, which is not a connected socket", fd)
 	}
 	return k.oneIn(3)
 }
 
-func (k *fakeKernel) socketError(fd int32) syscall.Errno {
+func (k *fakeKernel) SocketError(fd int32) syscall.Errno {
 	f := k.at(fd)
 	errno := f.connectErrno
 	if f.reset != 0 && errno == 0 {
@@ -265,7 +267,7 @@ func (k *fakeKernel) socketError(fd int32) syscall.Errno {
 	return errno
 }
 
-func (k *fakeKernel) recv(fd int32, b []byte) (int, syscall.Errno) {
+func (k *fakeKernel) Recv(fd int32, b []byte) (int, syscall.Errno) {
 	f := k.at(fd)
 	if len(b) == 0 {
 		k.t.Fatalf("recv on descriptor %d with an empty buffer", fd)
@@ -287,7 +289,7 @@ func (k *fakeKernel) recv(fd int32, b []byte) (int, syscall.Errno) {
 	return 0, syscall.EAGAIN
 }
 
-func (k *fakeKernel) send(fd int32, b []byte) (int, syscall.Errno) {
+func (k *fakeKernel) Send(fd int32, b []byte) (int, syscall.Errno) {
 	f := k.at(fd)
 	switch {
 	case f.pipe != nil || f.listening || f.connecting:
@@ -311,46 +313,46 @@ func (k *fakeKernel) send(fd int32, b []byte) (int, syscall.Errno) {
 	return n, 0
 }
 
-func (k *fakeKernel) send2(fd int32, a, b []byte) (int, syscall.Errno) {
-	return k.send(fd, slices.Concat(a, b))
+func (k *fakeKernel) Send2(fd int32, a, b []byte) (int, syscall.Errno) {
+	return k.Send(fd, slices.Concat(a, b))
 }
 
-func (k *fakeKernel) sendAll(all []ioOp) {
+func (k *fakeKernel) SendAll(all []kernel.Op) {
 	if len(all) == 0 || len(all) > maxOutbox {
 		k.t.Fatalf("sendAll with %d writes, want 1 to %d", len(all), maxOutbox)
 	}
 	k.batches = append(k.batches, len(all))
 	for i := range all {
 		p := &all[i]
-		p.n, p.errno = k.send(p.fd, p.b)
-		if p.last && p.errno == 0 && p.n == len(p.b) {
-			k.at(p.fd).sentLast = true
+		p.N, p.Errno = k.Send(p.FD, p.B)
+		if p.Last && p.Errno == 0 && p.N == len(p.B) {
+			k.at(p.FD).sentLast = true
 		}
 	}
 }
 
-func (k *fakeKernel) recvAll(all []ioOp) {
+func (k *fakeKernel) RecvAll(all []kernel.Op) {
 	if len(all) == 0 || len(all) > maxPrefetched {
 		k.t.Fatalf("recvAll with %d reads, want 1 to %d", len(all), maxPrefetched)
 	}
 	for i := range all {
 		p := &all[i]
-		p.n, p.errno = k.recv(p.fd, p.b)
+		p.N, p.Errno = k.Recv(p.FD, p.B)
 	}
 }
 
-func (k *fakeKernel) pipe() (pipe, syscall.Errno) {
+func (k *fakeKernel) Pipe() (kernel.Pipe, syscall.Errno) {
 	if k.oneIn(10) {
-		return pipe{}, syscall.EMFILE
+		return kernel.Pipe{}, syscall.EMFILE
 	}
 	p := &fakePipe{size: 4096 << k.rnd.IntN(9)}
 	if k.deterministic {
-		p.size = pipeSize
+		p.size = kernel.PipeSize
 	}
-	return pipe{r: k.add(&fakeFD{pipe: p}).fd, w: k.add(&fakeFD{pipe: p, write: true}).fd, size: p.size}, 0
+	return kernel.Pipe{R: k.add(&fakeFD{pipe: p}).fd, W: k.add(&fakeFD{pipe: p, write: true}).fd, Size: p.size}, 0
 }
 
-func (k *fakeKernel) splice(from, to int32, n int) (int, syscall.Errno) {
+func (k *fakeKernel) Splice(from, to int32, n int) (int, syscall.Errno) {
 	f, t := k.at(from), k.at(to)
 	if (f.pipe == nil) == (t.pipe == nil) || f.pipe != nil && f.write || t.pipe != nil && !t.write || n <= 0 {
 		k.t.Fatalf("splice of %d bytes from descriptor %d to %d, want a positive size, one socket and the matching end of a pipe", n, from, to)
@@ -392,18 +394,18 @@ func (k *fakeKernel) splice(from, to int32, n int) (int, syscall.Errno) {
 	return m, 0
 }
 
-func (k *fakeKernel) shutdownWrite(fd int32) {
+func (k *fakeKernel) ShutdownWrite(fd int32) {
 	f := k.at(fd)
 	f.writeClosed = true
 	f.changed = true
 }
 
-func (k *fakeKernel) abort(fd int32) {
+func (k *fakeKernel) Abort(fd int32) {
 	k.at(fd).aborted = true
-	k.close(fd)
+	k.Close(fd)
 }
 
-func (k *fakeKernel) close(fd int32) {
+func (k *fakeKernel) Close(fd int32) {
 	f := k.at(fd)
 	f.closed = true
 	// Closing a socket with unread data sends a reset (RFC 2525, 2.17).

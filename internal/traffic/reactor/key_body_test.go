@@ -121,20 +121,3 @@ func checkLongBodyAllocatesNothing(t *testing.T, routes func(*enginetest.Setup))
 		t.Errorf("a POST with a long body makes %v allocations, want 0", n)
 	}
 }
-
-func TestFreeBlocksAreDroppedWhenUnused(t *testing.T) {
-	var p buffers
-	var blocks []*buffer
-	for range 50 {
-		blocks = append(blocks, p.getBlock())
-	}
-	for _, b := range blocks {
-		p.put(b)
-	}
-	for i, want := range []int{50, 0} {
-		p.trim()
-		if got := len(p.free[4].items); got != want {
-			t.Errorf("%d free blocks after trim %d, want %d", got, i+1, want)
-		}
-	}
-}

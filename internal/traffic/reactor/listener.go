@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // A listener's sockets and connections are distributed over the loops.
@@ -119,7 +120,7 @@ func (ln *listener) assignSockets() error {
 			}
 			return fmt.Errorf("serve %s: %w", socket.Addr(), err)
 		}
-		setTCPOptions(int(fd)) // accepted connections inherit the options, which saves system calls
+		kernel.SetTCPOptions(int(fd)) // accepted connections inherit the options, which saves system calls
 		l := ln.engine.loops[i%len(ln.engine.loops)]
 		if !l.post(func(l *loop) { l.addSocket(ln, fd) }) {
 			unix.Close(int(fd))
@@ -215,7 +216,7 @@ func (l *loop) addSocket(ln *listener, fd int32) {
 		l.sockets = append(l.sockets, nil)
 	}
 	l.sockets[s.index] = s
-	if errno := l.kernel.listen(fd, token{index: int32(tokenListen - s.index)}); errno != 0 {
+	if errno := l.kernel.Listen(fd, kernel.Token{Index: int32(kernel.TokenListen - s.index)}); errno != 0 {
 		l.engine.opts.Log.Error("failed to add a listener to the event loop", "listener", ln.source.Addr().String(), "error", errno)
 		l.closeSocket(s)
 		return
@@ -233,12 +234,12 @@ func (l *loop) accept(i int) bool {
 	}
 	s := l.sockets[i]
 	for range acceptBatch {
-		fd, from, errno := l.kernel.accept(s.fd)
+		fd, from, errno := l.kernel.Accept(s.fd)
 		switch errno {
 		case 0:
 			s.pause = 0
 			if !s.inherits {
-				l.kernel.setOptions(fd)
+				l.kernel.SetOptions(fd)
 			}
 			l.admit(s.listener, fd, from)
 		case syscall.EINTR, syscall.ECONNABORTED, syscall.EPROTO, syscall.EPERM:
@@ -250,7 +251,7 @@ func (l *loop) accept(i int) bool {
 			// connections.
 			s.pause = s.listener.nextPause(s.pause, errno)
 			if s.pausedUntil == 0 { // otherwise the socket is draining and already unwatched
-				l.kernel.unwatch(s.fd)
+				l.kernel.Unwatch(s.fd)
 			}
 			s.pausedUntil = l.mono + int64(s.pause)
 			l.wakeBy(s.pausedUntil)
@@ -268,7 +269,7 @@ func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 	if open >= fds.forReplies {
 		l.warnOfDescriptors()
 		ln.countRefusal(l.now)
-		l.kernel.abort(fd)
+		l.kernel.Abort(fd)
 		return
 	}
 	noDescriptor := open >= fds.usable && !l.freeDescriptor()
@@ -281,7 +282,7 @@ func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 		return
 	}
 	if settings.KeepAlive != 0 {
-		l.kernel.setKeepAlive(fd, settings.KeepAlive)
+		l.kernel.SetKeepAlive(fd, settings.KeepAlive)
 	}
 	to := l.leastLoaded()
 	if to == l {
@@ -290,7 +291,7 @@ func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 	}
 	l.stats.handedOff.Add(1)
 	if !to.post(func(l *loop) { l.adopt(ln, fd, from, false) }) {
-		l.kernel.close(fd)
+		l.kernel.Close(fd)
 		ln.connClosed(true)
 	}
 }
@@ -317,7 +318,7 @@ func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool
 	c.fd, c.listener, c.clientAddr, c.clientPort, c.counted = fd, ln, addressOf(from.Addr()), from.Port(), !overLimit
 	l.clientCount.Add(1)
 	l.engine.descriptors.open.Add(1)
-	if errno := l.kernel.watch(fd, c.token()); errno != 0 {
+	if errno := l.kernel.Watch(fd, c.token()); errno != 0 {
 		l.engine.opts.Log.Warn("failed to add a connection to the event loop", "error", errno)
 		l.close(c)
 		return
@@ -394,7 +395,7 @@ func (l *loop) checkListeners() {
 			l.wakeBy(s.acceptUntil)
 		case s.pausedUntil != 0 && l.mono >= s.pausedUntil:
 			s.pausedUntil = 0
-			if errno := l.kernel.listen(s.fd, token{index: int32(tokenListen - i)}); errno != 0 {
+			if errno := l.kernel.Listen(s.fd, kernel.Token{Index: int32(kernel.TokenListen - i)}); errno != 0 {
 				s.pausedUntil = l.mono + int64(maxAcceptPause)
 				l.wakeBy(s.pausedUntil)
 			}
@@ -407,9 +408,9 @@ func (l *loop) checkListeners() {
 func (l *loop) closeSocket(s *listenSocket) {
 	if s.pausedUntil == 0 {
 		// close alone would leave the socket registered if another listener or process shares it.
-		l.kernel.unwatch(s.fd)
+		l.kernel.Unwatch(s.fd)
 	}
-	l.kernel.close(s.fd)
+	l.kernel.Close(s.fd)
 	l.sockets[s.index] = nil
 	s.listener.socketClosed()
 }

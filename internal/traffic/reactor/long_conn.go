@@ -2,6 +2,7 @@ package reactor
 
 import (
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // A long connection is a tunnel (tunnel.go) or a streamed response (long_response.go). It is
@@ -67,7 +68,7 @@ func (l *loop) noteUse(node *conn, id core.PoolID) {
 }
 
 // findLong returns the long connection that t refers to, or nil if it has ended.
-func (s *slab) findLong(t token) *conn {
+func (s *slab) findLong(t kernel.Token) *conn {
 	c := s.find(t)
 	if c == nil || c.tunnel == nil && c.exchange == nil { // an HTTP/2 stream may linger
 		return nil

@@ -3,29 +3,11 @@
 package reactor
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
 	"unsafe"
 )
-
-func TestFreeListDropsOnlyUnusedObjects(t *testing.T) {
-	var f freeList[int]
-	for i := range 6 {
-		f.put(i, 5)
-	}
-	if n := f.trim(); n != 0 {
-		t.Errorf("trim right after put dropped %d objects, want 0", n)
-	}
-	a, _ := f.get()
-	b, _ := f.get()
-	f.put(b, 5)
-	f.put(a, 5)
-	if n := f.trim(); n != 3 || !slices.Equal(f.items, []int{3, 4}) {
-		t.Errorf("second trim dropped %d objects and kept %v, want 3 and [3 4]", n, f.items)
-	}
-}
 
 func TestLoopReleasesTheMemoryOfABurst(t *testing.T) {
 	const burst = 3 * slabChunk
@@ -41,17 +23,17 @@ func TestLoopReleasesTheMemoryOfABurst(t *testing.T) {
 		s.node(i).receive([]byte("HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"))
 	}
 	s.turns(2)
-	if len(l.freeExchanges.items) != burst {
-		t.Fatalf("%d exchanges were kept for reuse after the burst, want %d", len(l.freeExchanges.items), burst)
+	if l.freeExchanges.Len() != burst {
+		t.Fatalf("%d exchanges were kept for reuse after the burst, want %d", l.freeExchanges.Len(), burst)
 	}
 
 	s.kernel.fullWaits = true
 	for until := l.mono + int64(4*sweepEvery); l.mono < until; {
 		l.turn()
 	}
-	kept := len(l.freeExchanges.items) + len(l.freeReadBufs.items) + len(l.slab.freeList)
-	for i := range l.buffers.free {
-		kept += len(l.buffers.free[i].items)
+	kept := l.freeExchanges.Len() + l.freeReadBufs.Len() + len(l.slab.freeList)
+	if bytes := l.buffers.Trim() + l.buffers.Trim(); bytes > 0 { // the second call drops every free buffer
+		t.Errorf("the idle loop keeps %d bytes of free buffers, want 0", bytes)
 	}
 	if kept > 0 || freed < burst*int(unsafe.Sizeof(exchange{})) {
 		t.Errorf("the idle loop keeps %d free objects and reported %d bytes as freed, want 0 and at least %d", kept, freed, burst*int(unsafe.Sizeof(exchange{})))

@@ -1,9 +1,13 @@
 package reactor
 
-import "syscall"
+import (
+	"syscall"
+
+	"roost/internal/traffic/kernel"
+)
 
 // When a turn has several events, small writes that complete a message are collected in the outbox
-// until the end of the turn. They are then sent with a single system call (kernel_ring_linux.go),
+// until the end of the turn. They are then sent with a single system call (kernel/ring_linux.go),
 // since a system call costs as much as parsing a request. To all other code, a connection in the
 // outbox appears write-blocked (writeBlocked).
 //
@@ -16,24 +20,12 @@ const (
 	// maxOutbox is the maximum number of writes per system call. The outbox is also sent after
 	// clockEvery events, and after maxOutboxDelay bytes have been read from other connections, so
 	// that the first write is delayed by little more than 0.25 ms.
-	maxOutbox      = 64
+	maxOutbox      = kernel.MaxBatch
 	maxOutboxDelay = 256 << 10
 	// maxOutboxWrite is the maximum size of a deferred write. Deferring requires a copy, which for
 	// larger writes costs more than it saves.
 	maxOutboxWrite = 4 << 10
 )
-
-// ioOp is one send or read in a batch, together with its result.
-type ioOp struct {
-	fd    int32
-	b     []byte
-	n     int
-	errno syscall.Errno
-	conn  token
-	// last marks the final bytes of a connection. If it sends them all, the kernel may also half-close
-	// the socket, so that the data and the FIN share a packet.
-	last bool
-}
 
 // writeBatched is like write, for the last bytes of a message, but may defer the write. If a
 // deferred write fails, writeFailed is called.
@@ -55,8 +47,8 @@ func (l *loop) addToOutbox(c *conn, a, b []byte) bool {
 	if !l.batching || len(a)+len(b) > maxOutboxWrite || len(l.outbox) == maxOutbox {
 		return false
 	}
-	c.output = l.buffers.get(len(a) + len(b))
-	c.output.b = append(append(c.output.b, a...), b...)
+	c.output = l.buffers.Get(len(a) + len(b))
+	c.output.B = append(append(c.output.B, a...), b...)
 	c.inOutbox = true
 	l.outbox = append(l.outbox, c.token())
 	return true
@@ -69,18 +61,18 @@ func (l *loop) sendOutbox() {
 	ops := l.outboxOps[:0]
 	for _, t := range l.outbox {
 		if c := l.slab.find(t); c != nil && c.inOutbox {
-			ops = append(ops, ioOp{fd: c.fd, b: c.output.bytes(), conn: t, last: c.closesAfterResponse() && c.exchange.phase == phaseFlushing})
+			ops = append(ops, kernel.Op{FD: c.fd, B: c.output.Bytes(), Conn: t, Last: c.closesAfterResponse() && c.exchange.phase == phaseFlushing})
 		}
 	}
 	l.outbox = l.outbox[:0]
 	if len(ops) == 0 {
 		return
 	}
-	l.kernel.sendAll(ops)
+	l.kernel.SendAll(ops)
 	for i := range ops {
 		// Handling an earlier write may have closed this connection.
-		if c := l.slab.find(ops[i].conn); c != nil && c.inOutbox {
-			l.outboxSent(c, ops[i].n, ops[i].errno)
+		if c := l.slab.find(ops[i].Conn); c != nil && c.inOutbox {
+			l.outboxSent(c, ops[i].N, ops[i].Errno)
 		}
 	}
 	clear(ops) // drop the references to the buffers

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/traffic/kernel"
 )
 
 const okWithBody = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -130,27 +132,27 @@ func hookKernel(s *testLoop) *kernelHook {
 	return m
 }
 
-func (m *kernelHook) recv(fd int32, b []byte) (int, syscall.Errno) {
-	n, errno := m.fakeLoop.recv(fd, b)
+func (m *kernelHook) Recv(fd int32, b []byte) (int, syscall.Errno) {
+	n, errno := m.fakeLoop.Recv(fd, b)
 	m.read(fd)
 	return n, errno
 }
 
-func (m *kernelHook) recvAll(all []ioOp) {
-	m.fakeLoop.recvAll(all)
+func (m *kernelHook) RecvAll(all []kernel.Op) {
+	m.fakeLoop.RecvAll(all)
 	m.readAll()
 }
 
-func (m *kernelHook) splice(from, to int32, n int) (int, syscall.Errno) {
-	n, errno := m.fakeLoop.splice(from, to, n)
+func (m *kernelHook) Splice(from, to int32, n int) (int, syscall.Errno) {
+	n, errno := m.fakeLoop.Splice(from, to, n)
 	m.spliced += n
 	return n, errno
 }
 
-func (m *kernelHook) sendAll(all []ioOp) {
+func (m *kernelHook) SendAll(all []kernel.Op) {
 	m.waited = append(m.waited, m.spliced)
 	m.spliced = 0
-	m.fakeLoop.sendAll(all)
+	m.fakeLoop.SendAll(all)
 }
 
 // The client is read twice in one turn. In between, the node has an event that also reports its socket
@@ -245,7 +247,7 @@ func TestSmallResponseDoesNotWaitForLargeOnes(t *testing.T) {
 	if got := string(small.out); !strings.HasSuffix(got, "ok") {
 		t.Errorf("the client of the small response received %q within the turn, want the body \"ok\"", got)
 	}
-	if most := 2 * readBudget * 2 * pipeSize; slices.Max(m.waited) > most { // in and out, of two connections
+	if most := 2 * readBudget * 2 * kernel.PipeSize; slices.Max(m.waited) > most { // in and out, of two connections
 		t.Errorf("the small response waited behind %d spliced bytes, want at most %d", slices.Max(m.waited), most)
 	}
 }

@@ -1,9 +1,13 @@
 package reactor
 
-import "syscall"
+import (
+	"syscall"
+
+	"roost/internal/traffic/kernel"
+)
 
 // When a turn has several events, small messages are read from many connections with a single
-// system call (kernel_ring_linux.go) before any of them is handled. recvSocket then returns the
+// system call (kernel/ring_linux.go) before any of them is handled. recvSocket then returns the
 // prefetched bytes.
 
 const (
@@ -16,27 +20,27 @@ const (
 )
 
 // prefetch reads ahead for those connections in events whose handler would begin with a read.
-func (l *loop) prefetch(events []event) {
+func (l *loop) prefetch(events []kernel.Event) {
 	ops := l.prefetched[:0]
 	for i := range events {
 		ev := &events[i]
-		if ev.Events&evIn == 0 || ev.Events&(evHup|evErr|evRdHup) != 0 {
+		if ev.Events&kernel.EvIn == 0 || ev.Events&(kernel.EvHup|kernel.EvErr|kernel.EvRdHup) != 0 {
 			continue
 		}
-		t := token{ev.Fd, ev.Pad}
+		t := kernel.Token{Index: ev.Fd, Gen: ev.Pad}
 		if c := l.slab.find(t); c != nil && c.awaitsMessage() {
 			at := len(ops) * prefetchSize
-			ops = append(ops, ioOp{fd: c.fd, b: l.prefetchBuf[at : at+prefetchSize], conn: t})
+			ops = append(ops, kernel.Op{FD: c.fd, B: l.prefetchBuf[at : at+prefetchSize], Conn: t})
 		}
 	}
 	l.prefetched = ops
 	if len(ops) < 2 {
 		return
 	}
-	l.kernel.recvAll(ops)
+	l.kernel.RecvAll(ops)
 	for i := range ops {
-		if op := &ops[i]; op.errno != syscall.EINTR && op.errno != syscall.EAGAIN {
-			l.slab.find(op.conn).prefetched = uint8(i + 1)
+		if op := &ops[i]; op.Errno != syscall.EINTR && op.Errno != syscall.EAGAIN {
+			l.slab.find(op.Conn).prefetched = uint8(i + 1)
 		}
 	}
 }
@@ -57,19 +61,19 @@ func (c *conn) awaitsMessage() bool {
 // recvPrefetched is recv for a connection that has prefetched data.
 func (l *loop) recvPrefetched(c *conn, b []byte) (int, syscall.Errno) {
 	op := &l.prefetched[c.prefetched-1]
-	n := copy(b, op.b[:op.n])
-	op.b, op.n = op.b[n:], op.n-n
-	if op.n == 0 {
+	n := copy(b, op.B[:op.N])
+	op.B, op.N = op.B[n:], op.N-n
+	if op.N == 0 {
 		c.prefetched = 0
-		c.canRead = op.errno == 0 && (len(op.b) == 0 || c.hup) // the socket may have more
+		c.canRead = op.Errno == 0 && (len(op.B) == 0 || c.hup) // the socket may have more
 	}
-	return n, op.errno
+	return n, op.Errno
 }
 
 // checkPrefetched verifies that all prefetched data was consumed before the buffer is reused.
 func (l *loop) checkPrefetched() {
 	for i := range l.prefetched {
-		if c := l.slab.find(l.prefetched[i].conn); c != nil && c.prefetched != 0 {
+		if c := l.slab.find(l.prefetched[i].Conn); c != nil && c.prefetched != 0 {
 			l.endUnread(c)
 		}
 	}

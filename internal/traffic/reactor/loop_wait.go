@@ -12,7 +12,7 @@ const (
 	maxSleep = time.Minute
 
 	// A loop is hot from hotEvents events in one heatWindow, until a window has fewer than half as
-	// many. A hot loop keeps its Go processor while it waits (see epoll.wait). The two ways to wait
+	// many. A hot loop keeps its Go processor while it waits (see kernel.Kernel). The two ways to wait
 	// cost about the same at this rate.
 	heatWindow = 500 * time.Millisecond
 	hotEvents  = 100

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 var (
@@ -134,7 +135,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	w.engine, err = newEngine(Options{Snapshot: &w.snap, Loops: 1 + rnd.IntN(2), Now: func() time.Time { return k.now }, Log: slog.New(slog.NewTextHandler(log, nil)),
 		Record: func(r *core.Record) {
 			w.logf("record %s %d %s %q", r.Target, r.Status, r.Reason, r.Cause)
-		}}, func() (kernel, error) { return &fakeLoop{fakeKernel: k}, nil })
+		}}, func() (kernel.Kernel, error) { return &fakeLoop{fakeKernel: k}, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,8 +191,8 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	}
 	for i, l := range w.engine.loops {
 		l.pipes.close(l)
-		if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.lentReadBufs != 0 || l.wheel.n != 0 || len(l.queues) != 0 {
-			t.Errorf("loop %d leaked %d connections, %d buffers, %d pipes, %d read buffers, %d deadlines, %d queues; want none", i, l.slab.used, l.buffers.lent,
+		if l.slab.used != 0 || l.buffers.Lent != 0 || l.pipes.open != 0 || l.lentReadBufs != 0 || l.wheel.n != 0 || len(l.queues) != 0 {
+			t.Errorf("loop %d leaked %d connections, %d buffers, %d pipes, %d read buffers, %d deadlines, %d queues; want none", i, l.slab.used, l.buffers.Lent,
 				l.pipes.open, l.lentReadBufs, l.wheel.n, len(l.queues))
 		}
 	}

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/redirect"
 )
 
 // callbackHost is the part of the loop that a callbackCaller uses.
 type callbackHost interface {
 	clock() int64
-	deliver(to token, f func(open bool))
+	deliver(to kernel.Token, f func(open bool))
 }
 
 // callbackCaller calls the user's redirect callbacks for one loop, on separate goroutines.

@@ -50,10 +50,10 @@ func framingAfter(p redirect.Protocol, first []byte) *redirect.Framing {
 func (l *loop) readFirstMessage(t *tunnel) {
 	c := t.client
 	if c.input == nil {
-		c.input = l.buffers.get(redirect.MaxFirst)
+		c.input = l.buffers.Get(redirect.MaxFirst)
 	}
-	for in := c.input; !c.eof && len(in.b) < cap(in.b) && !framingAfter(redirect.Protocol{}, in.bytes()).Introduced(); {
-		n, errno := l.recv(c, in.b[len(in.b):cap(in.b)])
+	for in := c.input; !c.eof && len(in.B) < cap(in.B) && !framingAfter(redirect.Protocol{}, in.Bytes()).Introduced(); {
+		n, errno := l.recv(c, in.B[len(in.B):cap(in.B)])
 		if errno == syscall.EAGAIN {
 			return
 		}
@@ -61,7 +61,7 @@ func (l *loop) readFirstMessage(t *tunnel) {
 			l.tcpFailed(t, core.StageConnect, core.FaultClientGone, errClientLeft)
 			return
 		}
-		in.b, c.eof = in.b[:len(in.b)+n], n == 0
+		in.B, c.eof = in.B[:len(in.B)+n], n == 0
 	}
 	l.redirectAfterFirstMessage(t)
 }

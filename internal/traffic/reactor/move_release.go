@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // During shutdown, the engine disconnects the clients of pools whose connections follow their
@@ -34,8 +35,8 @@ type ending struct {
 }
 
 type departures struct {
-	conns []token // node connections of the long connections still to be released
-	owed  float64 // how many must be released now to meet the deadline
+	conns []kernel.Token // node connections of the long connections still to be released
+	owed  float64        // how many must be released now to meet the deadline
 }
 
 // ReleaseWithin shortens a HandOver. Clients that follow their key's owner are disconnected

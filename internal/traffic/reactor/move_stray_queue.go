@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/pick"
 )
 
@@ -33,7 +34,7 @@ type strayQueue struct {
 }
 
 type stray struct {
-	node token // the stray's node connection
+	node kernel.Token // the stray's node connection
 	key  core.KeyHash
 	at   core.NodeRef
 }

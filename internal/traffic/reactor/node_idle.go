@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // idleConns is a loop's pool of idle connections to one port of a node. It is LIFO, so that few
@@ -139,9 +140,9 @@ func (conns *idleConns) idleTimeout(settings *core.PoolSettings) time.Duration {
 // readIdleFirst handles the events of idle connections before all other events of the turn.
 // Otherwise a request could pick up a connection with pending data and mistake that data for its
 // response.
-func (l *loop) readIdleFirst(events []event) {
+func (l *loop) readIdleFirst(events []kernel.Event) {
 	for i := 0; i < len(events) && l.idleCount > 0; i++ {
-		if c := l.slab.find(token{events[i].Fd, events[i].Pad}); c != nil && c.state == idle {
+		if c := l.slab.find(kernel.Token{Index: events[i].Fd, Gen: events[i].Pad}); c != nil && c.state == idle {
 			l.onEvent(c, events[i].Events)
 		}
 	}

@@ -92,7 +92,7 @@ func (l *loop) checkClient(ex *exchange) {
 		return
 	}
 	// Use a separate buffer, because the loop's read buffer holds the response.
-	c.input = l.buffers.get(1)
+	c.input = l.buffers.Get(1)
 	if c.tls != nil {
 		c.tls.socket.drained = false
 	}

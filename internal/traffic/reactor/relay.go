@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // A connection relayed through a peer costs both sides a TLS handshake, which is as expensive as
@@ -123,7 +124,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 	}
 	if pending.isOver() {
 		if b != nil {
-			l.kernel.close(b.fd)
+			l.kernel.Close(b.fd)
 			b.release()
 		}
 		return
@@ -132,7 +133,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 	defer l.recoverPanic(d.client)
 	if err == nil {
 		if d.http2 {
-			b.control(func(fd int) { setTCPOptions(fd); setSharedOptions(fd) })
+			b.control(func(fd int) { kernel.SetTCPOptions(fd); kernel.SetSharedOptions(fd) })
 		}
 		if node := l.addNode(d, b.fd, b); node != nil {
 			l.connected(d)

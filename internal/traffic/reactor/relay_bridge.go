@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/traffic/ack"
+	"roost/internal/traffic/kernel"
 )
 
 // bridge lets a loop use a net.Conn. Goroutines copy data between the net.Conn and a socket pair. A
@@ -29,7 +30,7 @@ const bridgeLinger = 30 * time.Second
 
 // newBridge returns a bridge to far. It takes ownership of far, even on error.
 func newBridge(far net.Conn) (*bridge, error) {
-	fds, err := socketPair()
+	fds, err := kernel.SocketPair()
 	if err != nil {
 		far.Close()
 		return nil, err

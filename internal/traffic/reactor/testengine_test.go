@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/kernel"
 )
 
 // testEngine adapts an Engine to enginetest.Engine.
@@ -25,17 +26,17 @@ type testEngine struct {
 const loopsOfTests = 2
 
 func open(t testing.TB, o enginetest.Options) enginetest.Engine {
-	return openOn(t, o, func() (kernel, error) { return openKernel(slog.New(slog.DiscardHandler)) })
+	return openOn(t, o, func() (kernel.Kernel, error) { return kernel.Open(slog.New(slog.DiscardHandler)) })
 }
 
 func openOnPoll(t testing.TB, o enginetest.Options) enginetest.Engine {
-	return openOn(t, o, func() (kernel, error) { return openPollOfMacOS() })
+	return openOn(t, o, func() (kernel.Kernel, error) { return openPollOfMacOS() })
 }
 
-func openOn(t testing.TB, o enginetest.Options, system func() (kernel, error)) *testEngine {
+func openOn(t testing.TB, o enginetest.Options, system func() (kernel.Kernel, error)) *testEngine {
 	t.Helper()
 	c := &testEngine{}
-	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loopsOfTests, Relay: o.Relay, Now: c.clock.now}, func() (kernel, error) {
+	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loopsOfTests, Relay: o.Relay, Now: c.clock.now}, func() (kernel.Kernel, error) {
 		k, err := system()
 		return &dialHook{k, &c.dials}, err
 	})
@@ -76,29 +77,29 @@ func (c *testEngine) Stop(t testing.TB) {
 		if len(l.bridges) != 0 || l.parked != 0 || l.parkedTunnels != 0 || len(l.throttle.backlogs) != 0 {
 			t.Errorf("loop %d leaked %d bridges, %d parked requests, %d parked tunnels, %d backlogs; want none", l.id, len(l.bridges), l.parked, l.parkedTunnels, len(l.throttle.backlogs))
 		}
-		if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.wheel.n != 0 || len(l.queues) != 0 || l.stats.idleNodeConns.Load() != 0 || l.clientCount.Load() != 0 {
+		if l.slab.used != 0 || l.buffers.Lent != 0 || l.pipes.open != 0 || l.wheel.n != 0 || len(l.queues) != 0 || l.stats.idleNodeConns.Load() != 0 || l.clientCount.Load() != 0 {
 			t.Errorf("loop %d leaked %d connections, %d buffers, %d pipes, %d deadlines, %d queues, %d idle node connections, %d clients; want none",
-				l.id, l.slab.used, l.buffers.lent, l.pipes.open, l.wheel.n, len(l.queues), l.stats.idleNodeConns.Load(), l.clientCount.Load())
+				l.id, l.slab.used, l.buffers.Lent, l.pipes.open, l.wheel.n, len(l.queues), l.stats.idleNodeConns.Load(), l.clientCount.Load())
 		}
 	}
 }
 
 // dialHook is a kernel that runs a callback before each dial.
 type dialHook struct {
-	kernel
+	kernel.Kernel
 	dials *atomic.Pointer[func()]
 }
 
-func (k *dialHook) dial(to *target) (int32, syscall.Errno) {
+func (k *dialHook) Dial(to *kernel.Target) (int32, syscall.Errno) {
 	if f := k.dials.Load(); f != nil {
 		(*f)()
 	}
-	return k.kernel.dial(to)
+	return k.Kernel.Dial(to)
 }
 
-// wait never keeps the processor: there are not enough for the loops of all tests that run at a time.
-func (k *dialHook) wait(events []event, d time.Duration, _ bool) (int, syscall.Errno) {
-	return k.kernel.wait(events, d, false)
+// Wait never keeps the processor: there are not enough for the loops of all tests that run at a time.
+func (k *dialHook) Wait(events []kernel.Event, d time.Duration, _ bool) (int, syscall.Errno) {
+	return k.Kernel.Wait(events, d, false)
 }
 
 // OpenDefault opens an engine on the system's own kernel interface, for the contract tests in package reactor_test.

@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
+	"roost/internal/traffic/kernel"
 )
 
 // testLoop is one loop on a deterministic fake kernel. The test drives clients and nodes turn by turn. Its cleanup
@@ -60,7 +61,7 @@ func newTestLoop(t *testing.T, change func(*setup), nodes ...string) *testLoop {
 			c := *r
 			c.Target, c.Cause, c.Reason = strings.Clone(r.Target), strings.Clone(r.Cause), strings.Clone(r.Reason)
 			s.records = append(s.records, c)
-		}}, func() (kernel, error) { return &fakeLoop{fakeKernel: s.kernel}, nil })
+		}}, func() (kernel.Kernel, error) { return &fakeLoop{fakeKernel: s.kernel}, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,8 +129,8 @@ func (s *testLoop) end() {
 		s.t.Errorf("the engine recovered from %d panics, want 0", n)
 	}
 	l.pipes.close(l)
-	if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.lentReadBufs != 0 || l.wheel.n != 0 || len(l.queues) != 0 {
-		s.t.Errorf("the loop leaked %d connections, %d buffers, %d pipes, %d read buffers, %d deadlines, %d queues; want none", l.slab.used, l.buffers.lent, l.pipes.open,
+	if l.slab.used != 0 || l.buffers.Lent != 0 || l.pipes.open != 0 || l.lentReadBufs != 0 || l.wheel.n != 0 || len(l.queues) != 0 {
+		s.t.Errorf("the loop leaked %d connections, %d buffers, %d pipes, %d read buffers, %d deadlines, %d queues; want none", l.slab.used, l.buffers.Lent, l.pipes.open,
 			l.lentReadBufs, l.wheel.n, len(l.queues))
 	}
 	for fd, f := range s.kernel.fds {

@@ -84,8 +84,8 @@ func startProxy(t testing.TB, change func(*setup), nodes ...string) *testProxy {
 		die()
 		all.Wait()
 		for _, l := range e.loops {
-			if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 {
-				t.Errorf("loop %d leaked %d connections, %d buffers, %d pipes; want none", l.id, l.slab.used, l.buffers.lent, l.pipes.open)
+			if l.slab.used != 0 || l.buffers.Lent != 0 || l.pipes.open != 0 {
+				t.Errorf("loop %d leaked %d connections, %d buffers, %d pipes; want none", l.id, l.slab.used, l.buffers.Lent, l.pipes.open)
 			}
 		}
 		for _, p := range first.Pools {

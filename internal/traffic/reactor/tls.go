@@ -50,7 +50,7 @@ func (t *tlsConn) recv(l *loop, c *conn, b []byte) (n int, errno syscall.Errno) 
 	if t.socket.handshake != nil {
 		return l.recvSocket(c, b)
 	}
-	if c.output != nil && len(c.output.bytes()) > maxUnsentReplies {
+	if c.output != nil && len(c.output.Bytes()) > maxUnsentReplies {
 		return 0, syscall.EAGAIN // canRead stays true, so onEvent reads again once output drains
 	}
 	var err error

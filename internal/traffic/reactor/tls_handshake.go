@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/sniff"
 )
 
@@ -34,7 +35,7 @@ type handshake struct {
 	engine     *Engine
 	slots      chan struct{} // semaphore, held while the goroutine is running
 	conn       *tlsConn
-	token      token
+	token      kernel.Token
 	nodeConfig func() (*tls.Config, error) // nil for a handshake with a client
 	client     netip.AddrPort
 	listener   *listener // the client's
@@ -152,7 +153,7 @@ func (l *loop) startHandshake(c *conn, last bool) {
 	t := h.conn
 	h.last, t.tls = last, tls.Server(&t.socket, config)
 	t.maxRecord = uint16(c.settings(l.engine.opts.Snapshot.Load()).MaxRecord)
-	b := c.input.bytes()
+	b := c.input.Bytes()
 	n := len(b)
 	if !last {
 		n = wholeRecords(b)

@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 )
 
 // ticking is a kernel that limits each wait to a millisecond, and records how late the loop returns for the next one.
 type ticking struct {
-	kernel
+	kernel.Kernel
 	mu   sync.Mutex
 	due  time.Time
 	late []time.Duration
@@ -26,7 +27,7 @@ type ticking struct {
 
 const tick = time.Millisecond
 
-func (k *ticking) wait(events []event, d time.Duration, hold bool) (int, syscall.Errno) {
+func (k *ticking) Wait(events []kernel.Event, d time.Duration, hold bool) (int, syscall.Errno) {
 	now := time.Now()
 	k.mu.Lock()
 	if !k.due.IsZero() {
@@ -34,7 +35,7 @@ func (k *ticking) wait(events []event, d time.Duration, hold bool) (int, syscall
 	}
 	k.due = now.Add(min(d, tick))
 	k.mu.Unlock()
-	return k.kernel.wait(events, min(d, tick), hold)
+	return k.Kernel.Wait(events, min(d, tick), hold)
 }
 
 // This test only guards against hangs and failed requests. BenchmarkLatenessBesideHandshakes measures the delay.
@@ -117,8 +118,8 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 	var ks []*ticking
 	d := openTLS(t, echo, func(d *tlsProxy, _ *core.Snapshot) {
 		d.loops, d.permits = loops, make(chan struct{}, 1)
-		d.wrap = func(inner kernel) kernel {
-			ks = append(ks, &ticking{kernel: inner})
+		d.wrap = func(inner kernel.Kernel) kernel.Kernel {
+			ks = append(ks, &ticking{Kernel: inner})
 			return ks[len(ks)-1]
 		}
 	})

@@ -29,6 +29,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/kernel"
 )
 
 // rawTLSClient is a TLS 1.3 client that seals its own records after the handshake, so that a test controls the boundaries of
@@ -335,13 +336,13 @@ func TestTLSIsTerminatedForRawConnections(t *testing.T) {
 }
 
 // narrow is a kernel that gives accepted sockets small buffers.
-type narrow struct{ kernel }
+type narrow struct{ kernel.Kernel }
 
-func (k *narrow) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
-	c, from, errno := k.kernel.accept(fd)
+func (k *narrow) Accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
+	c, from, errno := k.Kernel.Accept(fd)
 	if errno == 0 {
-		setsockopt(int(c), unix.SOL_SOCKET, unix.SO_SNDBUF, 16<<10)
-		setsockopt(int(c), unix.SOL_SOCKET, unix.SO_RCVBUF, 16<<10)
+		unix.SetsockoptInt(int(c), unix.SOL_SOCKET, unix.SO_SNDBUF, 16<<10)
+		unix.SetsockoptInt(int(c), unix.SOL_SOCKET, unix.SO_RCVBUF, 16<<10)
 	}
 	return c, from, errno
 }
@@ -353,7 +354,7 @@ func TestKeyUpdateFloodGetsBackpressure(t *testing.T) {
 	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 		d.set.Protocol = core.ServesTCP
 		s.Pools[0].Nodes[0].Addr = sink
-		d.wrap = func(k kernel) kernel { return &narrow{k} }
+		d.wrap = func(k kernel.Kernel) kernel.Kernel { return &narrow{k} }
 	})
 	f := d.rawClient()
 	raw := f.raw.Conn.(*enginetest.Conn).TCPConn

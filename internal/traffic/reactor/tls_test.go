@@ -32,6 +32,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/kernel"
 )
 
 // tlsProxy is an engine that terminates TLS in front of one node.
@@ -46,7 +47,7 @@ type tlsProxy struct {
 	gone  chan struct{} // closed when Serve has returned
 	stop  context.CancelFunc
 	keys  chan string // keys of the exchanges; dropped if the channel is full
-	wrap  func(kernel) kernel
+	wrap  func(kernel.Kernel) kernel.Kernel
 
 	loops   int // 0: one
 	permits chan struct{}
@@ -100,8 +101,8 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *core.S
 		}
 	}
 	var err error
-	d.e, err = newEngine(Options{Snapshot: snap, Log: log, Loops: d.loops, Permits: d.permits, Record: record, Now: d.clock.now}, func() (kernel, error) {
-		s, err := openEpoll()
+	d.e, err = newEngine(Options{Snapshot: snap, Log: log, Loops: d.loops, Permits: d.permits, Record: record, Now: d.clock.now}, func() (kernel.Kernel, error) {
+		s, err := kernel.Open(slog.New(slog.DiscardHandler))
 		if d.wrap == nil || err != nil {
 			return s, err
 		}
@@ -447,7 +448,9 @@ func TestHandshakesOverLimitAreQueued(t *testing.T) {
 		on(func(l *loop) { waiting = len(l.handshakeQueue) == 1 })
 		return waiting
 	})
-	on(func(l *loop) { l.handshakeQueue = append(l.handshakeQueue, make([]token, maxHandshakeQueue-1)...) }) // as if from clients that have disconnected
+	on(func(l *loop) {
+		l.handshakeQueue = append(l.handshakeQueue, make([]kernel.Token, maxHandshakeQueue-1)...)
+	}) // as if from clients that have disconnected
 	if err := tls.Client(d.dial(), d.client()).Handshake(); err == nil {
 		t.Error("a handshake succeeded although the queue was full")
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/redirect"
 )
@@ -208,7 +209,7 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 func (l *loop) forwardTunnel(from, to *conn) (n int, readErrno, writeErrno syscall.Errno) {
 	t := from.tunnel
 	if from.bulk && !t.needsBytes(from) && !to.writeClosed && from.splices() && to.splices() {
-		if n, readErrno, writeErrno, ok := l.spliceOnce(from, to, pipeSize); ok {
+		if n, readErrno, writeErrno, ok := l.spliceOnce(from, to, kernel.PipeSize); ok {
 			from.bulk = n == 0 || n >= bulkUntil
 			return n, readErrno, writeErrno
 		}

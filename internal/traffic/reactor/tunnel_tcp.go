@@ -32,7 +32,7 @@ type tcpSession struct {
 const maxFreeTCPSessions = 64
 
 func (l *loop) newTCPSession(c *conn) *tcpSession {
-	tcp, ok := l.freeTCPSessions.get()
+	tcp, ok := l.freeTCPSessions.Get()
 	if !ok {
 		tcp = &tcpSession{}
 		tcp.Rates = &l.rates
@@ -48,7 +48,7 @@ func (l *loop) freeTCPSession(tcp *tcpSession) {
 	tcp.dialing.parkedAt = 0
 	tcp.phase = phaseStarting
 	tcp.peer, tcp.dialing.tunnel, tcp.dialing.client, tcp.dialing.node = proxy.Peer{}, nil, nil, nil
-	l.freeTCPSessions.put(tcp, maxFreeTCPSessions)
+	l.freeTCPSessions.Put(tcp, maxFreeTCPSessions)
 }
 
 func (l *loop) routeTCP(c *conn, snapshot *core.Snapshot, settings *core.ListenerSettings) {
@@ -173,5 +173,5 @@ func (l *loop) localAddr(c *conn, settings *core.PoolSettings) netip.AddrPort {
 	if settings.SendProxy == 0 || c.socket() == nil {
 		return netip.AddrPort{}
 	}
-	return l.kernel.localAddr(c.socket().fd)
+	return l.kernel.LocalAddr(c.socket().fd)
 }

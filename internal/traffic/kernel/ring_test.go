@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package kernel
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ func TestRingBatchesWritesAndReadsInOneSyscall(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer s.release()
+			defer s.Release()
 			if !ringed && s.ring != nil {
 				s.ring.close()
 				s.ring = nil
@@ -42,49 +42,49 @@ func TestRingBatchesWritesAndReadsInOneSyscall(t *testing.T) {
 				}
 			}
 			for errno := syscall.Errno(0); errno == 0; {
-				_, errno = s.send(ends[1][0], make([]byte, 4096))
+				_, errno = s.Send(ends[1][0], make([]byte, 4096))
 			}
-			s.close(ends[2][1])
+			s.Close(ends[2][1])
 			const closed = 1 << 20 // not an open descriptor
 
-			for round := range 3 * maxOutbox { // the ring's queues wrap around more than once
+			for round := range 3 * MaxBatch { // the ring's queues wrap around more than once
 				message := fmt.Appendf(nil, "round %d", round)
-				var all []ioOp
+				var all []Op
 				for range 3 {
 					for i := range ends {
-						all = append(all, ioOp{fd: ends[i][0], b: message})
+						all = append(all, Op{FD: ends[i][0], B: message})
 					}
 				}
-				all = append(all, ioOp{fd: closed, b: message}) // last: older kernels stop there
-				s.sendAll(all)
+				all = append(all, Op{FD: closed, B: message}) // last: older kernels stop there
+				s.SendAll(all)
 				for i, p := range all {
 					want := [3]syscall.Errno{0, syscall.EAGAIN, syscall.EPIPE}[i%3]
 					if i == len(all)-1 {
 						want = syscall.EBADF
 					}
-					if p.errno != want || want == 0 && p.n != len(message) {
-						t.Fatalf("sendAll: write %d sent %d of %d bytes with errno %v, want errno %v", i, p.n, len(message), p.errno, want)
+					if p.Errno != want || want == 0 && p.N != len(message) {
+						t.Fatalf("SendAll: write %d sent %d of %d bytes with errno %v, want errno %v", i, p.N, len(message), p.Errno, want)
 					}
 				}
 
 				got := make([]byte, 100)
-				all = []ioOp{{fd: ends[0][1], b: got}, {fd: ends[1][0], b: make([]byte, 1)}, {fd: ends[2][0], b: make([]byte, 1)}, {fd: closed, b: make([]byte, 1)}}
-				s.recvAll(all)
+				all = []Op{{FD: ends[0][1], B: got}, {FD: ends[1][0], B: make([]byte, 1)}, {FD: ends[2][0], B: make([]byte, 1)}, {FD: closed, B: make([]byte, 1)}}
+				s.RecvAll(all)
 				if !ringed {
 					for i := range all {
-						if all[i].errno != syscall.EINTR {
-							t.Fatalf("recvAll without a ring: read %d has errno %v, want EINTR", i, all[i].errno)
+						if all[i].Errno != syscall.EINTR {
+							t.Fatalf("RecvAll without a ring: read %d has errno %v, want EINTR", i, all[i].Errno)
 						}
-						all[i].n, all[i].errno = s.recv(all[i].fd, all[i].b)
+						all[i].N, all[i].Errno = s.Recv(all[i].FD, all[i].B)
 					}
 				}
 				for i, want := range []syscall.Errno{0, syscall.EAGAIN, 0, syscall.EBADF} {
-					if all[i].errno != want || i == 2 && all[i].n != 0 {
-						t.Fatalf("recvAll: read %d got %d bytes with errno %v, want errno %v (and 0 bytes from the closed peer)", i, all[i].n, all[i].errno, want)
+					if all[i].Errno != want || i == 2 && all[i].N != 0 {
+						t.Fatalf("RecvAll: read %d got %d bytes with errno %v, want errno %v (and 0 bytes from the closed peer)", i, all[i].N, all[i].Errno, want)
 					}
 				}
-				if b := got[:all[0].n]; !bytes.Equal(b, bytes.Repeat(message, 3)) {
-					t.Fatalf("recvAll read %q, want %q three times", b, message)
+				if b := got[:all[0].N]; !bytes.Equal(b, bytes.Repeat(message, 3)) {
+					t.Fatalf("RecvAll read %q, want %q three times", b, message)
 				}
 			}
 		})
@@ -96,7 +96,7 @@ func TestLastWriteArrivesAlthoughInputIsUnread(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.release()
+	defer s.Release()
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestLastWriteArrivesAlthoughInputIsUnread(t *testing.T) {
 	for _, size := range []int{1, 2} { // only a batch of several uses the ring
 		var clients []net.Conn
 		var servers []io.Closer
-		var ops []ioOp
+		var ops []Op
 		for range size {
 			client, err := net.Dial("tcp", ln.Addr().String())
 			if err != nil {
@@ -119,10 +119,10 @@ func TestLastWriteArrivesAlthoughInputIsUnread(t *testing.T) {
 			client.Write([]byte("unread"))
 			server.Read(make([]byte, 1)) // the rest has arrived too
 			raw, _ := server.SyscallConn()
-			raw.Control(func(fd uintptr) { ops = append(ops, ioOp{fd: int32(fd), b: bytes.Clone([]byte("bye")), last: true}) })
+			raw.Control(func(fd uintptr) { ops = append(ops, Op{FD: int32(fd), B: bytes.Clone([]byte("bye")), Last: true}) })
 			clients, servers = append(clients, client), append(servers, server)
 		}
-		s.sendAll(ops)
+		s.SendAll(ops)
 		for i, client := range clients {
 			servers[i].Close()
 			if got, _ := io.ReadAll(client); string(got) != "bye" {

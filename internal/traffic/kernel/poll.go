@@ -1,4 +1,4 @@
-package reactor
+package kernel
 
 import (
 	"net/netip"
@@ -11,7 +11,7 @@ import (
 	"roost/internal/traffic/ack"
 )
 
-// poll implements kernel with poll(2), for systems without epoll. It supports neither splicing nor
+// poll implements Kernel with poll(2), for systems without epoll. It supports neither splicing nor
 // io_uring, and each wait scans all sockets.
 //
 // Loops expect edge-triggered events. So once a condition has been reported, it is not polled again
@@ -25,7 +25,7 @@ type poll struct {
 	sockets []polled
 	index   map[int32]int // maps a descriptor to its position in sockets
 	asked   []unix.PollFd
-	joined  []byte // scratch buffer for send2
+	joined  []byte // scratch buffer for Send2
 	wakeFDs [2]int
 	last    int  // last socket scanned; the scan resumes here so that no socket starves
 	more    bool // the last wait filled the event slice
@@ -35,28 +35,29 @@ type poll struct {
 
 type polled struct {
 	fd      int32
-	token   token
+	token   Token
 	events  int16  // events to wait for
 	repeats bool   // level-triggered: events stay armed after they are reported
-	ready   uint32 // evIn and evOut, if not yet reported
-	closed  uint32 // evRdHup and evHup, if detected
+	ready   uint32 // EvIn and EvOut, if not yet reported
+	closed  uint32 // EvRdHup and EvHup, if detected
 }
 
 // maxPolled is the maximum number of sockets per loop. On macOS, poll fails with more than
 // OPEN_MAX.
 const maxPolled = 10240
 
-func openPoll() (*poll, error) {
-	fds, err := socketPair()
+// OpenPoll opens the poll(2) implementation. call is unix.Poll, except in tests.
+func OpenPoll(call func([]unix.PollFd, int) (int, error)) (Kernel, error) {
+	fds, err := SocketPair()
 	if err != nil {
 		return nil, err
 	}
-	p := &poll{index: map[int32]int{}, wakeFDs: fds, call: unix.Poll}
-	p.listen(int32(fds[0]), token{index: tokenWake})
+	p := &poll{index: map[int32]int{}, wakeFDs: fds, call: call}
+	p.Listen(int32(fds[0]), Token{Index: TokenWake})
 	return p, nil
 }
 
-func (p *poll) wait(events []event, d time.Duration, _ bool) (n int, _ syscall.Errno) {
+func (p *poll) Wait(events []Event, d time.Duration, _ bool) (n int, _ syscall.Errno) {
 	if p.more {
 		d = 0
 	}
@@ -67,13 +68,13 @@ func (p *poll) wait(events []event, d time.Duration, _ bool) (n int, _ syscall.E
 	for looked := 0; looked < len(p.sockets) && n < len(events); looked++ {
 		p.last = (p.last + 1) % len(p.sockets)
 		if s := &p.sockets[p.last]; s.ready != 0 {
-			events[n], s.ready = event{Events: s.ready | s.closed, Fd: s.token.index, Pad: s.token.gen}, 0
+			events[n], s.ready = Event{Events: s.ready | s.closed, Fd: s.token.Index, Pad: s.token.Gen}, 0
 			n++
 		}
 	}
 	// poll does not order events. Handle broken sockets first, so that no work is started for a
 	// client that is gone.
-	slices.SortStableFunc(events[:n], func(a, b event) int { return int(b.Events&evHup) - int(a.Events&evHup) })
+	slices.SortStableFunc(events[:n], func(a, b Event) int { return int(b.Events&EvHup) - int(a.Events&EvHup) })
 	p.more = n == len(events)
 	return n, 0
 }
@@ -109,7 +110,7 @@ func (p *poll) ask(question func(*polled) int16, d time.Duration) syscall.Errno 
 // every wait immediately.
 func (s *polled) probe() int16 {
 	switch {
-	case s.closed == evRdHup:
+	case s.closed == EvRdHup:
 		return unix.POLLOUT
 	case s.closed == 0 && s.ready == 0 && s.events&unix.POLLIN == 0:
 		return unix.POLLIN
@@ -122,38 +123,38 @@ func (s *polled) note(asked, got int16) {
 	before := s.closed
 	switch {
 	case got&(unix.POLLERR|unix.POLLNVAL) != 0, got&unix.POLLHUP != 0 && asked&unix.POLLIN == 0:
-		s.closed, got = evRdHup|evHup, unix.POLLIN|unix.POLLOUT
+		s.closed, got = EvRdHup|EvHup, unix.POLLIN|unix.POLLOUT
 	case got&(unix.POLLHUP|pollRdHup) != 0:
-		s.closed, got = s.closed|evRdHup, got|unix.POLLIN
+		s.closed, got = s.closed|EvRdHup, got|unix.POLLIN
 	}
 	if got&s.events&unix.POLLIN != 0 || s.closed != before {
-		s.ready |= evIn
+		s.ready |= EvIn
 	}
 	if got&s.events&unix.POLLOUT != 0 {
-		s.ready |= evOut
+		s.ready |= EvOut
 	}
 	if !s.repeats {
 		s.events &^= got
 	}
 }
 
-func (p *poll) wake() { unix.Write(p.wakeFDs[1], []byte{0}) }
+func (p *poll) Wake() { unix.Write(p.wakeFDs[1], []byte{0}) }
 
-func (p *poll) clearWake() {
+func (p *poll) ClearWake() {
 	var all [64]byte
 	unix.Read(p.wakeFDs[0], all[:])
 }
 
-func (p *poll) release() {
+func (p *poll) Release() {
 	unix.Close(p.wakeFDs[0])
 	unix.Close(p.wakeFDs[1])
 }
 
-func (p *poll) watch(fd int32, t token) syscall.Errno {
+func (p *poll) Watch(fd int32, t Token) syscall.Errno {
 	return p.add(polled{fd: fd, token: t, events: unix.POLLIN | unix.POLLOUT})
 }
 
-func (p *poll) listen(fd int32, t token) syscall.Errno {
+func (p *poll) Listen(fd int32, t Token) syscall.Errno {
 	return p.add(polled{fd: fd, token: t, events: unix.POLLIN, repeats: true})
 }
 
@@ -165,7 +166,7 @@ func (p *poll) add(s polled) syscall.Errno {
 	return 0
 }
 
-func (p *poll) unwatch(fd int32) {
+func (p *poll) Unwatch(fd int32) {
 	if i, ok := p.index[fd]; ok {
 		last := p.sockets[len(p.sockets)-1]
 		p.sockets[i], p.index[last.fd], p.sockets = last, i, p.sockets[:len(p.sockets)-1]
@@ -173,7 +174,7 @@ func (p *poll) unwatch(fd int32) {
 	}
 }
 
-func (p *poll) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
+func (p *poll) Accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	c, from, err := unix.Accept(int(fd))
@@ -181,21 +182,21 @@ func (p *poll) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 		return 0, netip.AddrPort{}, errnoOf(err)
 	}
 	setUp(c)
-	setTCPOptions(c) // not all systems inherit the options from the listener
+	SetTCPOptions(c) // not all systems inherit the options from the listener
 	return int32(c), addrPortOf(from), 0
 }
 
-func (to *target) sockaddr() (int, unix.Sockaddr) {
-	family, address := unix.AF_UNIX, unix.Sockaddr(&unix.SockaddrUnix{Name: to.path})
-	if ip, port := to.addr.Addr(), int(to.addr.Port()); ip.Is4() {
+func (to *Target) sockaddr() (int, unix.Sockaddr) {
+	family, address := unix.AF_UNIX, unix.Sockaddr(&unix.SockaddrUnix{Name: to.Path})
+	if ip, port := to.Addr.Addr(), int(to.Addr.Port()); ip.Is4() {
 		family, address = unix.AF_INET, &unix.SockaddrInet4{Addr: ip.As4(), Port: port}
 	} else if ip.IsValid() {
-		family, address = unix.AF_INET6, &unix.SockaddrInet6{Addr: ip.As16(), Port: port, ZoneId: to.zone()}
+		family, address = unix.AF_INET6, &unix.SockaddrInet6{Addr: ip.As16(), Port: port, ZoneId: to.Zone()}
 	}
 	return family, address
 }
 
-func (p *poll) dial(to *target) (int32, syscall.Errno) {
+func (p *poll) Dial(to *Target) (int32, syscall.Errno) {
 	family, address := to.sockaddr()
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
@@ -205,7 +206,7 @@ func (p *poll) dial(to *target) (int32, syscall.Errno) {
 	}
 	setUp(fd)
 	to.setOptions(fd)
-	if errno := bindSource(fd, to.from); errno != 0 {
+	if errno := BindSource(fd, to.From); errno != 0 {
 		unix.Close(fd)
 		return 0, errno
 	}
@@ -215,7 +216,7 @@ func (p *poll) dial(to *target) (int32, syscall.Errno) {
 	return int32(fd), errnoOf(err)
 }
 
-func (p *poll) socketError(fd int32) syscall.Errno {
+func (p *poll) SocketError(fd int32) syscall.Errno {
 	code, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_ERROR)
 	if err != nil {
 		return errnoOf(err)
@@ -223,14 +224,14 @@ func (p *poll) socketError(fd int32) syscall.Errno {
 	return syscall.Errno(code)
 }
 
-func (p *poll) localAddr(fd int32) netip.AddrPort {
+func (p *poll) LocalAddr(fd int32) netip.AddrPort {
 	address, _ := unix.Getsockname(int(fd))
 	return addrPortOf(address)
 }
 
-func (p *poll) unacked(fd int32, suspect bool) bool { return ack.Unacked(int(fd), suspect) }
+func (p *poll) Unacked(fd int32, suspect bool) bool { return ack.Unacked(int(fd), suspect) }
 
-func (p *poll) recv(fd int32, b []byte) (int, syscall.Errno) {
+func (p *poll) Recv(fd int32, b []byte) (int, syscall.Errno) {
 	n, err := unix.Read(int(fd), b)
 	if n > 0 || err == unix.EAGAIN {
 		p.sockets[p.index[fd]].events |= unix.POLLIN
@@ -238,9 +239,9 @@ func (p *poll) recv(fd int32, b []byte) (int, syscall.Errno) {
 	return max(n, 0), errnoOf(err)
 }
 
-// send needs no MSG_NOSIGNAL: Go ignores SIGPIPE, except on standard output and error (package
+// Send needs no MSG_NOSIGNAL: Go ignores SIGPIPE, except on standard output and error (package
 // os/signal).
-func (p *poll) send(fd int32, b []byte) (int, syscall.Errno) {
+func (p *poll) Send(fd int32, b []byte) (int, syscall.Errno) {
 	n, err := unix.Write(int(fd), b)
 	if err == nil && n < len(b) || err == unix.EAGAIN {
 		p.sockets[p.index[fd]].events |= unix.POLLOUT
@@ -248,39 +249,39 @@ func (p *poll) send(fd int32, b []byte) (int, syscall.Errno) {
 	return max(n, 0), errnoOf(err)
 }
 
-func (p *poll) send2(fd int32, a, b []byte) (int, syscall.Errno) {
+func (p *poll) Send2(fd int32, a, b []byte) (int, syscall.Errno) {
 	p.joined = append(append(p.joined[:0], a...), b...)
-	return p.send(fd, p.joined)
+	return p.Send(fd, p.joined)
 }
 
-func (p *poll) sendAll(all []ioOp) {
+func (p *poll) SendAll(all []Op) {
 	for i := range all {
-		all[i].n, all[i].errno = p.send(all[i].fd, all[i].b)
+		all[i].N, all[i].Errno = p.Send(all[i].FD, all[i].B)
 	}
 }
 
-func (p *poll) recvAll(all []ioOp) {
+func (p *poll) RecvAll(all []Op) {
 	for i := range all {
-		all[i].errno = syscall.EINTR
+		all[i].Errno = syscall.EINTR
 	}
 }
 
-func (p *poll) pipe() (pipe, syscall.Errno) { return pipe{}, syscall.ENOSYS }
+func (p *poll) Pipe() (Pipe, syscall.Errno) { return Pipe{}, syscall.ENOSYS }
 
-func (p *poll) splice(int32, int32, int) (int, syscall.Errno) { return 0, syscall.ENOSYS }
+func (p *poll) Splice(int32, int32, int) (int, syscall.Errno) { return 0, syscall.ENOSYS }
 
-func (p *poll) shutdownWrite(fd int32) {
+func (p *poll) ShutdownWrite(fd int32) {
 	p.sockets[p.index[fd]].events &^= unix.POLLOUT // our own half-close would be reported as POLLHUP
 	unix.Shutdown(int(fd), unix.SHUT_WR)
 }
 
-func (p *poll) abort(fd int32) {
+func (p *poll) Abort(fd int32) {
 	unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
-	p.close(fd)
+	p.Close(fd)
 }
 
-func (p *poll) close(fd int32) {
-	p.unwatch(fd)
+func (p *poll) Close(fd int32) {
+	p.Unwatch(fd)
 	unix.Close(int(fd))
 }
 

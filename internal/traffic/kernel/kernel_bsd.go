@@ -1,6 +1,6 @@
 //go:build !linux && !darwin && !openbsd
 
-package reactor
+package kernel
 
 import "golang.org/x/sys/unix"
 

@@ -1,4 +1,4 @@
-package reactor
+package kernel
 
 import (
 	"net/netip"
@@ -12,7 +12,7 @@ import (
 	"roost/internal/traffic/ack"
 )
 
-// epoll implements kernel on Linux. It uses raw system calls: none except wait blocks, so notifying
+// epoll implements Kernel on Linux. It uses raw system calls: none except wait blocks, so notifying
 // the Go scheduler would only add overhead.
 type epoll struct {
 	socketOptions
@@ -25,7 +25,7 @@ type epoll struct {
 	// and passes its arguments and results in polled.
 	poll   func(uintptr) bool
 	polled struct {
-		events []event
+		events []Event
 		n      int
 		limit  time.Duration // 0 once the timer is set
 	}
@@ -49,14 +49,14 @@ func openEpoll() (*epoll, error) {
 	}
 	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing(), parking: parking}
 	s.poll = s.pollParked
-	if errno := s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, token{index: tokenWake}); errno != 0 {
-		s.release()
+	if errno := s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, Token{Index: TokenWake}); errno != 0 {
+		s.Release()
 		return nil, errno
 	}
 	return s, nil
 }
 
-// wait avoids ordinary blocking system calls. After each of those, the Go runtime's monitor thread
+// Wait avoids ordinary blocking system calls. After each of those, the Go runtime's monitor thread
 // polls at short intervals, which costs more than a whole request.
 //
 // If hold is set, wait blocks without releasing its Go processor (P). Events then cost nothing
@@ -66,7 +66,7 @@ func openEpoll() (*epoll, error) {
 //
 // Otherwise wait parks in Go's network poller. That costs nothing while there are no events, but
 // each wake-up goes through the scheduler.
-func (s *epoll) wait(events []event, d time.Duration, hold bool) (int, syscall.Errno) {
+func (s *epoll) Wait(events []Event, d time.Duration, hold bool) (int, syscall.Errno) {
 	switch {
 	case hold:
 		s.parking.detach(s.fd)
@@ -78,7 +78,7 @@ func (s *epoll) wait(events []event, d time.Duration, hold bool) (int, syscall.E
 		s.parking.raw.Read(s.poll) // cannot fail while the file is open
 		return s.polled.n, 0
 	}
-	return s.rawWait(events, min(d, maxWait)) // the kernel is out of memory or of epoll watches
+	return s.rawWait(events, min(d, 100*time.Millisecond)) // the kernel is out of memory or of epoll watches
 }
 
 // pollParked is called before the loop parks, and after the poller has woken it. It reports whether
@@ -94,7 +94,7 @@ func (s *epoll) pollParked(uintptr) bool {
 	return false
 }
 
-func (s *epoll) rawWait(events []event, d time.Duration) (int, syscall.Errno) {
+func (s *epoll) rawWait(events []Event, d time.Duration) (int, syscall.Errno) {
 	ms := (d + time.Millisecond - 1) / time.Millisecond
 	n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(s.fd), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), uintptr(ms), 0, 0)
 	if errno != 0 {
@@ -103,17 +103,17 @@ func (s *epoll) rawWait(events []event, d time.Duration) (int, syscall.Errno) {
 	return int(n), 0
 }
 
-func (s *epoll) wake() {
+func (s *epoll) Wake() {
 	one := uint64(1)
 	syscall.RawSyscall(unix.SYS_WRITE, uintptr(s.wakeFD), uintptr(unsafe.Pointer(&one)), 8)
 }
 
-func (s *epoll) clearWake() {
+func (s *epoll) ClearWake() {
 	var n uint64
 	syscall.RawSyscall(unix.SYS_READ, uintptr(s.wakeFD), uintptr(unsafe.Pointer(&n)), 8)
 }
 
-func (s *epoll) release() {
+func (s *epoll) Release() {
 	if s.ring != nil {
 		s.ring.close()
 	}
@@ -122,23 +122,23 @@ func (s *epoll) release() {
 	unix.Close(int(s.fd))
 }
 
-func (s *epoll) ctl(op int, fd int32, events uint32, t token) syscall.Errno {
-	ev := event{Events: events, Fd: t.index, Pad: t.gen}
+func (s *epoll) ctl(op int, fd int32, events uint32, t Token) syscall.Errno {
+	ev := Event{Events: events, Fd: t.Index, Pad: t.Gen}
 	_, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_CTL, uintptr(s.fd), uintptr(op), uintptr(fd), uintptr(unsafe.Pointer(&ev)), 0, 0)
 	return errno
 }
 
-func (s *epoll) watch(fd int32, t token) syscall.Errno {
+func (s *epoll) Watch(fd int32, t Token) syscall.Errno {
 	return s.ctl(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN|unix.EPOLLOUT|unix.EPOLLRDHUP|unix.EPOLLET, t)
 }
 
-func (s *epoll) listen(fd int32, t token) syscall.Errno {
+func (s *epoll) Listen(fd int32, t Token) syscall.Errno {
 	return s.ctl(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN, t)
 }
 
-func (s *epoll) unwatch(fd int32) { s.ctl(unix.EPOLL_CTL_DEL, fd, 0, token{}) }
+func (s *epoll) Unwatch(fd int32) { s.ctl(unix.EPOLL_CTL_DEL, fd, 0, Token{}) }
 
-func (s *epoll) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
+func (s *epoll) Accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 	var sa unix.RawSockaddrInet6 // large enough, since Unix socket peers are unnamed
 	size := uint32(unsafe.Sizeof(sa))
 	n, _, errno := syscall.RawSyscall6(unix.SYS_ACCEPT4, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size)), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0, 0)
@@ -160,7 +160,7 @@ func addrOf(sa *unix.RawSockaddrInet6) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-func (s *epoll) dial(to *target) (int32, syscall.Errno) {
+func (s *epoll) Dial(to *Target) (int32, syscall.Errno) {
 	var sa unix.RawSockaddrAny
 	size := to.raw(&sa)
 	fd, _, errno := syscall.RawSyscall(unix.SYS_SOCKET, uintptr(sa.Addr.Family), unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -168,17 +168,17 @@ func (s *epoll) dial(to *target) (int32, syscall.Errno) {
 		return 0, errno
 	}
 	to.setOptions(int(fd))
-	if errno = bindSource(int(fd), to.from); errno == 0 {
+	if errno = BindSource(int(fd), to.From); errno == 0 {
 		_, _, errno = syscall.RawSyscall(unix.SYS_CONNECT, fd, uintptr(unsafe.Pointer(&sa)), size)
 	}
 	if errno != 0 && errno != syscall.EINPROGRESS {
-		s.close(int32(fd))
+		s.Close(int32(fd))
 		return 0, errno
 	}
 	return int32(fd), errno
 }
 
-func bind(fd int, local *target) syscall.Errno {
+func bind(fd int, local *Target) syscall.Errno {
 	var sa unix.RawSockaddrAny
 	size := local.raw(&sa)
 	_, _, errno := syscall.RawSyscall(unix.SYS_BIND, uintptr(fd), uintptr(unsafe.Pointer(&sa)), size)
@@ -190,33 +190,33 @@ func setsockopt(fd, level, name int, value int32) {
 }
 
 // raw encodes the address as a sockaddr and returns its length.
-func (to *target) raw(sa *unix.RawSockaddrAny) uintptr {
+func (to *Target) raw(sa *unix.RawSockaddrAny) uintptr {
 	port := func(p *uint16) {
 		b := (*[2]byte)(unsafe.Pointer(p))
-		b[0], b[1] = byte(to.addr.Port()>>8), byte(to.addr.Port())
+		b[0], b[1] = byte(to.Addr.Port()>>8), byte(to.Addr.Port())
 	}
 	switch {
-	case to.path != "":
+	case to.Path != "":
 		un := (*unix.RawSockaddrUnix)(unsafe.Pointer(sa))
 		un.Family = unix.AF_UNIX
-		for i := 0; i < len(to.path) && i < len(un.Path)-1; i++ {
-			un.Path[i] = int8(to.path[i])
+		for i := 0; i < len(to.Path) && i < len(un.Path)-1; i++ {
+			un.Path[i] = int8(to.Path[i])
 		}
-		return uintptr(2 + min(len(to.path), len(un.Path)-1) + 1)
-	case to.addr.Addr().Is4():
+		return uintptr(2 + min(len(to.Path), len(un.Path)-1) + 1)
+	case to.Addr.Addr().Is4():
 		v4 := (*unix.RawSockaddrInet4)(unsafe.Pointer(sa))
-		v4.Family, v4.Addr = unix.AF_INET, to.addr.Addr().As4()
+		v4.Family, v4.Addr = unix.AF_INET, to.Addr.Addr().As4()
 		port(&v4.Port)
 		return unsafe.Sizeof(*v4)
 	}
 	v6 := (*unix.RawSockaddrInet6)(unsafe.Pointer(sa))
-	v6.Family, v6.Addr = unix.AF_INET6, to.addr.Addr().As16()
-	v6.Scope_id = to.zone()
+	v6.Family, v6.Addr = unix.AF_INET6, to.Addr.Addr().As16()
+	v6.Scope_id = to.Zone()
 	port(&v6.Port)
 	return unsafe.Sizeof(*v6)
 }
 
-func (s *epoll) socketError(fd int32) syscall.Errno {
+func (s *epoll) SocketError(fd int32) syscall.Errno {
 	var code int32
 	size := uint32(4)
 	_, _, errno := syscall.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_ERROR, uintptr(unsafe.Pointer(&code)), uintptr(unsafe.Pointer(&size)), 0)
@@ -226,9 +226,9 @@ func (s *epoll) socketError(fd int32) syscall.Errno {
 	return syscall.Errno(code)
 }
 
-func (s *epoll) unacked(fd int32, suspect bool) bool { return ack.Unacked(int(fd), suspect) }
+func (s *epoll) Unacked(fd int32, suspect bool) bool { return ack.Unacked(int(fd), suspect) }
 
-func (s *epoll) localAddr(fd int32) netip.AddrPort {
+func (s *epoll) LocalAddr(fd int32) netip.AddrPort {
 	var sa unix.RawSockaddrInet6
 	size := uint32(unsafe.Sizeof(sa))
 	if _, _, errno := syscall.RawSyscall(unix.SYS_GETSOCKNAME, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size))); errno != 0 {
@@ -237,7 +237,7 @@ func (s *epoll) localAddr(fd int32) netip.AddrPort {
 	return addrOf(&sa)
 }
 
-func (s *epoll) recv(fd int32, b []byte) (int, syscall.Errno) {
+func (s *epoll) Recv(fd int32, b []byte) (int, syscall.Errno) {
 	n, _, errno := syscall.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {
 		return 0, errno
@@ -247,7 +247,7 @@ func (s *epoll) recv(fd int32, b []byte) (int, syscall.Errno) {
 
 const sendFlags = unix.MSG_NOSIGNAL | unix.MSG_DONTWAIT
 
-func (s *epoll) send(fd int32, b []byte) (int, syscall.Errno) { return sendWith(fd, b, sendFlags) }
+func (s *epoll) Send(fd int32, b []byte) (int, syscall.Errno) { return sendWith(fd, b, sendFlags) }
 
 func sendWith(fd int32, b []byte, flags uint32) (int, syscall.Errno) {
 	n, _, errno := syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), uintptr(flags), 0, 0)
@@ -257,7 +257,7 @@ func sendWith(fd int32, b []byte, flags uint32) (int, syscall.Errno) {
 	return int(n), 0
 }
 
-func (s *epoll) send2(fd int32, a, b []byte) (int, syscall.Errno) {
+func (s *epoll) Send2(fd int32, a, b []byte) (int, syscall.Errno) {
 	iov := [2]unix.Iovec{{Base: unsafe.SliceData(a)}, {Base: unsafe.SliceData(b)}}
 	iov[0].SetLen(len(a))
 	iov[1].SetLen(len(b))
@@ -271,7 +271,7 @@ func (s *epoll) send2(fd int32, a, b []byte) (int, syscall.Errno) {
 	return int(n), 0
 }
 
-func (s *epoll) sendAll(all []ioOp) {
+func (s *epoll) SendAll(all []Op) {
 	batched := s.ring != nil && len(all) > 1
 	if batched {
 		s.ring.do(opSend, sendFlags, all)
@@ -279,39 +279,39 @@ func (s *epoll) sendAll(all []ioOp) {
 	for i := range all {
 		op := &all[i]
 		if !batched {
-			op.n, op.errno = sendWith(op.fd, op.b, sendFlags|op.flags())
+			op.N, op.Errno = sendWith(op.FD, op.B, sendFlags|op.flags())
 		}
 		// Do not leave the held data to close, which discards it if the client has sent more.
-		if op.last && op.errno == 0 && op.n == len(op.b) {
-			s.shutdownWrite(op.fd)
+		if op.Last && op.Errno == 0 && op.N == len(op.B) {
+			s.ShutdownWrite(op.FD)
 		}
 	}
 }
 
 // flags returns the operation's own flags. MSG_MORE makes the kernel hold the data until the next
 // send or shutdown.
-func (op *ioOp) flags() uint32 {
-	if op.last {
+func (op *Op) flags() uint32 {
+	if op.Last {
 		return unix.MSG_MORE
 	}
 	return 0
 }
 
-func (s *epoll) pipe() (pipe, syscall.Errno) {
+func (s *epoll) Pipe() (Pipe, syscall.Errno) {
 	var fds [2]int32
 	if _, _, errno := syscall.RawSyscall(unix.SYS_PIPE2, uintptr(unsafe.Pointer(&fds)), unix.O_NONBLOCK|unix.O_CLOEXEC, 0); errno != 0 {
-		return pipe{}, errno
+		return Pipe{}, errno
 	}
-	size, _, errno := syscall.RawSyscall(unix.SYS_FCNTL, uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeSize)
+	size, _, errno := syscall.RawSyscall(unix.SYS_FCNTL, uintptr(fds[0]), unix.F_SETPIPE_SZ, PipeSize)
 	if errno != 0 {
 		if size, _, errno = syscall.RawSyscall(unix.SYS_FCNTL, uintptr(fds[0]), unix.F_GETPIPE_SZ, 0); errno != 0 {
 			size = 4096
 		}
 	}
-	return pipe{r: fds[0], w: fds[1], size: int(size)}, 0
+	return Pipe{R: fds[0], W: fds[1], Size: int(size)}, 0
 }
 
-func (s *epoll) splice(from, to int32, n int) (int, syscall.Errno) {
+func (s *epoll) Splice(from, to int32, n int) (int, syscall.Errno) {
 	m, _, errno := syscall.RawSyscall6(unix.SYS_SPLICE, uintptr(from), 0, uintptr(to), 0, uintptr(n), unix.SPLICE_F_MOVE|unix.SPLICE_F_NONBLOCK)
 	if errno != 0 {
 		return 0, errno
@@ -319,25 +319,25 @@ func (s *epoll) splice(from, to int32, n int) (int, syscall.Errno) {
 	return int(m), 0
 }
 
-func (s *epoll) shutdownWrite(fd int32) {
+func (s *epoll) ShutdownWrite(fd int32) {
 	syscall.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0)
 }
 
-func (s *epoll) abort(fd int32) {
+func (s *epoll) Abort(fd int32) {
 	l := unix.Linger{Onoff: 1}
 	syscall.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_LINGER, uintptr(unsafe.Pointer(&l)), unsafe.Sizeof(l), 0)
-	s.close(fd)
+	s.Close(fd)
 }
 
-func (s *epoll) close(fd int32) { syscall.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
+func (s *epoll) Close(fd int32) { syscall.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
-// recvAll does nothing without a ring, because prefetching would then only add a copy.
-func (s *epoll) recvAll(all []ioOp) {
+// RecvAll does nothing without a ring, because prefetching would then only add a copy.
+func (s *epoll) RecvAll(all []Op) {
 	if s.ring != nil {
 		s.ring.do(opRecv, unix.MSG_DONTWAIT, all)
 		return
 	}
 	for i := range all {
-		all[i].errno = syscall.EINTR
+		all[i].Errno = syscall.EINTR
 	}
 }

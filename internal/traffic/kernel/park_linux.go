@@ -1,4 +1,4 @@
-package reactor
+package kernel
 
 import (
 	"errors"
@@ -42,7 +42,7 @@ func openParking() (*parking, error) {
 		p.raw, err = p.file.SyscallConn()
 	}
 	pollable := p.file.SetReadDeadline(time.Time{})
-	if err = errors.Join(err, pollable, unix.EpollCtl(outer, unix.EPOLL_CTL_ADD, timer, &event{Events: unix.EPOLLIN})); err != nil {
+	if err = errors.Join(err, pollable, unix.EpollCtl(outer, unix.EPOLL_CTL_ADD, timer, &Event{Events: unix.EPOLLIN})); err != nil {
 		p.close()
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (p *parking) close() {
 // attach makes the events of an epoll instance end a wait. It reports whether it succeeded.
 func (p *parking) attach(inner int32) bool {
 	if !p.attached {
-		p.attached = unix.EpollCtl(p.outer, unix.EPOLL_CTL_ADD, int(inner), &event{Events: unix.EPOLLIN}) == nil
+		p.attached = unix.EpollCtl(p.outer, unix.EPOLL_CTL_ADD, int(inner), &Event{Events: unix.EPOLLIN}) == nil
 	}
 	return p.attached
 }

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package reactor
+package kernel
 
 import (
 	"log/slog"
@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// event mirrors the fields of unix.EpollEvent.
-type event struct {
+// Event mirrors the fields of unix.EpollEvent.
+type Event struct {
 	Events  uint32
 	Fd, Pad int32
 }
@@ -21,12 +21,13 @@ const pollRdHup = 0
 
 const ipBindNoPort, tcpQuickAck = 0, 0
 
-func bind(fd int, local *target) syscall.Errno {
+func bind(fd int, local *Target) syscall.Errno {
 	_, address := local.sockaddr()
 	return errnoOf(unix.Bind(fd, address))
 }
 
-func openKernel(*slog.Logger) (kernel, error) { return openPoll() }
+// Open opens the poll(2) implementation.
+func Open(*slog.Logger) (Kernel, error) { return OpenPoll(unix.Poll) }
 
 // setsockopt sets a socket option. It ignores options that the system lacks, whose name is 0.
 func setsockopt(fd, level, name int, value int32) {

@@ -1,4 +1,4 @@
-package reactor
+package kernel
 
 import (
 	"log/slog"
@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-type event = unix.EpollEvent
+// Event is the readiness of a socket. Fd and Pad hold its Token.
+type Event = unix.EpollEvent
 
 const (
 	pollRdHup    = unix.POLLRDHUP
@@ -20,8 +21,8 @@ const (
 	tcpUnackedLimit, unackedSecond = unix.TCP_USER_TIMEOUT, 1000
 )
 
-// openKernel opens the epoll implementation, and logs a message if io_uring is unavailable.
-func openKernel(log *slog.Logger) (kernel, error) {
+// Open opens the epoll implementation, and logs a message if io_uring is unavailable.
+func Open(log *slog.Logger) (Kernel, error) {
 	k, err := openEpoll()
 	if err == nil && k.ring == nil {
 		log.Info("io_uring is not available to this process; small requests use slightly more CPU")

@@ -1,4 +1,4 @@
-package reactor
+package kernel
 
 import "golang.org/x/sys/unix"
 

@@ -1,7 +1,8 @@
-package reactor
+package kernel
 
 import (
 	"net"
+	"net/netip"
 	"strconv"
 	"syscall"
 	"time"
@@ -14,28 +15,28 @@ import (
 // instead, and is closed after 45 s.
 const keepIdle, sharedProbes = 15, 2
 
-// setTCPOptions enables TCP_NODELAY and keep-alive. It has no effect on a Unix socket.
-func setTCPOptions(fd int) {
+// SetTCPOptions enables TCP_NODELAY and keep-alive. It has no effect on a Unix socket.
+func SetTCPOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	setsockopt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepIdle, keepIdle)
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepInterval, keepIdle)
 }
 
-// maxKernelUnsent limits the unsent bytes in the socket of a client's HTTP/2 session, not counting
+// maxUnsent limits the unsent bytes in the socket of a client's HTTP/2 session, not counting
 // bytes in flight. The kernel would otherwise buffer megabytes of a download, and every later
 // response would queue behind them.
-const maxKernelUnsent = 128 << 10
+const maxUnsent = 128 << 10
 
 // socketOptions implements the kernel methods that are the same on all systems.
 type socketOptions struct{}
 
-func (socketOptions) setOptions(fd int32) { setTCPOptions(int(fd)) }
+func (socketOptions) SetOptions(fd int32) { SetTCPOptions(int(fd)) }
 
 // maxKeepInterval is the usual interval between keep-alive probes. Nine probes take eleven minutes.
 const maxKeepInterval = 75 * time.Second
 
-func (socketOptions) setKeepAlive(fd int32, idle time.Duration) {
+func (socketOptions) SetKeepAlive(fd int32, idle time.Duration) {
 	if idle < 0 {
 		setsockopt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE, 0)
 		return
@@ -44,29 +45,30 @@ func (socketOptions) setKeepAlive(fd int32, idle time.Duration) {
 	setsockopt(int(fd), unix.IPPROTO_TCP, tcpKeepInterval, int32(min(idle, maxKeepInterval)/time.Second))
 }
 
-func (socketOptions) limitUnsent(fd int32) {
-	setsockopt(int(fd), unix.IPPROTO_TCP, tcpUnsentLimit, maxKernelUnsent)
+func (socketOptions) LimitUnsent(fd int32) {
+	setsockopt(int(fd), unix.IPPROTO_TCP, tcpUnsentLimit, maxUnsent)
 }
 
-func (socketOptions) ackNow(fd int32) { setsockopt(int(fd), unix.IPPROTO_TCP, tcpQuickAck, 1) }
+func (socketOptions) AckNow(fd int32) { setsockopt(int(fd), unix.IPPROTO_TCP, tcpQuickAck, 1) }
 
-func (to *target) setOptions(fd int) {
-	if to.path != "" {
+func (to *Target) setOptions(fd int) {
+	if to.Path != "" {
 		return
 	}
-	if setTCPOptions(fd); to.shared {
-		setSharedOptions(fd)
+	if SetTCPOptions(fd); to.Shared {
+		SetSharedOptions(fd)
 	}
 }
 
-func setSharedOptions(fd int) {
+// SetSharedOptions detects a dead peer sooner, for a connection that many requests share.
+func SetSharedOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepCount, sharedProbes)
 	setsockopt(fd, unix.IPPROTO_TCP, tcpUnackedLimit, (1+sharedProbes)*keepIdle*unackedSecond)
 }
 
-// zone returns the interface index for the zone of a link-local address, or 0.
-func (to *target) zone() uint32 {
-	name := to.addr.Addr().Zone()
+// Zone returns the interface index for the zone of a link-local address, or 0.
+func (to *Target) Zone() uint32 {
+	name := to.Addr.Addr().Zone()
 	if name == "" {
 		return 0
 	}
@@ -84,7 +86,8 @@ func setUp(fd int) {
 	unix.SetNonblock(fd, true)
 }
 
-func socketPair() ([2]int, error) {
+// SocketPair returns two connected, nonblocking Unix sockets.
+func SocketPair() ([2]int, error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
@@ -93,4 +96,14 @@ func socketPair() ([2]int, error) {
 		setUp(fds[1])
 	}
 	return fds, err
+}
+
+// BindSource binds fd to a source address. Where the system supports it, port selection is deferred
+// to connect, because a port reserved by bind cannot be used for any other node.
+func BindSource(fd int, from netip.Addr) syscall.Errno {
+	if !from.IsValid() {
+		return 0
+	}
+	setsockopt(fd, unix.IPPROTO_IP, ipBindNoPort, 1)
+	return bind(fd, &Target{Addr: netip.AddrPortFrom(from, 0)})
 }

@@ -1,4 +1,4 @@
-package reactor
+package kernel
 
 import (
 	"runtime"
@@ -64,7 +64,7 @@ const (
 // openRing returns a new ring, or nil if io_uring is unavailable, as in many containers.
 func openRing() *ring {
 	var p ringParams
-	fd, _, errno := syscall.RawSyscall(unix.SYS_IO_URING_SETUP, maxOutbox, uintptr(unsafe.Pointer(&p)), 0)
+	fd, _, errno := syscall.RawSyscall(unix.SYS_IO_URING_SETUP, MaxBatch, uintptr(unsafe.Pointer(&p)), 0)
 	if errno != 0 {
 		return nil
 	}
@@ -109,16 +109,16 @@ func (r *ring) close() {
 	unix.Close(r.fd)
 }
 
-// do performs op for each of ops, of which there may be at most maxOutbox. EINTR marks an operation
+// do performs op for each of ops, of which there may be at most MaxBatch. EINTR marks an operation
 // that the kernel did not attempt. Buffers must be on the heap, because a stack may move before the
 // system call.
-func (r *ring) do(op uint8, flags uint32, ops []ioOp) {
+func (r *ring) do(op uint8, flags uint32, ops []Op) {
 	first := *r.sqTail
 	for i := range ops {
 		o := &ops[i]
-		o.errno = syscall.EINTR
-		r.sqes[(first+uint32(i))%uint32(len(r.sqes))] = sqe{op: op, fd: o.fd, addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(o.b)))),
-			size: uint32(len(o.b)), flags: flags | o.flags(), data: uint64(i)}
+		o.Errno = syscall.EINTR
+		r.sqes[(first+uint32(i))%uint32(len(r.sqes))] = sqe{op: op, fd: o.FD, addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(o.B)))),
+			size: uint32(len(o.B)), flags: flags | o.flags(), data: uint64(i)}
 	}
 	atomic.StoreUint32(r.sqTail, first+uint32(len(ops)))
 	r.enter(uint32(len(ops)), uint32(len(ops)))
@@ -134,9 +134,9 @@ func (r *ring) do(op uint8, flags uint32, ops []ioOp) {
 		for ; head != tail; head++ {
 			c := &r.cqes[head%uint32(len(r.cqes))]
 			if o := &ops[c.data]; c.res < 0 {
-				o.n, o.errno = 0, syscall.Errno(-c.res)
+				o.N, o.Errno = 0, syscall.Errno(-c.res)
 			} else {
-				o.n, o.errno = int(c.res), 0
+				o.N, o.Errno = int(c.res), 0
 			}
 			done++
 		}

@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package kernel
 
 import (
 	"runtime"
@@ -32,10 +32,10 @@ func TestWaitingLoopDoesNotBlockGC(t *testing.T) {
 			waits.Go(func() {
 				runtime.LockOSThread()
 				defer runtime.UnlockOSThread()
-				evs := make([]event, 8)
+				evs := make([]Event, 8)
 				for !stop.Load() {
 					entered.Add(1)
-					s.wait(evs, long, hold)
+					s.Wait(evs, long, hold)
 				}
 			})
 		}
@@ -56,12 +56,12 @@ func TestWaitingLoopDoesNotBlockGC(t *testing.T) {
 		late.Stop()
 		stop.Store(true)
 		for _, s := range loops {
-			s.wake()
+			s.Wake()
 		}
 		<-collected
 		waits.Wait()
 		for _, s := range loops {
-			s.release()
+			s.Release()
 		}
 	}
 }
@@ -72,13 +72,13 @@ func TestAWakeUpEndsTheNextWait(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.release()
-	evs := make([]event, 8)
+	defer s.Release()
+	evs := make([]Event, 8)
 	for range 3 {
-		s.wake()
-		s.wake()
+		s.Wake()
+		s.Wake()
 		for {
-			n, errno := s.wait(evs, time.Minute, true)
+			n, errno := s.Wait(evs, time.Minute, true)
 			if errno != 0 && errno != syscall.EINTR {
 				t.Fatalf("wait failed: %v", errno)
 			}
@@ -86,12 +86,12 @@ func TestAWakeUpEndsTheNextWait(t *testing.T) {
 				break
 			}
 		}
-		if evs[0].Fd != tokenWake {
-			t.Fatalf("wait returned an event for token %d, want tokenWake (%d)", evs[0].Fd, tokenWake)
+		if evs[0].Fd != TokenWake {
+			t.Fatalf("wait returned an event for token %d, want TokenWake (%d)", evs[0].Fd, TokenWake)
 		}
-		s.clearWake()
-		if n, _ := s.wait(evs, 0, true); n != 0 {
-			t.Errorf("wait after clearWake returned %d events, want 0", n)
+		s.ClearWake()
+		if n, _ := s.Wait(evs, 0, true); n != 0 {
+			t.Errorf("wait after ClearWake returned %d events, want 0", n)
 		}
 	}
 }
