@@ -266,10 +266,9 @@ type Live struct {
 	Known KnownKeys
 
 	Samples Samples
-	_       [256 - 200]byte
 
 	Latency Latencies // time until the response head
-	_       [256 - 4*LatencyBuckets]byte
+	_       [384 - 200 - 4*LatencyBuckets]byte
 }
 
 // NoteData records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
