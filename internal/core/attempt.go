@@ -68,7 +68,6 @@ type Tried struct {
 	Session  bool  // the request belongs to a session, which another node does not have
 	Binds    bool  // the key moves to the node of the last attempt if that accepts the request
 	Kind     RequestKind
-	Confined bool  // the key has not earned more nodes than its homes
 	Unacked  uint8 // attempts that the node's host did not acknowledge
 }
 

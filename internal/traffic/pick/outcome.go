@@ -60,7 +60,7 @@ func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay co
 	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
 		t.Unacked++
 	}
-	step := nextStep(p, o, replay, t, now)
+	step := nextStep(p, a, o, replay, t, now)
 	if step == core.StepRetry {
 		p.Live.Retries.Add(1)
 	}
@@ -68,7 +68,7 @@ func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay co
 }
 
 // nextStep decides what to do after an attempt has ended.
-func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
+func nextStep(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	most := maxTries(p, o.Fault)
 	mayTry := !replay.EarlyData && int(t.N) < most
 	// Even an unsent request may not be replayable: its body can be read and discarded before the
@@ -86,7 +86,7 @@ func nextStep(p *core.PoolView, o *core.Outcome, replay core.Replay, t *core.Tri
 	case o.Fault == core.NoFault && o.Busy && !o.ResponseStarted:
 		// Retry on another node if possible. Otherwise forward the node's response, which best
 		// tells the client when to retry.
-		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session && !(t.Confined && int(t.N) >= int(p.Table.Policy.Homes))
+		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session && !hasTriedItsHomes(p, a, t)
 		may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
 		if mayTry && elsewhere && may && replay.Replayable && (anotherAccepts(p, t, now) || p.Live.Budget.Withdraw()) {
 			return core.StepRetry

@@ -68,7 +68,6 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 	if k != nil {
 		a.Live.Samples.NoteSent(keyload.Tag(a.Key))
 	}
-	t.Confined = s.confined && s.key.Standing == keyload.Failing
 	t.Session = s.bySlot && p.KeepsSessions() && c.why != core.WhyHot
 	t.Binds = t.Session && startSession(p, &a, c.why, now)
 	if remembers {

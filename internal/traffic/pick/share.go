@@ -69,3 +69,9 @@ func (s *search) chooseWithinHomes(w core.Walk) (_ choice, ok bool) {
 	}
 	return best, ok
 }
+
+// hasTriedItsHomes reports whether the key of a request is failing, and a retry would take it past its homes.
+func hasTriedItsHomes(p *core.PoolView, a *core.Attempt, t *core.Tried) bool {
+	key := p.Live.Keys.Get(keyload.Tag(a.Key))
+	return t.N >= p.Table.Policy.Homes && key.Standing == keyload.Failing && isConfined(p, a.Key, key)
+}
