@@ -21,6 +21,37 @@ func (f *configDraft) checkAuth(d *decoder, order *shadow.Order) {
 	}
 	d.checkOpenRewrites(f)
 	d.checkLoginPages(f, order)
+	for _, r := range f.routes {
+		if r.rt.Auth != nil {
+			d.checkAuthScope(r)
+		}
+	}
+}
+
+// checkAuthScope warns if clients can reach the nodes of r under another site's policy, or under none.
+func (d *decoder) checkAuthScope(r *routeDraft) {
+	hosts := r.rt.Match.Hosts
+	isWildcard := func(host string) bool { return strings.HasPrefix(host, "*") }
+	if name := serviceWithHostPolicies(r.rt.Auth.Path); name != "" && (len(hosts) == 0 || slices.ContainsFunc(hosts, isWildcard)) {
+		d.warn(r.auth.at, CodeBypass, "list the application's own names, as in match: { host: app.example.com }",
+			"%s chooses its policy by the client's Host, so the name of a public site opens this route too", name)
+	}
+	if r.rt.Redirect != nil {
+		d.warn(r.redirect, CodeBypass, "leave out redirect_to_node, unless the nodes authenticate clients themselves",
+			"redirected clients connect directly to a node, where auth does not apply")
+	}
+}
+
+// serviceWithHostPolicies returns the name of the service that path belongs to, if that service has a
+// policy for each host.
+func serviceWithHostPolicies(path string) string {
+	switch {
+	case strings.Contains(path, "/api/authz/"), strings.Contains(path, "/api/verify"):
+		return "Authelia"
+	case strings.Contains(path, "/outpost.goauthentik.io/"):
+		return "authentik"
+	}
+	return ""
 }
 
 // checkClearPasswords warns once if l requests passwords without TLS. A proxy in front may have

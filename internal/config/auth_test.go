@@ -98,6 +98,10 @@ func TestUnsafeAuthGetsAWarning(t *testing.T) {
 		{public, site + ", " + strings.TrimSuffix(pages, ", "), "never reached"},
 		{public, "{ match: { path: /oauth2/* }, " + forward + ", pool: login }, " + site, "nobody can log in"},
 		{public, pages + site, ""},
+		{public, "{ auth: { pool: login, path: /api/authz/forward-auth }, pool: app }", "Authelia chooses its policy"},
+		{public, "{ match: { host: '*.a.test' }, auth: { pool: login, path: /api/verify }, pool: app }", "Authelia chooses its policy"},
+		{public, pages + "{ auth: { pool: login, path: /outpost.goauthentik.io/auth/caddy }, pool: app }", "authentik chooses its policy"},
+		{public, "{ match: { host: a.test }, auth: { pool: login, path: /api/authz/forward-auth }, pool: app }", ""},
 		{public, "{ auth: { pool: login, path: /check }, pool: app }", ""},
 		{public, "{ auth: { pool: app, path: /check }, pool: app }", ""},
 	} {
@@ -105,6 +109,14 @@ func TestUnsafeAuthGetsAWarning(t *testing.T) {
 		if cfg == nil || !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("routes %s on listener { %s }: diagnostics %q, want it to load with %q", c.routes, c.listener, got, c.want)
 		}
+	}
+}
+
+func TestAuthWithRedirectToNodeGetsAWarning(t *testing.T) {
+	cfg, diags := Parse("roost.yaml", []byte(`routes: [ { auth: { pool: app, path: /check }, redirect_to_node: auto } ]
+pools: { app: { nodes: [ { address: "10.0.0.1:80", public: a.test } ], owner: available } }`))
+	if cfg == nil || !slices.ContainsFunc(diags, func(d Diagnostic) bool { return d.Code == CodeBypass }) {
+		t.Errorf("diagnostics %v, want a warning with the code %s", diags, CodeBypass)
 	}
 }
 

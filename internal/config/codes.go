@@ -31,7 +31,7 @@ const (
 	CodeLoop          Code = "loop"           // a node is one of the balancer's own listeners, and requests would return to it; a warning if there are other nodes
 	CodeKeeps         Code = "keeps"          // warning: the keys of a pool's routes imply different values of keeps
 	CodeOpenRoute     Code = "open_route"     // warning: a route sends the requests of any client to all nodes
-	CodeBypass        Code = "bypass"         // warning: requests for another host, or through a rewrite, reach a restricted path in the same pool
+	CodeBypass        Code = "bypass"         // warning: clients can avoid a restriction, for example with another host or through a rewrite
 	CodeEmptyPool     Code = "empty_pool"     // warning: a pool has no nodes
 	CodeUnusedPool    Code = "unused_pool"    // warning: no route uses a pool
 	CodeIdleService   Code = "idle_service"   // warning: no listener or pool uses a service
