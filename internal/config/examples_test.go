@@ -226,7 +226,7 @@ func routeRequest(t *testing.T, cfg *core.Config, listener, method, host, target
 		if rt == nil {
 			return "", "none"
 		}
-		k, _ := route.Extract(rt, r, nil, time.Now().Unix())
+		k, _, _ := route.ExtractValue(rt, r, nil, time.Now().Unix())
 		return string(k), rt.Name
 	}
 	t.Fatalf("the configuration has no listener %s", listener)

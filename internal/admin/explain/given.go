@@ -39,7 +39,7 @@ func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found 
 			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
 				keys[i].Ops[j], found = core.KeyOp{From: core.FromLiteral, Name: value}, true
 				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decode && op.From != core.FromQuery {
-					keys[i].Ops[j].Name = decoded // Extract does not decode literals
+					keys[i].Ops[j].Name = decoded // ExtractValue does not decode literals
 				}
 			}
 		}

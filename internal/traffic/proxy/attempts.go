@@ -233,12 +233,6 @@ func translateTried(t *core.Tried, from, to *core.PoolView) {
 	}
 }
 
-// OutOfResources returns the reply for when this balancer lacks the resources for an attempt.
-func (x *attempts) OutOfResources() LocalReply {
-	x.fault, x.Record.Fault = core.FaultLocal, core.FaultLocal
-	return faultReply(x.fault)
-}
-
 // Abandon ends an attempt without an outcome, because the engine failed or is handing it off.
 func (x *attempts) Abandon() {
 	if x.Attempt.Live != nil && !x.Attempt.Ended {

@@ -16,9 +16,6 @@ const (
 	Reject              // the LocalReply gives the reason
 )
 
-// MaxProxyHeader is the maximum number of bytes that ReadProxyHeader needs.
-const MaxProxyHeader = proxyproto.MaxHeader
-
 // ReadProxyHeader reads the PROXY header at the start of a connection, if the listener expects one.
 // It stores the header's contents in p and returns its size as n. Only the listener's trusted
 // networks may send a header; other peers are rejected before they send anything. final reports

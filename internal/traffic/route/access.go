@@ -48,7 +48,7 @@ func AppendCovering(dst []*core.Route, lv *core.ListenerView, r *core.Request, b
 
 // CoveringKey returns the key by which the limits of a covering route count r. ok is false if they count
 // by client: no limit is by key, r has no key, or the key depends on the path, the body, a URL lookup
-// or authentication. scratch and now are as for Extract.
+// or authentication. scratch and now are as for ExtractValue.
 func CoveringKey(rt *core.Route, r *core.Request, scratch []byte, now int64) (key []byte, ok bool) {
 	if !slices.ContainsFunc(rt.Rates, func(l core.Rate) bool { return l.ByKey }) {
 		return nil, false

@@ -176,7 +176,7 @@ func (b *BodyScan) awaits(op *core.KeyOp) bool {
 	return false
 }
 
-// NeedsMoreBody reports whether more of the body could change the key that Extract finds. b is
+// NeedsMoreBody reports whether more of the body could change the key that ExtractValue finds. b is
 // r.Body, or nil before the scan has begun.
 func NeedsMoreBody(rt *core.Route, r *core.Request, b *BodyScan, scratch []byte, now int64) bool {
 	for i := range rt.Keys {

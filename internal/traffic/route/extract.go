@@ -11,24 +11,12 @@ import (
 	"roost/internal/traffic/jwt"
 )
 
-// Extract returns the key of a request that matched rt, from the first of rt.Keys that yields one.
-// The key is appended to scratch[:0], which never grows if it has room for core.MaxKey bytes. now
-// is in Unix seconds.
+// ExtractValue returns the value of the first of rt.Keys that yields one, before any lookup, and that
+// program's index or -1. The value is appended to scratch[:0], which never grows if it has room for
+// core.MaxKey bytes. now is in Unix seconds.
 //
 // ok is false if the key is missing or empty. The caller must then apply rt.OnMissing, except for
-// client_ip, which Extract applies itself.
-func Extract(rt *core.Route, r *core.Request, scratch []byte, now int64) (key []byte, ok bool) {
-	key, index, ok := ExtractValue(rt, r, scratch, now)
-	if ok && index >= 0 {
-		if group := ListedGroup(&rt.Keys[index], key); group != "" {
-			key = append(key[:0], group...)
-		}
-	}
-	return key, ok
-}
-
-// ExtractValue is like Extract, but performs no lookups. index identifies the program in rt.Keys
-// that yielded the value, or is -1.
+// client_ip, which ExtractValue applies itself.
 func ExtractValue(rt *core.Route, r *core.Request, scratch []byte, now int64) (value []byte, index int, ok bool) {
 	for i := range rt.Keys {
 		if value, ok = runProgram(&rt.Keys[i], r, scratch[:0], now); ok {

@@ -381,3 +381,14 @@ func TestForgedTokenYieldsNoKey(t *testing.T) {
 		}
 	}
 }
+
+// Extract returns the key of a request, after its look_up file.
+func Extract(rt *core.Route, r *core.Request, scratch []byte, now int64) (key []byte, ok bool) {
+	key, index, ok := ExtractValue(rt, r, scratch, now)
+	if ok && index >= 0 {
+		if group := ListedGroup(&rt.Keys[index], key); group != "" {
+			key = append(key[:0], group...)
+		}
+	}
+	return key, ok
+}

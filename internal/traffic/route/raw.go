@@ -13,7 +13,7 @@ import (
 // maxDelimiter limits the length of a delimiter. Typical ones are line endings, zeros or spaces.
 const maxDelimiter = 16
 
-// NeedsMoreBytes reports whether more of r.First could change the key that Extract finds.
+// NeedsMoreBytes reports whether more of r.First could change the key that ExtractValue finds.
 func NeedsMoreBytes(rt *core.Route, r *core.Request, scratch []byte, now int64) bool {
 	for i := range rt.Keys {
 		p := &rt.Keys[i]

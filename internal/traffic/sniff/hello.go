@@ -9,16 +9,6 @@ type Hello struct {
 	ALPN string // offered protocols (RFC 7301, 3.1) in wire format, each prefixed by its length
 }
 
-// Offers reports whether the client offers a protocol.
-func (h *Hello) Offers(protocol string) bool {
-	for list := (reader{h.ALPN, true}); list.b != ""; {
-		if list.vector8() == protocol {
-			return true
-		}
-	}
-	return false
-}
-
 // Verdict classifies the first bytes of a connection.
 type Verdict uint8
 

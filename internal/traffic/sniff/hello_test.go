@@ -74,8 +74,8 @@ func TestClientHelloYieldsSNIAndALPN(t *testing.T) {
 		if v := ClientHello(b+"more", &h); v != Whole || h.SNI != "a.example.com" {
 			t.Errorf("ClientHello = %d, %+v; want Whole with SNI a.example.com", v, h)
 		}
-		if !h.Offers("h2") || !h.Offers("mqtt") || h.Offers("h") || h.Offers("") {
-			t.Errorf("ALPN = %q, want Offers to be true only for mqtt and h2", h.ALPN)
+		if h.ALPN != "\x04mqtt\x02h2" {
+			t.Errorf("ALPN = %q, want mqtt and h2", h.ALPN)
 		}
 	}
 	var h Hello
