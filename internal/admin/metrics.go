@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -154,6 +155,9 @@ func (m *Metrics) Configure(listeners []core.ListenerView) {
 		for _, rt := range append(slices.Clone(view.Routes), &core.Route{}) {
 			whole := takeOver(t.routes, old.routes, rt.Name)
 			pool := takeOver(t.pools, old.pools, string(rt.PoolID))
+			if rt.Auth != nil {
+				takeOver(t.pools, old.pools, string(rt.Auth.PoolID))
+			}
 			to := routing{rt.Name, string(rt.PoolID)}
 			if l.rows[to] == nil {
 				l.rows[to] = cmp.Or(before.rows[to], &row{whole: whole, pool: pool})
@@ -192,7 +196,11 @@ func (m *Metrics) Observe(r *core.Record) {
 	if !r.Upgraded && r.Proto != core.ProtoTCP { // the lifetime of a tunnel is not a latency
 		w.whole.add(r.Nanos)
 	}
-	w.pool.add(r)
+	pool := w.pool
+	if strings.HasPrefix(r.Reason, "auth_") { // the failure of a service counts for its own pool
+		pool = cmp.Or(t.pools[string(r.Pool)], pool)
+	}
+	pool.add(r)
 	if r.Via != "" {
 		m.relayed.Add(1)
 	}

@@ -407,3 +407,13 @@ func BenchmarkScrape(b *testing.B) {
 		}
 	}
 }
+
+func TestFailureOfAnAuthServiceCountsForItsOwnPool(t *testing.T) {
+	rt := &core.Route{Name: "site", PoolID: "app", Auth: &core.Auth{PoolID: "login"}}
+	m := NewMetrics(Sources{Status: func() core.Status { return core.Status{} }})
+	m.Configure([]core.ListenerView{{Name: "web", Routes: []*core.Route{rt}}})
+	m.Observe(&core.Record{Route: rt, Pool: "login", Status: 503, Reason: "auth_unavailable"})
+	if app, login := m.Outcomes("app").Failed, m.Outcomes("login").Failed; app != 0 || login != 1 {
+		t.Errorf("app has %d failures and login %d, want 0 and 1", app, login)
+	}
+}

@@ -48,7 +48,7 @@ func (r *routeDraft) readAuth(d *decoder, v value) {
 			if text, ok := d.text(v); ok {
 				a.PoolID = core.PoolID(text)
 			}
-		}, doc: "For forward auth: the pool of the service that decides about each request."}.storeIn(&at.pool)),
+		}, doc: "For forward auth: the pool of the service that decides about each request. Its `fallback` pool is never used for that. The `Host` is the pool's `tls.server_name`, or else the node's address."}.storeIn(&at.pool)),
 		forward(d.portName(&a.Port, "Which of the `ports` of the service's nodes is called. You can leave it out if each node has only one.").storeIn(&at.port)),
 		forward(setting{name: "path", kind: "path", read: func(v value) { a.Path = d.authPath(v) },
 			doc: "For forward auth: the path that the service gets, with an optional query. It is required, because a wrong path that responds with 200 would admit everybody. The listener's `request_headers` apply to this request, but not the route's. If the service sets cookies, the response gets `Cache-Control: private`."}.storeIn(&at.path)),
@@ -189,9 +189,6 @@ func (d *decoder) findAuthPool(f *configDraft, r *routeDraft, pools []string, re
 	}
 	a.Pool = ref
 	f.pools[ref].checkAuthPort(d, r)
-	if fallback, ok := refs[f.pools[ref].conf.Settings.Fallback]; ok {
-		f.pools[fallback].checkAuthPort(d, r)
-	}
 }
 
 func (p *poolDraft) checkAuthPort(d *decoder, r *routeDraft) {

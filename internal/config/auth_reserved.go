@@ -17,14 +17,30 @@ func (d *decoder) reserveCopiedFields(f *configDraft) {
 			fallbacks[p.conf.ID] = fallback
 		}
 	}
+	copied := map[core.PoolID][]string{} // has an entry for each pool with auth
+	for _, r := range f.routes {
+		if r.rt.Auth != nil && r.answer == "" {
+			names := slices.Concat(copied[r.rt.PoolID], r.rt.Auth.Copy)
+			slices.Sort(names)
+			copied[r.rt.PoolID] = slices.Compact(names)
+		}
+	}
 	trusted := map[core.PoolID][]string{}
 	for _, r := range f.routes {
-		if r.rt.Auth == nil || r.answer != "" {
+		sources, hasAuth := copied[r.rt.PoolID]
+		if !hasAuth {
 			continue
+		}
+		names := derivedFields(r.rt.Headers.Request, sources) // an open route may be covered by another's auth
+		if r.rt.Auth != nil {
+			names = slices.Concat(r.rt.Auth.Copy, names)
+			for _, l := range f.listeners {
+				names = append(names, derivedFields(l.conf.Settings.Headers.Request, sources)...)
+			}
 		}
 		for _, pool := range [...]core.PoolID{r.rt.PoolID, fallbacks[r.rt.PoolID]} {
 			if pool != "" {
-				trusted[pool] = addReserved(trusted[pool], slices.Concat(r.rt.Auth.Copy, fieldsWithUser(&r.rt)))
+				trusted[pool] = addReserved(trusted[pool], names)
 			}
 		}
 	}
@@ -48,10 +64,12 @@ func addReserved(list, names []string) []string {
 	return list
 }
 
-// fieldsWithUser returns the request fields that rt sets to a value with {user}.
-func fieldsWithUser(rt *core.Route) (names []string) {
-	for _, rule := range rt.Headers.Request {
-		if !rule.Append && !isWrittenByRoost(rule.Name) && route.UsesSource(&core.HeaderRules{Request: []core.HeaderRule{rule}}, core.FromUser) {
+// derivedFields returns the fields to which rules give a value with {user}, or with a copied field.
+func derivedFields(rules []core.HeaderRule, copied []string) (names []string) {
+	isVerified := func(op core.KeyOp) bool { return op.From == core.FromUser || forwardauth.Lists(copied, op.Field) }
+	isDerived := func(t core.Template) bool { return slices.ContainsFunc(t.Ops, isVerified) }
+	for _, rule := range rules {
+		if !isWrittenByRoost(rule.Name) && slices.ContainsFunc(rule.Values, isDerived) {
 			names = append(names, rule.Name)
 		}
 	}
@@ -61,11 +79,11 @@ func fieldsWithUser(rt *core.Route) (names []string) {
 // checkReservedUse warns if a route depends on the client's value of a field that its pool gets from
 // authentication.
 func (d *decoder) checkReservedUse(r *routeDraft, name string) {
-	if slices.ContainsFunc(r.rt.Match.Fields, func(m core.FieldMatch) bool { return forwardauth.SameName(m.Name, name) }) {
+	if slices.ContainsFunc(r.rt.Match.Fields, func(m core.FieldMatch) bool { return route.SameField(m.Name, name) }) {
 		d.warn(r.at, CodeOpenRoute, "let the service or the node decide by this header",
 			"routes are matched before authentication, so this route matches the client's own %s, not the verified one", name)
 	}
-	reads := func(op core.KeyOp) bool { return forwardauth.SameName(op.Field, name) }
+	reads := func(op core.KeyOp) bool { return route.SameField(op.Field, name) }
 	inKey := slices.ContainsFunc(r.rt.Keys, func(k core.KeyProgram) bool { return slices.ContainsFunc(k.Ops, reads) })
 	if inKey && !route.Copies(r.rt.Auth, name) {
 		d.warn(r.at, CodeConflict, "give this route the same auth, or use another key",

@@ -138,7 +138,8 @@ func TestPoolOfForwardAuthIsCheckedLikeThatOfARoute(t *testing.T) {
 	}{
 		{site, own, CodeLoop},
 		{"{ match: { path: /check }, pool: app }, " + site, own, ""},
-		{"{ auth: { pool: login, port: web, path: /check }, pool: app }", "{ nodes: [ 10.0.0.2 ], ports: { web: 80 }, fallback: app }", CodeNodePort},
+		{"{ auth: { pool: login, port: web, path: /check }, pool: app }", "{ nodes: [ 10.0.0.2 ], ports: { web: 80 }, fallback: app }", ""},
+		{"{ auth: { pool: login, port: api, path: /check }, pool: app }", "{ nodes: [ 10.0.0.2 ], ports: { web: 80 } }", CodeNodePort},
 	} {
 		_, diags := Parse("roost.yaml", []byte("listeners: { web: { "+localListener+" } }\nroutes: [ "+c.routes+` ]
 pools: { app: { nodes: [ "10.0.0.1:80" ] }, login: `+c.login+" }"))

@@ -175,7 +175,7 @@ func (h *haproxy) forwarding(l *core.Listener) {
 	if trusts {
 		unless = " unless trusted"
 	}
-	h.line("\thttp-request del-header ^(x[-_]forwarded[-_].*|x[-_]real[-_]ip|forwarded)$ -m reg%s", unless)
+	h.line("\thttp-request del-header ^(x[^a-z0-9]forwarded[^a-z0-9].*|x[^a-z0-9]real[^a-z0-9]ip|forwarded)$ -m reg%s", unless)
 	if trusts {
 		h.line("\thttp-request del-header Forwarded")
 	}

@@ -41,7 +41,7 @@ func (h *haproxy) headers(l *core.Listener, r *core.Route, when string) {
 		edits := values.edits(&h.writer, "\t", r, side[0])
 		for _, e := range edits {
 			if !e.appends {
-				h.line("\t%s del-header ^%s$ -m reg%s", side[1], strings.ReplaceAll(dashed(e.name), "-", "[-_]"), e.condition(when))
+				h.line("\t%s del-header ^%s$ -m reg%s", side[1], strings.ReplaceAll(dashed(e.name), "-", "[^a-z0-9]"), e.condition(when))
 			}
 		}
 		for _, e := range edits {

@@ -9,14 +9,6 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-func TestSameNameIgnoresCaseAndPunctuation(t *testing.T) {
-	for name, want := range map[string]bool{"x-org-1": true, "X_ORG_1": true, "X.Org~1": true, "X-Org-2": false, "XaOrg-1": false, "X-Org-": false, "X-Org--": false} {
-		if got := SameName(name, "X-Org-1"); got != want {
-			t.Errorf("SameName(%q, X-Org-1) = %t, want %t", name, got, want)
-		}
-	}
-}
-
 func TestAppendDescriptionAlwaysSetsPathAndClient(t *testing.T) {
 	const start = "X-Forwarded-Method: PUT|X-Forwarded-Proto: https|X-Forwarded-Host: h:8|"
 	for _, c := range []struct {

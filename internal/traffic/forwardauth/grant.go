@@ -5,6 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
 )
 
 // Grant holds what the 2xx response of a service adds to a request and to its response. The zero value
@@ -44,14 +45,14 @@ func (g *Grant) Add(names []string, h *h1.Head, text string) {
 	}
 }
 
-// sameFold is stricter than SameName, because a service may echo other spellings from the client.
+// sameFold is stricter than route.SameField, because a service may echo other spellings from the client.
 func sameFold(a, b string) bool { return len(a) == len(b) && (a == b || strings.EqualFold(a, b)) }
 
 // Strip removes all spellings of a field from a request: from its head, and from the values that keys
 // and placeholders read. slots is the listener's FieldNames.
 func Strip(name string, h *h1.Head, text string, r *core.Request, slots []string) {
 	for i := range h.Fields {
-		if f := &h.Fields[i]; f.Name.Len() == len(name) && SameName(f.Name.In(text), name) {
+		if f := &h.Fields[i]; f.Name.Len() == len(name) && route.SameField(f.Name.In(text), name) {
 			f.ID = h1.Dropped
 		}
 	}
@@ -61,7 +62,7 @@ func Strip(name string, h *h1.Head, text string, r *core.Request, slots []string
 // Hide is like Strip, but leaves the head unchanged.
 func Hide(name string, r *core.Request, slots []string) {
 	for slot := 0; r.Present>>slot != 0; slot++ {
-		if SameName(slots[slot], name) {
+		if route.SameField(slots[slot], name) {
 			r.Fields[slot] = ""
 			r.Present &^= 1 << slot
 		}
@@ -74,7 +75,7 @@ func Expose(lines string, r *core.Request, slots []string) {
 	for lines != "" && len(slots) > 0 {
 		colon, end := strings.IndexByte(lines, ':'), strings.IndexByte(lines, '\n')
 		for slot, name := range slots {
-			if r.Present&(1<<slot) == 0 && SameName(name, lines[:colon]) {
+			if r.Present&(1<<slot) == 0 && route.SameField(name, lines[:colon]) {
 				r.Fields[slot] = lines[colon+len(": ") : end-len("\r")]
 				r.Present |= 1 << slot
 			}

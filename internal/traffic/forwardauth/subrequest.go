@@ -8,7 +8,6 @@ package forwardauth
 
 import (
 	"net/netip"
-	"strings"
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
@@ -25,10 +24,7 @@ func AppendDescription(dst []byte, r *core.Request, scheme string) []byte {
 	dst = append(append(dst, "\r\nX-Forwarded-Proto: "...), scheme...)
 	dst = append(append(dst, "\r\nX-Forwarded-Host: "...), r.Host...)
 	dst = append(dst, "\r\nX-Forwarded-Uri: "...)
-	if strings.HasPrefix(r.Target, "?") { // an absolute target without a path
-		dst = append(dst, '/')
-	}
-	dst = append(append(dst, r.Target...), "\r\n"...)
+	dst = append(route.AppendNormalTarget(dst, r.Target), "\r\n"...)
 	return appendClient(dst, r.Client)
 }
 
@@ -55,11 +51,11 @@ func Withholds(id h1.FieldID, name string) bool {
 	}
 	switch name[0] | 0x20 {
 	case 'x':
-		return hasPrefix(name, "x-forwarded-") || hasPrefix(name, "x-original-") || SameName(name, "x-real-ip") || SameName(name, "x-rewrite-url")
+		return hasPrefix(name, "x-forwarded-") || hasPrefix(name, "x-original-") || route.SameField(name, "x-real-ip") || route.SameField(name, "x-rewrite-url")
 	case 'c':
 		return hasPrefix(name, "content-")
 	case 'i':
 		return hasPrefix(name, "if-")
 	}
-	return SameName(name, "range")
+	return route.SameField(name, "range")
 }

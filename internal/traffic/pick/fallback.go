@@ -3,11 +3,8 @@ package pick
 import "roost/internal/core"
 
 // Pool returns a route's pool, or that pool's fallback if the pool has no healthy node.
-func Pool(s *core.Snapshot, rt *core.Route) *core.PoolView { return PoolAt(s, rt.Pool) }
-
-// PoolAt is like Pool, for any pool of the snapshot.
-func PoolAt(s *core.Snapshot, ref core.PoolRef) *core.PoolView {
-	p := &s.Pools[ref]
+func Pool(s *core.Snapshot, rt *core.Route) *core.PoolView {
+	p := &s.Pools[rt.Pool]
 	if p.Settings.Fallback == "" {
 		return p
 	}

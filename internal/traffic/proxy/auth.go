@@ -5,7 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/forwardauth"
-	"roost/internal/traffic/pick"
+	"roost/internal/traffic/route"
 )
 
 // A request is authenticated after its route has admitted the client, and before anything else uses
@@ -23,10 +23,26 @@ type authentication struct {
 type authCheck struct {
 	*core.Auth
 	service *core.PoolView // nil for basic auth
+	subject subject
 }
 
-// requireAuth adds the check of the request's own route, or of one that covers it.
-func (x *Exchange) requireAuth(s *core.Snapshot, auth *core.Auth) {
+// subject is the URL that the next subrequest of a check describes. If a rewrite leads to a path that
+// the service guards, it must admit both URLs. The client's comes first, so that a login returns to it.
+type subject uint8
+
+const (
+	onlyURL subject = iota
+	beforeRewrite
+	afterRewrite
+)
+
+// requireAuth adds the check of the request's own route, or of one that covers it. If ok is false,
+// reply refuses the request.
+func (x *Exchange) requireAuth(s *core.Snapshot, guard *core.Route) (reply LocalReply, ok bool) {
+	own, auth := x.Record.Route, guard.Auth
+	if !auth.IsBasic() && route.IsAmbiguous(own, guard, &x.Request) {
+		return LocalReply{400, "path_ambiguous", "the authentication service and the node could read this path differently"}, false
+	}
 	if x.auth == nil {
 		x.auth = new(authentication)
 	}
@@ -39,14 +55,18 @@ func (x *Exchange) requireAuth(s *core.Snapshot, auth *core.Auth) {
 		a.grant.Reset()
 	}
 	if slices.ContainsFunc(a.checks, func(c authCheck) bool { return c.SameCheck(auth) }) {
-		return
+		return LocalReply{}, true
 	}
 	check := authCheck{Auth: auth}
 	if !auth.IsBasic() {
-		check.service = pick.PoolAt(s, auth.Pool)
+		check.service = &s.Pools[auth.Pool] // never its fallback, whose 200 is no consent
+		if own.Rewrite != nil && route.GuardsRewritten(x.listener, auth.PoolID, own, &x.Request) {
+			check.subject = beforeRewrite
+		}
 		x.stripFields(auth.Copy)
 	}
 	a.checks = append(a.checks, check)
+	return LocalReply{}, true
 }
 
 // stripFields removes the client's own values of fields that only a service may set. Credentials stay.

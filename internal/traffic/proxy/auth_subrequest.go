@@ -65,23 +65,42 @@ func (x *Exchange) limitToSubrequest(timeout time.Duration, now int64) time.Dura
 func (x *Exchange) appendSubrequest(dst []byte) []byte {
 	h, t := x.head, x.text
 	dst = append(append(append(dst, "GET "...), x.NextAuth().Path...), " HTTP/1.1\r\n"...)
+	dst = h1.AppendField(dst, "Host", x.serviceHost())
 	start := len(dst)
-	dst = h1.AppendField(dst, "Host", hostOf(x.Request.Host, x.Attempt.Addr))
 	lines := h1.Lines{Text: t}
-	const skip = hopByHop | 1<<h1.Host | 1<<h1.ProxyAuthorization
+	const skip = hopByHop | 1<<h1.Host
 	for i := range h.Fields {
 		if f := &h.Fields[i]; !skip.Has(f.ID) && !forwardauth.Withholds(f.ID, f.Name.In(t)) && !namedInConnection(h, t, f) {
 			dst = lines.Append(dst, f)
 		}
 	}
-	dst = forwardauth.AppendDescription(lines.Flush(dst), &x.Request, x.scheme())
+	dst = x.appendDescription(lines.Flush(dst))
 	if trace := x.Trace; trace != nil {
 		dst = x.appendTraceparent(dst, trace.Span, trace.Flags)
 	}
 	if rules := x.listener.Settings.Headers.Request; rules != nil {
 		dst = x.edit(dst, start, rules, nil, route.AnyCaching)
+		dst = route.RemoveFields(dst, start, []core.HeaderRule{{Name: "Host"}}) // a rule's Host is for the nodes
 	}
 	return append(dst, "\r\n"...)
+}
+
+// serviceHost returns the Host of a subrequest. The client's Host could select another site of the
+// service's web server.
+func (x *Exchange) serviceHost() string {
+	if tls := x.Pool.Settings.TLS; tls != nil && tls.ServerName != "" {
+		return tls.ServerName
+	}
+	return hostOf("", x.Attempt.Addr)
+}
+
+func (x *Exchange) appendDescription(dst []byte) []byte {
+	if x.auth.checks[x.auth.passed].subject != afterRewrite {
+		return forwardauth.AppendDescription(dst, &x.Request, x.scheme())
+	}
+	rewritten := route.Rewritten(x.Record.Route, &x.Request)
+	dst = forwardauth.AppendDescription(dst, &rewritten, x.scheme())
+	return h1.AppendField(dst, "X-Auth-Request-Redirect", x.Request.Target) // oauth2-proxy returns there after a login
 }
 
 // handleAnswer is HandleResponse for a final response of the service.
@@ -103,7 +122,7 @@ func (x *Exchange) handleAnswer(h *h1.Head, text string, now int64) Action {
 	x.Record.Reason = "auth_denied"
 	if h.Status >= 500 {
 		x.Record.Reason = "auth_failed"
-		x.Record.Cause = x.describeService(fmt.Sprint("status ", h.Status))
+		x.blameService(fmt.Sprint("status ", h.Status))
 	}
 	x.Close = x.Close || x.unframed()
 	x.dropSnapshot()
@@ -130,7 +149,11 @@ func (x *Exchange) DiscardAnswer(h *h1.Head, in []byte) (complete, wait bool) {
 // TakeGrant takes the fields and cookies of a granting response. The engine then ends the attempt, and
 // calls SubrequestPassed.
 func (x *Exchange) TakeGrant(h *h1.Head, text string) {
-	x.auth.grant.Add(x.NextAuth().Copy, h, text)
+	names := x.NextAuth().Copy
+	if x.auth.checks[x.auth.passed].subject == beforeRewrite {
+		names = nil // the node gets the fields for its own path
+	}
+	x.auth.grant.Add(names, h, text)
 	x.flags.granted = true
 }
 
@@ -143,7 +166,11 @@ func (x *Exchange) SubrequestPassed() bool {
 	x.flags.granted = false
 	x.Record.Cause = "" // of an attempt that was retried
 	x.endSubrequest()
-	x.auth.passed++
+	if check := &x.auth.checks[x.auth.passed]; check.subject == beforeRewrite {
+		check.subject = afterRewrite
+	} else {
+		x.auth.passed++
+	}
 	return true
 }
 
@@ -154,25 +181,29 @@ func (x *Exchange) SubrequestFailed(r LocalReply, now int64) LocalReply {
 	switch {
 	case r.Status == 0: // the client is gone
 	case late:
-		x.Record.Cause = x.describeService(cmp.Or(x.Record.Cause, "no response in time"))
+		x.blameService(cmp.Or(x.Record.Cause, "no response in time"))
 		r = LocalReply{504, "auth_timeout", "the authentication service did not respond in time"}
 	default:
-		x.Record.Cause = x.describeService(cmp.Or(x.Record.Cause, r.Text))
+		x.blameService(cmp.Or(x.Record.Cause, r.Text))
 		r = LocalReply{503, "auth_unavailable", "the authentication service is unavailable"}
 	}
 	x.endSubrequest()
 	return r
 }
 
-func (x *Exchange) describeService(problem string) string {
-	if x.Record.Node == "" {
-		return fmt.Sprintf("auth pool %s: %s", x.NextAuth().PoolID, problem)
+// blameService records a failure for the service's pool, instead of the route's.
+func (x *Exchange) blameService(problem string) {
+	r := &x.Record
+	r.Pool = x.NextAuth().PoolID
+	if r.Node == "" {
+		r.Cause = fmt.Sprintf("auth pool %s: %s", r.Pool, problem)
+	} else {
+		r.Cause = fmt.Sprintf("auth pool %s, node %s: %s", r.Pool, r.Node, problem)
 	}
-	return fmt.Sprintf("auth pool %s, node %s: %s", x.NextAuth().PoolID, x.Record.Node, problem)
 }
 
 // endSubrequest returns to the client's request. It clears the results of the attempts at the service,
-// so that the record names only the route's own pool and nodes.
+// so that the record names only the route's own nodes.
 func (x *Exchange) endSubrequest() {
 	x.auth.subrequest.Pool = nil // a pool keeps its snapshot in memory
 	x.outgoing = &x.own

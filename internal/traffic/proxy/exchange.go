@@ -232,7 +232,9 @@ func (x *Exchange) applyRoute(s *core.Snapshot, rt *core.Route, body route.Membe
 		x.stripFields(rt.Reserved)
 	}
 	if rt.Auth != nil && !refusedByOther {
-		x.requireAuth(s, rt.Auth)
+		if reply, ok = x.requireAuth(s, rt); !ok {
+			return reply, false
+		}
 	}
 	if x.Request.Covered && !refusedByOther {
 		if reply, ok = x.applyCovering(s, body, now); !ok {

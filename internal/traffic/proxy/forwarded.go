@@ -52,8 +52,7 @@ func (x *Exchange) untrusted() (set h1.FieldSet) {
 }
 
 // isForwardingField reports whether a field without an h1.FieldID is a forwarding field. Nodes
-// trust X-Real-IP and X-Forwarded-Port just as they trust X-Forwarded-For. An underscore counts as
-// a dash, because CGI and WSGI map both to the same variable name.
+// trust X-Real-IP and X-Forwarded-Port just as they trust X-Forwarded-For.
 func isForwardingField(name string) bool {
 	const real, family = "x-real-ip", "x-forwarded-"
 	if len(name) < len(real) || name[0]|0x20 != 'x' {
@@ -61,6 +60,10 @@ func isForwardingField(name string) bool {
 	}
 	return route.SameField(name, real) || len(name) >= len(family) && route.SameField(name[:len(family)], family)
 }
+
+// hasOddPunctuation reports whether a field name has punctuation other than dashes. A trusted proxy
+// does not write such a forwarding field, but may pass it on from its client.
+func hasOddPunctuation(name string) bool { return strings.ContainsAny(name, "!#$%&'*+.^_`|~") }
 
 // findClient returns the client's address, and records whether the peer is a trusted proxy.
 func (x *Exchange) findClient() netip.Addr {
@@ -123,9 +126,9 @@ func (x *Exchange) reported(id h1.FieldID, param string) string {
 // this balancer.
 func (x *Exchange) originalScheme() string {
 	switch proto := x.reported(h1.XForwardedProto, "proto"); {
-	case equalFold(proto, "https"):
+	case equalFold(proto, "https"), equalFold(proto, "wss"): // Traefik sends ws and wss for WebSockets
 		return "https"
-	case equalFold(proto, "http"):
+	case equalFold(proto, "http"), equalFold(proto, "ws"):
 		return "http"
 	}
 	return x.Request.Scheme

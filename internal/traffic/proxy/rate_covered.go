@@ -21,7 +21,9 @@ func (x *Exchange) applyCovering(s *core.Snapshot, body route.Members, now int64
 	defer clear(covering)
 	for _, rt := range covering {
 		if rt.Auth != nil {
-			x.requireAuth(s, rt.Auth)
+			if reply, ok = x.requireAuth(s, rt); !ok {
+				return reply, false
+			}
 		}
 	}
 	return x.limitCovered(s, covering, now)

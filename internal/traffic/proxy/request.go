@@ -37,7 +37,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 			dst = h1.AppendField(lines.Flush(dst), f.Name.In(t), x.Request.Host)
 		case f.ID == h1.MaxForwards && (h.Method == h1.OPTIONS || h.Method == h1.TRACE):
 			dst = appendHops(lines.Flush(dst), f.Name.In(t), f.Value.In(t))
-		case f.ID == h1.Other && !x.trustsX() && isForwardingField(f.Name.In(t)), namedInConnection(h, t, f):
+		case f.ID == h1.Other && isForwardingField(f.Name.In(t)) && (!x.trustsX() || hasOddPunctuation(f.Name.In(t))):
+		case namedInConnection(h, t, f):
 		case x.Switched && x.isRuledOutField(f.Name.In(t)):
 		default:
 			dst = lines.Append(dst, f)

@@ -256,6 +256,9 @@ func (x *Exchange) appendStatus(dst []byte, h *h1.Head, text string) []byte {
 // appendFields appends the fields that are forwarded to the client unchanged.
 func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
 	lines, skip := h1.Lines{Text: text}, hopByHop|1<<h1.ProxyAuthenticate|loadFields
+	if x.InSubrequest() { // the service gets Proxy-Authorization, so it may request it
+		skip &^= 1 << h1.ProxyAuthenticate
+	}
 	if !x.ResBody.Chunked {
 		skip |= 1 << h1.Trailer
 	}

@@ -99,7 +99,7 @@ func (engine subject) TestAuthServiceSuppliesTheKeyAndTheClientCannot(t *testing
 		q, r := <-asked, <-served
 		h := q.Header
 		got := fmt.Sprint(q.RequestURI, h["X-Forwarded-Method"], h["X-Forwarded-Uri"], h["X-Forwarded-For"], h["Authorization"], h["If-None-Match"])
-		if got != "/check?v=1[DELETE] [/a%2Fb?c=d] [127.0.0.1] [Bearer t] []" || h.Get("X-Forwarded-Host") != q.Host || strings.Contains(fmt.Sprint(h), "forged") {
+		if got != "/check?v=1[DELETE] [/a%2Fb?c=d] [127.0.0.1] [Bearer t] []" || h.Get("X-Forwarded-Host") != r.Host || q.Host != service || strings.Contains(fmt.Sprint(h), "forged") {
 			t.Errorf("the auth service got %s with headers %v, want /check?v=1 with the real X-Forwarded-* values and Authorization, and no forged or conditional headers", q.RequestURI, h)
 		}
 		r.Header.Del("X-Original-Url") // forwarded to nodes, as on any route
@@ -266,7 +266,7 @@ func (engine subject) TestFailingAuthServiceRefusesTheRequest(t *testing.T) {
 		p := engine.start(t, func(s *Setup) { withAuth(t, s, c.timeout, c.services...) }, unreachedNode(t))
 		_, br := p.Send(postOf("body"))
 		res, _ := ReadAnswer(t, br, "POST")
-		if r := p.Wait(1); fmt.Sprint(res.StatusCode, " ", r.Reason) != c.want || res.Close || !strings.HasPrefix(r.Cause, "auth pool login") {
+		if r := p.Wait(1); fmt.Sprint(res.StatusCode, " ", r.Reason) != c.want || res.Close || r.Pool != "login" || !strings.HasPrefix(r.Cause, "auth pool login") {
 			t.Errorf("%s: got %s, close %t, record %+v; want %s, keep-alive and a cause that names the auth pool", c.name, res.Status, res.Close, r, c.want)
 		}
 		p.awaitAuthSubrequests(0)
@@ -421,11 +421,11 @@ func (engine subject) TestRequestPassesTheAuthOfEveryRouteThatCoversIt(t *testin
 		withAuth(t, s, time.Minute, service)
 		admin.Auth = &core.Auth{Pool: 1, PoolID: "login", Path: "/admin", Timeout: time.Minute}
 	}, mirrorsBodies(t))
-	request := strings.Replace(postOf("body"), " / ", " /ADMIN ", 1)
+	request := strings.Replace(postOf("body"), " / ", " /admin/ ", 1)
 	_, br := p.Send(request + withSession(request))
 	for _, want := range []string{"403 [check=1 admin=1] ", "200 [check=1 admin=1] body"} {
 		if res, body := ReadAnswer(t, br, "POST"); fmt.Sprint(res.StatusCode, " ", res.Header["Set-Cookie"], " ", body) != want {
-			t.Errorf("POST /ADMIN: got %s %q with headers %v, want status, cookies and body %q", res.Status, body, res.Header, want)
+			t.Errorf("POST /admin/: got %s %q with headers %v, want status, cookies and body %q", res.Status, body, res.Header, want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package route
 
 import (
 	"slices"
+	"strings"
 
 	"roost/internal/core"
 )
@@ -27,4 +28,53 @@ func KeyNeedsAuth(rt *core.Route) bool {
 // route rt would otherwise request credentials in clear text.
 func (s *matcher) redirectsForAuth(rt *core.Route) bool {
 	return s.beforeRedirect && rt.Auth != nil && !rt.NamesListener
+}
+
+// IsAmbiguous reports whether the authentication service of guard could read another path in r than a
+// node does. guard is own, the route of r, or a route that covers r.
+//
+// An escaped slash is common in names, so it is accepted unless it hides a dot segment or a pattern of guard.
+func IsAmbiguous(own, guard *core.Route, r *core.Request) bool {
+	if !IsPlainPath(r) && (strings.ContainsAny(r.Path, `\;#`) || strings.Contains(r.Path, "//") || strings.Contains(r.Path, "%00") || hasDots(r.Path)) {
+		return true
+	}
+	if guard == own {
+		return false
+	}
+	if own.Rewrite != nil {
+		rewritten := Rewritten(own, r)
+		splitTarget(&rewritten)
+		if onlyResembles(&guard.Match, rewritten.Path) {
+			return true
+		}
+	}
+	return onlyResembles(&guard.Match, r.Path)
+}
+
+// onlyResembles reports whether path resembles a pattern of m, but matches none. It ignores a final slash.
+func onlyResembles(m *core.Match, path string) bool {
+	var captures [core.MaxCaptures]string
+	for i := range m.Paths {
+		p := &m.Paths[i]
+		if matchesPath(p.Segments, path, &captures) || matchesPath(p.Segments, strings.TrimSuffix(path, "/"), &captures) ||
+			path == strings.TrimSuffix(p.Text, "/") {
+			return false
+		}
+	}
+	return resemblesAny(m.Paths, path, classify(path))
+}
+
+// GuardsRewritten reports whether a service must also admit the path to which own rewrites r. That is so
+// if the service guards this path of the pool on a route without a rewrite. Otherwise the path is not a
+// URL of the application, and the service's rules for it are meant for another one.
+func GuardsRewritten(lv *core.ListenerView, service core.PoolID, own *core.Route, r *core.Request) bool {
+	rewritten := Rewritten(own, r)
+	splitTarget(&rewritten)
+	var s matcher
+	for rt := range s.candidates(lv, &rewritten, 0) {
+		if rt.Auth != nil && rt.Auth.PoolID == service && rt.Rewrite == nil && rt.PoolID == own.PoolID && Resembles(&rt.Match, rewritten.Path) {
+			return true
+		}
+	}
+	return false
 }

@@ -143,18 +143,29 @@ func isReplaced(line []byte, rules []core.HeaderRule) bool {
 	return false
 }
 
-// SameField reports whether two field names are equal for some node. Case is ignored, and an
-// underscore equals a dash, because CGI and WSGI map both to the same variable name.
+// SameField reports whether some server reads two field names as one. Letter case is ignored, and all
+// punctuation is equal: CGI and WSGI turn a dash into an underscore, PHP also a dot, and lighttpd any
+// character that is not a letter or a digit.
 func SameField[T string | []byte](a T, b string) bool {
 	if len(a) != len(b) {
 		return false
 	}
-	for i := range len(b) {
-		if x, y := lower(a[i]), lower(b[i]); x != y && (x != '_' && x != '-' || y != '_' && y != '-') {
+	for i := len(a) - 1; i >= 0; i-- { // names often share a prefix
+		if a[i] != b[i] && foldField(a[i]) != foldField(b[i]) {
 			return false
 		}
 	}
 	return true
+}
+
+func foldField(c byte) byte {
+	switch {
+	case (c|0x20)-'a' < 26:
+		return c | 0x20
+	case c-'0' < 10:
+		return c
+	}
+	return '-'
 }
 
 // appendValue appends the value of t. It appends nothing and reports false if a part is missing,

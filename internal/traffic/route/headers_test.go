@@ -87,3 +87,11 @@ func TestAddressesAndIDsAreFormattedAsByTheStandardLibrary(t *testing.T) {
 		}
 	}
 }
+
+func TestSameFieldIgnoresCaseAndPunctuation(t *testing.T) {
+	for name, want := range map[string]bool{"x-org-1": true, "X_ORG_1": true, "X.Org~1": true, "X-Org-2": false, "XaOrg-1": false, "X-Org-": false, "X-Org--": false} {
+		if got := SameField(name, "X-Org-1"); got != want {
+			t.Errorf("SameField(%q, X-Org-1) = %t, want %t", name, got, want)
+		}
+	}
+}

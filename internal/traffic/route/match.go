@@ -85,9 +85,13 @@ func (s *matcher) served(rt *core.Route) *core.Route {
 	return rt
 }
 
-func (s *matcher) run(lv *core.ListenerView, r *core.Request) (rt *core.Route) {
+func splitTarget(r *core.Request) {
 	r.Path, r.Query, _ = strings.Cut(r.Target, "?")
 	r.Path = normalize(r.Path)
+}
+
+func (s *matcher) run(lv *core.ListenerView, r *core.Request) (rt *core.Route) {
+	splitTarget(r)
 	var place uint32
 	if lv.ByHost != nil || lv.ByPath != nil || lv.ByValue != nil {
 		rt, place = s.indexed(lv, r)

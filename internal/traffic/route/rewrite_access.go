@@ -34,14 +34,7 @@ func restrictsNodePaths(rt *core.Route) bool {
 // checkRewrite searches the routes of rt's pool for the rewritten request, and applies their
 // restrictions. It returns the route at which the search stops, or nil.
 func (s *matcher) checkRewrite(lv *core.ListenerView, rt *core.Route, place uint32, r *core.Request) *core.Route {
-	rewritten := *r
-	if buf := r.Scratch; buf != nil && buf.Text != nil {
-		buf.Bytes, _ = AppendUnchecked(buf.Bytes[:0], rt.Rewrite, &rt.Match, r, "")
-		rewritten.Target = buf.Text(buf.Bytes)
-	} else {
-		target, _ := AppendUnchecked(nil, rt.Rewrite, &rt.Match, r, "")
-		rewritten.Target = string(target)
-	}
+	rewritten := Rewritten(rt, r)
 	inner := matcher{mode: s.mode, body: s.body, scan: s.scan, lists: s.lists, covering: s.covering, rewriter: rt, rewriterPlace: place}
 	found := inner.run(lv, &rewritten)
 	if found != nil && !inner.stopsAt(found, r) {
@@ -50,6 +43,20 @@ func (s *matcher) checkRewrite(lv *core.ListenerView, rt *core.Route, place uint
 	s.covered = s.covered || inner.covered
 	s.covering = inner.covering
 	return found
+}
+
+// Rewritten returns a copy of r with the Target that the rewrite of its route rt yields. The
+// result is valid until the next use of r.Scratch.
+func Rewritten(rt *core.Route, r *core.Request) core.Request {
+	rewritten := *r
+	if buf := r.Scratch; buf != nil && buf.Text != nil {
+		buf.Bytes, _ = AppendUnchecked(buf.Bytes[:0], rt.Rewrite, &rt.Match, r, "")
+		rewritten.Target = buf.Text(buf.Bytes)
+	} else {
+		target, _ := AppendUnchecked(nil, rt.Rewrite, &rt.Match, r, "")
+		rewritten.Target = string(target)
+	}
+	return rewritten
 }
 
 // skipsAfterRewrite reports whether the search for a rewritten request ignores rt.
