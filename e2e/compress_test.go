@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -136,7 +137,7 @@ const exactTagServer = `
 const [address, file] = process.argv.slice(1), body = require("fs").readFileSync(file), [host, port] = address.split(":");
 require("http").createServer((req, res) => {
 	const status = req.headers["if-none-match"] === '"v1"' ? 304 : 200;
-	res.writeHead(status, { "Content-Type": "text/javascript", ETag: '"v1"' }).end(body);
+	res.writeHead(status, { "Content-Type": "text/javascript", "Content-Length": body.length, ETag: '"v1"' }).end(body);
 }).listen(port, host);`
 
 func TestCompressedResponsesAreRevalidatedByRealServers(t *testing.T) {
@@ -171,16 +172,16 @@ func TestCompressedResponsesAreRevalidatedByRealServers(t *testing.T) {
 			condition, validator := "If-None-Match: ", tag
 			if name == "Go" { // Go's file server sends no ETag
 				condition, validator = "If-Modified-Since: ", received(first, "Last-Modified")
-			} else if !strings.HasPrefix(tag, `W/"`) {
-				t.Errorf("ETag of the compressed response = %s, want a weak one", tag)
+			} else if !strings.HasSuffix(tag, `-roost-zstd"`) {
+				t.Errorf("ETag of the compressed response = %s, want the suffix -roost-zstd", tag)
 			}
 			second := curl(t, "--compressed", "-H", condition+validator, url)
 			if second.status != "304" || second.code != 0 || received(second, "ETag") != tag || received(second, "Vary") != "Accept-Encoding" {
 				t.Errorf("conditional GET: want 304 with the ETag %q and Vary: Accept-Encoding; got:\n%s", tag, second.verbose)
 			}
-			resumed := curl(t, "--compressed", "-r", "5-", "-H", `If-Range: W/"other"`, url)
+			resumed := curl(t, "--compressed", "-r", "5-", "-H", "If-Range: "+cmp.Or(tag, `"other"`), url)
 			if resumed.status != "200" || resumed.body != script || strings.Contains(resumed.head, "content-encoding") {
-				t.Errorf("range request with a stale If-Range: want 200 and the whole body, uncompressed; got:\n%s", resumed.verbose)
+				t.Errorf("range request with the compressed copy's tag in If-Range: want 200 and the whole body, uncompressed; got:\n%s", resumed.verbose)
 			}
 		})
 	}

@@ -1,6 +1,9 @@
 package compress
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // Coding is a content coding (RFC 9110, 8.4.1).
 type Coding uint8
@@ -20,7 +23,8 @@ type Request struct {
 	// Weights from Accept-Encoding, in thousandths plus one. They are 0 for a name that is not listed.
 	identity, gzip, zstd, other int
 
-	unchanged bool // the request has Range or no-transform
+	ranged      bool
+	noTransform bool
 }
 
 // AddField records one of the request's header fields.
@@ -28,8 +32,10 @@ func (r *Request) AddField(name, value string) {
 	switch {
 	case is(name, "accept-encoding"):
 		r.addCodings(value)
-	case is(name, "range"), is(name, "cache-control") && lists(value, "no-transform"):
-		r.unchanged = true
+	case is(name, "range"):
+		r.ranged = true
+	case is(name, "cache-control") && lists(value, "no-transform"):
+		r.noTransform = true
 	}
 }
 
@@ -75,35 +81,26 @@ func parseWeight(parameter string) int {
 	return weight
 }
 
-// Coding returns the coding that the client prefers. zstd wins a tie, because it takes less time. It
-// must be listed by name, because many clients that send * cannot decode it.
-func (r *Request) Coding() Coding {
-	coding, weight := Gzip, r.gzip
-	if weight == 0 {
-		weight = r.other
+// Coding returns the coding that the client prefers. zstd wins a tie, because it takes less time,
+// unless the body is streamed: pieces may then be small, and only gzip's refer to earlier ones.
+func (r *Request) Coding(streamed bool) Coding {
+	coding := Gzip
+	if lead := r.weight(Zstd) - r.weight(Gzip); lead > 0 || lead == 0 && !streamed {
+		coding = Zstd
 	}
-	if r.zstd >= weight {
-		coding, weight = Zstd, r.zstd
-	}
-	if r.unchanged || weight <= 1 || weight < r.identity {
+	if r.ranged || r.noTransform || !r.accepts(coding) || r.weight(coding) < r.identity {
 		return Identity
 	}
 	return coding
 }
 
-// ListsWeakened reports whether an If-None-Match value has the weak form of a strong entity tag.
-func ListsWeakened(ifNoneMatch, tag string) bool {
-	for rest := ifNoneMatch; tag != ""; {
-		var found bool
-		if _, rest, found = strings.Cut(rest, "W/"); !found {
-			break
-		}
-		if after, ok := strings.CutPrefix(rest, tag); ok && (trim(after) == "" || trim(after)[0] == ',') {
-			return true
-		}
-	}
-	return false
+// weight returns the weight of a coding that compresses. zstd must be listed by name, because many
+// clients that send * cannot decode it.
+func (r *Request) weight(c Coding) int {
+	return [...]int{Gzip: cmp.Or(r.gzip, r.other), Zstd: r.zstd}[c]
 }
+
+func (r *Request) accepts(c Coding) bool { return r.weight(c) > 1 }
 
 // is reports whether s equals name in any letter case.
 func is(s, name string) bool { return len(s) == len(name) && strings.EqualFold(s, name) }

@@ -35,19 +35,8 @@ func TestCodingFollowsAcceptEncoding(t *testing.T) {
 			name, value, _ := strings.Cut(field, ":")
 			r.AddField(name, value)
 		}
-		if got := r.Coding(); got != want {
+		if got := r.Coding(false); got != want {
 			t.Errorf("Coding() for %q = %v, want %v", fields, got, want)
-		}
-	}
-}
-
-func TestListsWeakenedFindsOnlyTheWeakFormOfTheTag(t *testing.T) {
-	for list, want := range map[string]bool{
-		`W/"a"`: true, `"b", W/"a"`: true, `W/"b" ,W/"a" , "c"`: true,
-		`"a"`: false, `W/"ab"`: false, `W/"a"b`: false, `*`: false, ``: false,
-	} {
-		if got := ListsWeakened(list, `"a"`); got != want {
-			t.Errorf(`ListsWeakened(%#q, "a") = %t, want %t`, list, got, want)
 		}
 	}
 }
@@ -58,11 +47,11 @@ func FuzzRequestFields(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value, tag string) {
 		var r Request
 		r.AddField("Accept-Encoding", value)
-		if c := r.Coding(); c != Identity && !strings.Contains(strings.ToLower(value), c.String()) && (c != Gzip || !strings.Contains(value, "*")) {
+		if c := r.Coding(false); c != Identity && !strings.Contains(strings.ToLower(value), c.String()) && (c != Gzip || !strings.Contains(value, "*")) {
 			t.Errorf("Accept-Encoding %q selected %v, which it does not list", value, c)
 		}
-		if ListsWeakened(value, tag) && !strings.Contains(value, "W/"+tag) {
-			t.Errorf("ListsWeakened(%q, %q) = true, want false", value, tag)
+		if got := r.CopyTag(value, tag); !strings.Contains(value, got) {
+			t.Errorf("CopyTag(%q, %q) = %q, which is not listed", value, tag, got)
 		}
 	})
 }

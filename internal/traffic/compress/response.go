@@ -112,9 +112,9 @@ func (r *Response) AppendVary(dst []byte) []byte {
 	return append(dst, "Vary: Accept-Encoding\r\n"...)
 }
 
-// EditFields changes the field lines in dst[start:] to those of a compressed response. It weakens
-// the ETag, because the bytes differ from the node's, and removes Accept-Ranges, because ranges
-// refer to the node's bytes. For a 304, coding is Identity.
+// EditFields changes the field lines in dst[start:] to those of a compressed response. It adds a suffix
+// to a strong ETag, because the bytes differ from the node's, and removes Accept-Ranges, because ranges
+// refer to the node's bytes. For a 304, coding is Identity, and the ETag is removed.
 func EditFields(dst []byte, start int, coding Coding) []byte {
 	for at := start; at < len(dst); {
 		line, _, _ := bytes.Cut(dst[at:], []byte("\n"))
@@ -122,12 +122,13 @@ func EditFields(dst []byte, start int, coding Coding) []byte {
 		value = bytes.TrimLeft(value, " \t")
 		end := at + len(line) + 1
 		switch {
-		case isField(name, "accept-ranges"), isField(name, "content-encoding"):
+		case isField(name, "accept-ranges"), isField(name, "content-encoding"), isField(name, "etag") && coding == Identity:
 			dst = append(dst[:at], dst[end:]...)
 			end = at
 		case isField(name, "etag") && !bytes.HasPrefix(value, []byte("W/")):
-			dst = slices.Insert(dst, end-1-len(value), 'W', '/')
-			end += len("W/")
+			unclosed := bytes.TrimSuffix(bytes.TrimRight(line, " \t\r"), []byte(`"`))
+			dst = slices.Insert(dst, at+len(unclosed), []byte(coding.tagSuffix())...)
+			end += len(coding.tagSuffix())
 		}
 		at = end
 	}

@@ -38,7 +38,8 @@ func TestEligibleResponses(t *testing.T) {
 func TestFieldsOfACompressedResponse(t *testing.T) {
 	const vary, gzip = "Vary: Accept-Encoding\r\n", "Content-Encoding: gzip\r\n"
 	for lines, want := range map[string]string{
-		"etag: \"a\"\r\nAccept-Ranges: bytes\r\nA: b\r\n": "etag: W/\"a\"\r\nA: b\r\n" + vary,
+		"etag: \"a\"\r\nAccept-Ranges: bytes\r\nA: b\r\n": "etag: \"a-roost-gzip\"\r\nA: b\r\n" + vary,
+		"ETag: a \r\n": "ETag: a-roost-gzip \r\n" + vary,
 		"ETag: W/\"a\"\r\nContent-Encoding: identity\r\n": "ETag: W/\"a\"\r\n" + vary,
 		"Vary: Origin\r\n":                  "Vary: Origin\r\n" + vary,
 		"Vary: Origin, accept-encoding\r\n": "Vary: Origin, accept-encoding\r\n",
@@ -64,8 +65,8 @@ func FuzzResponseFields(f *testing.F) {
 		before := Inspect(line)
 		got := string(EditFields(before.AppendVary([]byte(status+line)), len(status), Zstd))
 		lines, ok := strings.CutPrefix(got, status)
-		if after := Inspect(lines); !ok || after.StrongTag != "" || !after.varies || after.Eligible(200) || strings.Count(got, "\n") != strings.Count(got, "\r\n") {
-			t.Errorf("EditFields(%q) = %q; want the same status line, CRLF line ends, Vary, no strong ETag, and no second compression", line, got)
+		if after := Inspect(lines); !ok || after.StrongTag != "" && after.StrongTag == before.StrongTag || !after.varies || after.Eligible(200) || strings.Count(got, "\n") != strings.Count(got, "\r\n") {
+			t.Errorf("EditFields(%q) = %q; want the same status line, CRLF line ends, Vary, a different ETag if strong, and no second compression", line, got)
 		}
 	})
 }

@@ -113,7 +113,8 @@ func TestRequestPathDoesNotAllocate(t *testing.T) {
 			var req Request
 			req.AddField("Accept-Encoding", accepted)
 			res := Inspect(lines)
-			s := Stream{Coding: req.Coding()}
+			s := Stream{Coding: req.Coding(false)}
+			req.AppendCondition(buf, "If-None-Match", req.CopyTag(`"a-roost-gzip"`, res.StrongTag), true)
 			e.Encode(EditFields(res.AppendVary(append(buf, lines...)), 0, s.Coding), &s, nil, body, true)
 		}
 		respond() // zstd alternates between two sets of tables, and AllocsPerRun warms up only one

@@ -18,31 +18,28 @@ func (x *Exchange) compresses() bool {
 // the body that has arrived with it.
 func (x *Exchange) compressResponse(dst []byte, statusAt, start int, h *h1.Head, text string) []byte {
 	res := compress.Inspect(x.Env.Scratch.Text(dst[start:]))
-	if h.Status == 101 || h.Status == 204 || x.GRPC() || !res.Eligible(h.Status) {
+	copyTag := x.copyTag(res.StrongTag)
+	confirmed := copyTag != "" && h.Status == 304
+	if h.Status == 101 || h.Status == 204 || x.GRPC() || !confirmed && !res.Eligible(h.Status) {
 		return dst
 	}
 	if h.Status != 206 && h.Status != 304 && x.isSmall(h, text[h.Size:]) {
 		return dst
 	}
-	hasCopy := x.hasCompressedCopy(res.StrongTag)
 	dst = res.AppendVary(dst)
 	switch {
-	case hasCopy && h.Status == 304:
-		// A cache ignores a 304 whose tag is stronger than its own (RFC 9111, 4.3.4).
-		x.flags.revalidated = true
-		return compress.EditFields(dst, start, compress.Identity)
-	case hasCopy && h.Status == 200:
-		// The node compares tags exactly, and so does not recognize its own in the weak form.
+	case confirmed, copyTag != "" && h.Status == 200: // some nodes do not recognize their tag in the weak form
 		x.flags.revalidated = true
 		x.Record.Status = 304
-		dst = compress.EditFields(dst, start, compress.Identity)
+		// A cache ignores a 304 whose tag differs from its own (RFC 9111, 4.3.4).
+		dst = h1.AppendField(compress.EditFields(dst, start, compress.Identity), "ETag", copyTag)
 		return replaceStatus(dst, statusAt, start, "304 Not Modified\r\n")
 	case h.Status == 206, h.Status == 304:
 		return dst
 	case x.ResBody.Body.Framing == h1.ByClose:
 		return dst // the end of a compressed body would claim that this one is complete
 	}
-	if dst = x.chooseCoding(dst, start); x.Coding != compress.Identity {
+	if dst = x.chooseCoding(dst, start, max(h.Length, x.DeclaredLength) <= 0); x.Coding != compress.Identity {
 		x.ResBody.Chunked = true
 	}
 	return dst
@@ -62,21 +59,17 @@ func (x *Exchange) compressReply(dst []byte, start int, status uint16) []byte {
 	if len(x.Record.Route.Reply.Body) < compress.MinBody || !res.Eligible(status) {
 		return dst
 	}
-	return x.chooseCoding(res.AppendVary(dst), start)
+	return x.chooseCoding(res.AppendVary(dst), start, false)
 }
 
 // chooseCoding sets Coding for a response that may be compressed, and edits its field lines to match.
-func (x *Exchange) chooseCoding(dst []byte, start int) []byte {
+// streamed is true if the length of the body is unknown.
+func (x *Exchange) chooseCoding(dst []byte, start int, streamed bool) []byte {
 	if x.head.Method == h1.HEAD || x.head.Minor == 0 { // without chunks, a truncated body would look complete
 		return dst
 	}
-	var req compress.Request
-	for i := range x.head.Fields {
-		if f := &x.head.Fields[i]; f.ID == h1.Other {
-			req.AddField(f.Name.In(x.text), f.Value.In(x.text))
-		}
-	}
-	coding := req.Coding()
+	req := x.codingRequest()
+	coding := req.Coding(streamed)
 	if coding == compress.Identity || x.Env.AdmitCompression == nil || !x.Env.AdmitCompression() {
 		return dst
 	}
@@ -104,10 +97,40 @@ func (x *Exchange) isSmall(h *h1.Head, arrived string) bool {
 	return true
 }
 
-// hasCompressedCopy reports whether the client revalidates a response whose tag was weakened.
-func (x *Exchange) hasCompressedCopy(strongTag string) bool {
-	return strongTag != "" && (x.head.Method == h1.GET || x.head.Method == h1.HEAD) &&
-		compress.ListsWeakened(fieldValue(x.head, x.text, "if-none-match"), strongTag)
+// codingRequest collects the request's fields that decide on compression.
+func (x *Exchange) codingRequest() (req compress.Request) {
+	for i := range x.head.Fields {
+		if f := &x.head.Fields[i]; f.ID == h1.Other {
+			req.AddField(f.Name.In(x.text), f.Value.In(x.text))
+		}
+	}
+	return req
+}
+
+func (x *Exchange) isGetOrHead() bool { return x.head.Method == h1.GET || x.head.Method == h1.HEAD }
+
+// appendCondition appends a field for which compress.IsCondition is true. A write gets the node's
+// tags on every route, because the client may have read through another one.
+func (x *Exchange) appendCondition(dst []byte, name, value string) []byte {
+	if x.isGetOrHead() && !x.compresses() {
+		return h1.AppendField(dst, name, value)
+	}
+	req := x.codingRequest()
+	return req.AppendCondition(dst, name, value, x.isGetOrHead())
+}
+
+// copyTag returns the tag by which the client revalidates a compressed copy of the response, or "".
+func (x *Exchange) copyTag(strongTag string) (tag string) {
+	if strongTag == "" || !x.isGetOrHead() {
+		return ""
+	}
+	req := x.codingRequest()
+	for i := range x.head.Fields {
+		if f := &x.head.Fields[i]; tag == "" && equalFold(f.Name.In(x.text), "if-none-match") {
+			tag = req.CopyTag(f.Value.In(x.text), strongTag)
+		}
+	}
+	return tag
 }
 
 // DropsBody reports whether AppendResponse has turned the node's response into a 304. The engine must

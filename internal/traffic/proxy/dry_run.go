@@ -119,7 +119,7 @@ type Findings struct {
 // Findings returns the decisions so far.
 func (x *DryRun) Findings(now int64) Findings {
 	if x.head != nil {
-		x.chooseCoding(nil, 0)
+		x.chooseCoding(nil, 0, false)
 	}
 	return Findings{Scheme: x.scheme(), MustRedirect: x.mustRedirect(), NewCookie: x.flags.keyGenerated,
 		StaleCookie: x.Record.Node != "" && x.cookieIsStale(now), Caching: x.formOf(x.Reply).caching(x.Reply.Status), Coding: x.Coding}

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"roost/internal/core"
+	"roost/internal/traffic/compress"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -40,6 +41,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		case f.ID == h1.Other && isForwardingField(f.Name.In(t)) && (!x.trustsX() || hasOddPunctuation(f.Name.In(t))):
 		case namedInConnection(h, t, f):
 		case x.Switched && x.isRuledOutField(f.Name.In(t)):
+		case f.ID == h1.Other && compress.IsCondition(f.Name.In(t), f.Value.In(t)):
+			dst = x.appendCondition(lines.Flush(dst), f.Name.In(t), f.Value.In(t))
 		default:
 			dst = lines.Append(dst, f)
 		}

@@ -34,6 +34,7 @@ type compression struct {
 	dueAt   int64  // when the piece is sent even if it is not full; 0 if it is not waiting
 	lent    int    // memory of the buffers that a worker has
 	working bool   // a worker owns the Job
+	cutOff  bool   // the node has failed; the response is aborted after this piece
 
 	workers.Job
 }
@@ -149,6 +150,18 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 	}
 	l.saveInput(node, b)
 	l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)
+	return true
+}
+
+// flushBeforeAbort sends the bytes that were gathered before the node cut its response off. It reports
+// whether there are any. If so, endExchange aborts the response once they are written.
+func (l *loop) flushBeforeAbort(ex *exchange) bool {
+	c, fault := ex.compression, ex.Record.Fault
+	if c == nil || c.Piece == nil || fault != core.FaultReset && fault != core.FaultProtocol || !c.working && !l.sendPiece(c) {
+		return false
+	}
+	c.cutOff = true
+	l.endAfterFlush(ex, false)
 	return true
 }
 

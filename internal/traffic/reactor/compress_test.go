@@ -96,7 +96,7 @@ func TestCompressionEditsOrSkipsResponses(t *testing.T) {
 	const sized, chunked = "|Content-Length: 3000", "|Transfer-Encoding: chunked"
 	chunks := "bb8\r\n" + body + "\r\n0\r\n"
 	for name, c := range map[string]struct{ request, head, body, want string }{
-		"compressed":                   {gz, ok + json + tag + sized + "|Accept-Ranges: bytes", body, `200 gzip Accept-Encoding W/"v1"`},
+		"compressed":                   {gz, ok + json + tag + sized + "|Accept-Ranges: bytes", body, `200 gzip Accept-Encoding "v1-roost-gzip"`},
 		"error page":                   {gz, "500 Oops" + json + sized, body, "500 gzip Accept-Encoding"},
 		"not accepted":                 {"GET / HTTP/1.1", ok + json + tag + sized + "|Accept-Ranges: bytes", body, `200 Accept-Encoding "v1" bytes 3000`},
 		"HEAD":                         {"HEAD / HTTP/1.1|Accept-Encoding: gzip", ok + json + tag + sized, "", `200 Accept-Encoding "v1" 3000`},
@@ -113,12 +113,16 @@ func TestCompressionEditsOrSkipsResponses(t *testing.T) {
 		"no-transform by a rule":       {"GET /rule HTTP/1.1|Accept-Encoding: gzip", ok + json + sized, body, "200 3000"},
 		"route's reply":                {"GET /reply HTTP/1.1|Accept-Encoding: zstd", "", body, "200 zstd Accept-Encoding"},
 		"HEAD of a route's reply":      {"HEAD /reply HTTP/1.1|Accept-Encoding: zstd", "", "", "200 Accept-Encoding 3000"},
-		"304 for a compressed copy":    {gz + `|If-None-Match: W/"v1"`, "304 Not Modified" + tag + sized + "|Vary: Origin", "", `304 Origin Accept-Encoding W/"v1"`},
+		"tie with a length":            {gz + ", zstd", ok + json + tag + sized, body, `200 zstd Accept-Encoding "v1-roost-zstd"`},
+		"tie without a length":         {gz + ", zstd", ok + json + chunked, chunks + "\r\n", "200 gzip Accept-Encoding"},
+		"304 for a compressed copy":    {gz + `, zstd|If-None-Match: "v0"|If-None-Match: "v1-roost-gzip"`, "304 Not Modified" + tag, "", `304 Accept-Encoding "v1-roost-gzip"`},
+		"copy in another coding":       {gz + `|If-None-Match: "v1-roost-zstd"`, ok + json + tag + sized, body, `200 gzip Accept-Encoding "v1-roost-gzip"`},
+		"304 for a weakened tag":       {gz + `|If-None-Match: W/"v1"`, "304 Not Modified" + tag + sized + "|Vary: Origin", "", `304 Origin Accept-Encoding W/"v1"`},
 		"304 for a plain copy":         {gz + `|If-None-Match: "v1"`, "304 Not Modified" + tag, "", `304 Accept-Encoding "v1"`},
 		"node that ignores weak ETags": {gz + `|If-None-Match: W/"v1"`, ok + json + tag + sized, body, `304 Accept-Encoding W/"v1"`},
 		"weak ETag match before body":  {gz + `|If-None-Match: W/"v1"`, ok + json + tag + chunked, "", `304 Accept-Encoding W/"v1"`},
-		"changed since the copy":       {gz + `|If-None-Match: W/"v0"`, ok + json + tag + sized, body, `200 gzip Accept-Encoding W/"v1"`},
-		"POST is not a revalidation":   {`POST / HTTP/1.1|Accept-Encoding: gzip|If-None-Match: W/"v1"`, ok + json + tag + sized, body, `200 gzip Accept-Encoding W/"v1"`},
+		"changed since the copy":       {gz + `|If-None-Match: W/"v0"`, ok + json + tag + sized, body, `200 gzip Accept-Encoding "v1-roost-gzip"`},
+		"POST is not a revalidation":   {`POST / HTTP/1.1|Accept-Encoding: gzip|If-None-Match: W/"v1"`, ok + json + tag + sized, body, `200 gzip Accept-Encoding "v1-roost-gzip"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node := enginetest.RawNode(t, func(conn net.Conn, _ int) {
@@ -169,6 +173,60 @@ func TestCompressionEditsOrSkipsResponses(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestConditionsReachTheNodeWithItsOwnTags(t *testing.T) {
+	t.Parallel()
+	node := enginetest.Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get(r.URL.Path[1:])) })
+	on := startCompressing(t, nil, node)
+	off := startCompressing(t, func(s *enginetest.Setup) { s.Listener.Compress = false }, node)
+	const tag, gz, ranged = `"a-roost-gzip"`, "Accept-Encoding: gzip", "Range: bytes=5-"
+	for _, c := range []struct {
+		proxy                            *compressing
+		method, other, name, value, want string
+	}{
+		{on, "PUT", gz, "If-Match", tag + `, "b-roost-zstd", "c-gzip", "d-roost-gzip2"`, `"a", "b", "c-gzip", "d-roost-gzip2"`},
+		{on, "PUT", gz, "If-Match", "a-roost-gzip", "a"},
+		{on, "PUT", gz, "If-None-Match", `"a-roost-zstd"`, `"a"`},
+		{on, "MOVE", gz, "If", "(<urn:lock> [" + tag + "])", `(<urn:lock> ["a"])`},
+		{on, "GET", gz, "If-None-Match", tag + `, "b-roost-zstd"`, `"a", "b-roost-zstd"`},
+		{on, "GET", ranged, "If-Range", tag, tag},
+		{on, "GET", ranged, "If-Match", tag, tag},
+		{off, "PUT", gz, "If-Match", tag, `"a"`},
+		{off, "GET", gz, "If-None-Match", tag, tag},
+	} {
+		_, br := c.proxy.Send(enginetest.CRLF(c.method+" /"+c.name+" HTTP/1.1", "Host: h", c.name+": "+c.value, c.other))
+		if _, got := enginetest.ReadAnswer(t, br, c.method); got != c.want {
+			t.Errorf("%s with %s and %s: %s (compression: %t): the node got %s, want %s", c.method, c.other, c.name, c.value, c.proxy == on, got, c.want)
+		}
+	}
+}
+
+func TestTruncatedCompressedResponseKeepsItsLastBytes(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{100, 3000, 300_000} {
+		for _, ending := range []string{"", "invalid chunk\r\n"} {
+			body := records(1, size)
+			p := startCompressing(t, nil, enginetest.RawNode(t, func(conn net.Conn, _ int) {
+				conn.Read(make([]byte, 4096))
+				head := enginetest.CRLF("HTTP/1.1 200 OK", "Content-Type: text/plain", "Transfer-Encoding: chunked")
+				fmt.Fprintf(conn, "%s%x\r\n%s\r\n%s", head, size, body, ending)
+				conn.Close()
+			}))
+			for i, coding := range []string{"gzip", "zstd", "gzip", "zstd"} {
+				res, err := p.get(t.Context(), rawClient(t, i >= 2), "/", coding)
+				if err != nil {
+					t.Fatal(err)
+				}
+				sent, err := io.ReadAll(res.Body)
+				res.Body.Close()
+				got, _ := readDecoded(coding, bytes.NewReader(sent))
+				if aborted := p.Wait(i + 1).Aborted; err == nil || !aborted || !bytes.Equal(got, body) {
+					t.Errorf("%s over %s, ending in %q: %d bytes, error %v, aborted %t; want %d bytes and an abort", coding, res.Proto, ending, len(got), err, aborted, size)
+				}
+			}
+		}
 	}
 }
 
