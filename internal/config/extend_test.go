@@ -151,6 +151,16 @@ func TestRejectedAnnouncementIsReportedAndAffectsNoOthers(t *testing.T) {
 	}
 }
 
+func TestAnnouncedKeyDoesNotExpandVariables(t *testing.T) {
+	t.Setenv("ANNOUNCED_KEY", "path")
+	base := baseOf(t, announcingConfig)
+	for key, want := range map[string]int{"path": 1, "${ANNOUNCED_KEY}": 0} {
+		if x := base.Extend(announcers("1 a a.internal key=" + key)); len(x.Nodes["a"]) != want {
+			t.Errorf("announcement with the key %s: %q, want %d nodes", key, describeOutcome(x), want)
+		}
+	}
+}
+
 func TestSelectionOfAnnouncedNodes(t *testing.T) {
 	base := baseOf(t, announcingConfig)
 	for name, c := range map[string][2]string{

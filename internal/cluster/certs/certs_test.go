@@ -236,6 +236,14 @@ func TestHourlyLimitSurvivesARestart(t *testing.T) {
 	}
 }
 
+func TestHandshakeForAnUnknownNameOrdersNothing(t *testing.T) {
+	a := acmetest.Start(t, acmetest.Options{})
+	b, _ := obtain(t, a, t.TempDir())
+	if c := b.Certificate("unknown.test"); c != nil || b.due() != 0 || a.Orders() != 1 {
+		t.Errorf("unknown name: has a certificate: %t, %d orders due, %d placed; want false, 0, 1", c != nil, b.due(), a.Orders())
+	}
+}
+
 func TestNothingIsOrderedIfDirectoryIsUnwritable(t *testing.T) {
 	t.Parallel()
 	a := acmetest.Start(t, acmetest.Options{})

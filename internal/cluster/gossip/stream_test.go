@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"bytes"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -43,6 +44,9 @@ func TestAStreamCarriesBytesBothWaysAndOutlivesItsMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 		far := <-streams
+		if v := near.(*tls.Conn).ConnectionState().Version; v != tls.VersionTLS13 {
+			t.Errorf("the stream uses %s, want TLS 1.3", tls.VersionName(v))
+		}
 		if far.from != "a" {
 			t.Errorf("the stream is from %q, want a", far.from)
 		}

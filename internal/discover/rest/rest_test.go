@@ -18,7 +18,12 @@ import (
 
 func serve(t *testing.T, h http.HandlerFunc) *Client {
 	t.Helper()
-	s := httptest.NewServer(h)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("the client sent %s %s, want only GET", r.Method, r.URL)
+		}
+		h(w, r)
+	}))
 	c := New(Server{URL: s.URL, Header: http.Header{"X-Token": {"secret"}}})
 	t.Cleanup(func() { c.Close(); s.CloseClientConnections(); s.Close() })
 	return c

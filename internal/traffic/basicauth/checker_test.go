@@ -198,6 +198,22 @@ func TestUserRemovedDuringTheHashIsRefused(t *testing.T) {
 	})
 }
 
+func TestCacheEntryCoversOneIPv6Network(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		r := f.request(1, "ann:secret")
+		r.Client = netip.MustParseAddr("2001:db8::1")
+		checked := make(chan Result, 1)
+		f.Check(r, func(result Result) { checked <- result })
+		<-checked
+		for client, want := range map[string]bool{"2001:db8::8000:0:0:2": true, "2001:db8:0:1::1": false} {
+			r.Client = netip.MustParseAddr(client)
+			if _, got := f.Known(r); got != want {
+				t.Errorf("Known for %s after a login from 2001:db8::1 = %t, want %t", client, got, want)
+			}
+		}
+	})
+}
+
 func TestUnknownUserIsComparedWithAFixedHashFromTheFile(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		for i := range 20 {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,24 @@ func runFor(e *Exporter, d time.Duration) time.Duration {
 	began := time.Now()
 	e.Run(ctx)
 	return time.Since(began) - d
+}
+
+func TestSpansOmitKeyPathHostAndClient(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		var sent []byte
+		e := exporter(func(r *http.Request) (*http.Response, error) {
+			sent, _ = io.ReadAll(r.Body)
+			return respond(200, "")
+		}, io.Discard)
+		e.Add(&core.Record{TraceID: core.TraceID{1}, Method: "GET", Tries: 1, Status: 200,
+			Key: []byte("private"), Target: "/private", Host: "private.test", Client: netip.MustParseAddr("192.0.2.7")}, &core.Trace{}, "web")
+		runFor(e, time.Minute)
+		for text, want := range map[string]bool{"roost.listener": true, "private": false, "192.0.2.7": false} {
+			if bytes.Contains(sent, []byte(text)) != want {
+				t.Errorf("exported spans contain %q: %t, want %t\n%q", text, !want, want, sent)
+			}
+		}
+	})
 }
 
 func TestEachSpanIsSentOrCounted(t *testing.T) {
