@@ -41,7 +41,7 @@ func (r *routeDraft) readAuth(d *decoder, v value) {
 	before := d.found.count(Error)
 	d.section(v,
 		setting{name: "users", kind: "file", read: func(v value) { a.Users = d.usersFile(v) },
-			doc: "For basic auth: an htpasswd file with bcrypt hashes, as `htpasswd -B` writes it. Changes to the file take effect without a reload. The cost may be up to 17, and slows only the first request, because passwords are cached. An invalid line locks out its user, and an unreadable file gives all users a 503. So does a check that waits for 10 s behind wrong passwords."}.storeIn(&at.users),
+			doc: "For basic auth: an htpasswd file with bcrypt hashes, as `htpasswd -B` writes it. Changes to the file take effect without a reload. The cost may be up to 17, and slows only the first request, because passwords are cached. An invalid line locks out only its user, with a warning, and an unreadable file gives all users a 503. So does a check that waits for 10 s behind wrong passwords."}.storeIn(&at.users),
 		basic(setting{name: "realm", kind: "text", def: defaultRealm, read: func(v value) { a.Realm = d.realm(v) },
 			doc: "For basic auth: the name under which browsers remember the password. Give routes of one host different realms if they have different users."}),
 		forward(setting{name: "pool", kind: "name of a pool", read: func(v value) {
@@ -85,6 +85,9 @@ func onlyWithout(d *decoder, block value, other string, s setting) setting {
 	return s
 }
 
+// maxUserWarnings keeps the lines of one htpasswd file from displacing all other warnings.
+const maxUserWarnings = 5
+
 // usersFile validates an htpasswd file, once for all routes, and returns its path. The file is no part of
 // the configuration, because the balancer follows its changes without a reload.
 func (d *decoder) usersFile(v value) string {
@@ -98,10 +101,13 @@ func (d *decoder) usersFile(v value) string {
 		d.fail(v, CodeFile, "create it with htpasswd -cB FILE USER", "the users cannot be read: %v", err)
 		return name
 	}
+	if len(text) > htpasswd.MaxFile {
+		d.fail(v, CodeFile, "use forward auth for this many users", "%s is larger than %d MiB", name, htpasswd.MaxFile>>20)
+		return name
+	}
 	users, mistakes := htpasswd.Parse(text)
-	for _, m := range mistakes {
-		delete(d.wrong, v.n) // report every error, not just the first
-		d.fail(v, CodeFile, m.Fix, "%s:%d: %s", name, m.Line, m.What)
+	for _, m := range mistakes[:min(len(mistakes), maxUserWarnings)] {
+		d.warn(v, CodeFile, m.Fix, "%s:%d: %s; this user cannot log in", name, m.Line, m.What)
 	}
 	if len(users)+len(mistakes) == 0 {
 		d.warn(v, CodeFile, "add one with htpasswd -B FILE USER", "%s has no users, so all requests are refused", name)
