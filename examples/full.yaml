@@ -234,6 +234,7 @@ gossip: # or: off, which is the default
 
 engine: auto # has no effect
 loops: 0 # one for each CPU
+watch: true # with false, changed files wait for roost reload
 
 admin: # or: off
   listen: ":7070" # or: off

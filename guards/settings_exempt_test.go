@@ -55,7 +55,7 @@ func notSettings() []exemption {
 // notPerRequest is common to render and explain, which describe how requests are handled.
 func notPerRequest() []exemption {
 	return append(notSettings(), []exemption{
-		{reason: "configures the Roost process", paths: "State Store Engine Loops Admin.* Log.* Tracing.* Gossip.*"},
+		{reason: "configures the Roost process", paths: "State Store Engine Loops Unwatched Admin.* Log.* Tracing.* Gossip.*"},
 		{reason: "read by the supervisor; listeners and pools name their service", paths: "Services Services.*"},
 		{reason: "read by deploy", paths: "Render Render.*"},
 		{reason: "announced services arrive as ordinary routes and pools", paths: "Announced Announced.*"},

@@ -116,7 +116,11 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 		return err
 	}
 	var b strings.Builder
+	changes := r.Changes
 	switch {
+	case len(r.Changes) == 0 && r.Automatic != nil:
+		changes = r.Automatic.Changes
+		fmt.Fprintf(&b, "already reloaded at %s, when a file changed: %s\n", r.Automatic.At.UTC().Format("2006-01-02T15:04:05Z"), human.Count(len(changes), "change"))
 	case len(r.Changes) == 0 && r.Note != "" && !dry:
 		b.WriteString("reloaded: no setting changed\n")
 	case len(r.Changes) == 0:
@@ -126,7 +130,7 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	default:
 		fmt.Fprintf(&b, "reloaded: %s\n", human.Count(len(r.Changes), "change"))
 	}
-	for _, c := range r.Changes {
+	for _, c := range changes {
 		fmt.Fprintf(&b, "  %s\n", clean(c))
 	}
 	if r.Note != "" {

@@ -72,6 +72,10 @@ func (d *decoder) root(v value) *configDraft {
 		choice(d, "engine", "auto", []string{"auto", "reactor", "std"}, []string{"auto", "reactor", "std"}, &f.cfg.Engine,
 			"This has no effect. It is accepted because the first release had two engines."),
 		d.count("loops", "0", 0, maxLoops, &f.cfg.Loops, "The number of event loops. Each is a thread that handles its share of the connections. `0` makes one for each CPU that the process may use, by its affinity and its container's quota. A change takes effect at the next start or `roost upgrade`."),
+		setting{name: "watch", kind: toggleKind, def: "true", readPlain: func(v value) {
+			on, _ := d.boolean(v)
+			f.cfg.Unwatched = !on
+		}, doc: "Applies changes to this file, and to files that it names, without a reload; see [Changing files](guide/configuration.md#changing-files). With `false` they wait for `roost reload` or SIGHUP, and so do the certificate files of Roost's listeners and the users of basic auth."},
 		setting{name: "admin", kind: "off, or a block of settings", nested: true, read: func(v value) { f.admin.read(d, v, &f.cfg) },
 			doc: "Access for operators and their programs: health, readiness, metrics, and the API that the command line uses. `off` disables both the listener and the socket."},
 		setting{name: "log", kind: "a block of settings", nested: true, read: func(v value) { f.readLog(d, v) },

@@ -32,6 +32,8 @@ type Config struct {
 	Store  string `setting:"-"`
 	Engine string `setting:"engine"` // "reactor", "std" or "auto"; has no effect, as there is only one engine
 	Loops  int    `setting:"loops"`  // number of event loops, fixed at startup; 0 for one per available CPU
+	// Unwatched makes changed files take effect only at a reload.
+	Unwatched bool `setting:"watch,words=true|false"`
 	// Digest covers all inputs: the text, and the environment variables and token keys that it
 	// uses.
 	Digest Digest `setting:"-"`

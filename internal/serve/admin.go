@@ -61,7 +61,7 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 		} else {
 			l = &adminListener{address: s.address, socket: listen.Track(ln), tls: listen.NewTLSState(), token: s.token, public: s.public}
 		}
-		conf, err := l.tls.Prepare(s.tls, []string{"http/1.1"}, listen.CertOptions{Log: b.log, Permits: b.engine.permits})
+		conf, err := l.tls.Prepare(s.tls, []string{"http/1.1"}, listen.CertOptions{Log: b.log, Unwatched: b.unwatched, Permits: b.engine.permits})
 		if err != nil {
 			fail("admin.tls", fmt.Errorf("admin: %w", err))
 		}

@@ -19,6 +19,7 @@ import (
 	"roost/internal/machine/cgroup"
 	"roost/internal/machine/headroom"
 	"roost/internal/machine/memory"
+	"roost/internal/machine/watch"
 	"roost/internal/traffic/basicauth"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/reactor"
@@ -28,12 +29,13 @@ import (
 // engine bundles the traffic engine with its resources.
 type engine struct {
 	*reactor.Engine
-	loops     int
-	sessions  struct{ *remember.Keys } // set with the features, which need the engine
-	rates     *rate.Limiter
-	memory    *memory.Releaser
-	permits   chan struct{} // semaphore for CPU-heavy work outside the event loops
-	passwords *basicauth.Checker
+	loops        int
+	sessions     struct{ *remember.Keys } // set with the features, which need the engine
+	rates        *rate.Limiter
+	memory       *memory.Releaser
+	permits      chan struct{} // semaphore for CPU-heavy work outside the event loops
+	passwords    *basicauth.Checker
+	usersWatcher *watch.Watcher // for the files of passwords
 
 	workersMu sync.Mutex
 	workers   int // see reserveWorkerProcs
@@ -82,7 +84,8 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.rates = rates.NewLimiter()
-	b.engine.passwords = basicauth.New(basicauth.Options{Log: b.log, Workers: max(1, b.engine.loops/4), Starting: b.engine.reserveWorkerProcs})
+	b.engine.usersWatcher = watch.New(b.log)
+	b.engine.passwords = basicauth.New(basicauth.Options{Log: b.log, Workers: max(1, b.engine.loops/4), Starting: b.engine.reserveWorkerProcs, Watcher: b.engine.usersWatcher})
 	b.engine.memory = memory.NewReleaser(b.activity)
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
 		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Passwords: b.engine.passwords, Recaller: &b.engine.sessions, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory(),

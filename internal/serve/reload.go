@@ -39,7 +39,7 @@ const noFileNote = "there is no configuration file: the balancer was started wit
 
 // Reload rereads the configuration and applies it. With dry, it only reports what would change. A
 // configuration with any error changes nothing. If by is ByFile and the configuration is the one
-// already in use, Reload does nothing.
+// already in use, or one of its files is half-written, Reload does nothing.
 func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	// Signals and file changes are not repeated, so they wait for an upgrade in progress, which may
 	// still fail.
@@ -54,7 +54,12 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 		return b.complete(api.Reload{Errors: []core.Mistake{{Code: codeNotNow, Message: err.Error()}}})
 	}
 	defer b.changeLock.unlock()
+	halfWritten := b.retry.watcher.Load().BeginRead()
 	cfg, r, missed := b.readConfig()
+	if by == ByFile && halfWritten(slices.Concat(cmp.Or(cfg, b.config()).Files, missed)...) {
+		return b.complete(api.Reload{})
+	}
+	r.Automatic = b.automatic
 	if !dry {
 		b.retry.set(missed)
 	}
@@ -75,6 +80,12 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 		}
 	}
 	r = b.complete(r)
+	if r.OK {
+		b.automatic = nil
+		if by == ByFile && len(r.Changes) > 0 {
+			b.automatic = &api.AutomaticReload{At: time.Now(), Changes: r.Changes}
+		}
+	}
 	b.logReload(by, r)
 	b.logNotifyError(systemd.Ready())
 	return r
@@ -308,8 +319,15 @@ func (b *Balancer) watch(ctx context.Context) error {
 		}
 		return files
 	}
-	return w.Run(ctx, files, func() { b.Reload(ctx, ByFile, false) })
+	return w.Run(ctx, files, func() {
+		if !b.unwatched() {
+			b.Reload(ctx, ByFile, false)
+		}
+	})
 }
+
+// unwatched reports whether changed files must wait for an operator's reload.
+func (b *Balancer) unwatched() bool { return b.config().Unwatched }
 
 // logNotifyError logs a failed notification of the service manager. Such a failure has no other
 // effect.

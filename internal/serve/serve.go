@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/admin"
+	"roost/internal/admin/api"
 	"roost/internal/admin/logging"
 	"roost/internal/admin/view"
 	"roost/internal/cluster/certs"
@@ -156,7 +157,8 @@ type Balancer struct {
 	admin   *admin.Server
 	token   atomic.Pointer[admin.Token]
 
-	retry retryFiles
+	retry     retryFiles
+	automatic *api.AutomaticReload // the last successful reload, if a changed file triggered it; guarded by changeLock
 
 	changeLock changeLock // held by operators' changes, and by all writers of inUse
 	ledger     *ledger.Ledger

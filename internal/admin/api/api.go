@@ -146,6 +146,14 @@ type Reload struct {
 	Errors   []core.Mistake `json:"errors,omitempty" doc:"the errors that prevented the reload"`
 	Warnings []core.Mistake `json:"warnings,omitempty"`
 	Note     string         `json:"note,omitempty" doc:"set if the balancer has no configuration file, because it was started with flags"`
+
+	Automatic *AutomaticReload `json:"automatic,omitempty" doc:"the previous successful reload, if a changed file triggered it"`
+}
+
+// AutomaticReload describes a reload that a changed file triggered.
+type AutomaticReload struct {
+	At      time.Time `json:"at"`
+	Changes []string  `json:"changes" doc:"the changes that were made, one line each"`
 }
 
 // Upgrade is the result of an upgrade.

@@ -24,16 +24,17 @@ type reading struct {
 
 // files reads the agent's service files.
 type files struct {
-	o      *Options
-	listed map[string][]string              // files by directory, as of the last successful listing
-	good   map[string][]config.AgentService // services by file, from its last valid version
-	tokens []string
-	logged map[string]bool // warnings of the last reading, to avoid repeating them
+	o       *Options
+	watcher *watch.Watcher
+	listed  map[string][]string              // files by directory, as of the last successful listing
+	good    map[string][]config.AgentService // services by file, from its last valid version
+	tokens  []string
+	logged  map[string]bool // warnings of the last reading, to avoid repeating them
 }
 
 // watchFiles sends a reading immediately and after each change, until ctx is done.
 func watchFiles(ctx context.Context, o *Options, to chan<- reading) {
-	f := &files{o: o, listed: map[string][]string{}}
+	f := &files{o: o, watcher: watch.New(o.Log), listed: map[string][]string{}}
 	send := func() {
 		select {
 		case to <- f.read():
@@ -44,7 +45,7 @@ func watchFiles(ctx context.Context, o *Options, to chan<- reading) {
 		send()
 		return
 	}
-	watch.New(o.Log).Run(ctx, f.watched, send)
+	f.watcher.Run(ctx, f.watched, send)
 }
 
 // watched returns the paths to watch for changes.
@@ -102,8 +103,13 @@ func (f *files) read() reading {
 		if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
+		halfWritten := f.watcher.BeginRead()
 		services, tokens, diags := config.LoadServices(name)
 		f.tokens = append(f.tokens, tokens...)
+		if halfWritten(name) || halfWritten(tokens...) {
+			services = f.good[name]
+			diags = nil
+		}
 		for i := range diags {
 			warn(diags[i].String())
 		}

@@ -47,6 +47,8 @@ type CertOptions struct {
 	Permits chan struct{}
 	// Automatic supplies the certificates of a listener with core.TLS.ACME.
 	Automatic Automatic
+	// Unwatched, if not nil, reports whether Run is to ignore changed files at present.
+	Unwatched func() bool
 }
 
 // Automatic is a source of certificates that change without a file. Its methods must not block.
@@ -128,7 +130,12 @@ func (c *Certs) Replace(t *core.TLS) error {
 func (c *Certs) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { c.watch.Run(ctx, c.files, c.reload) })
+	changed := func() {
+		if c.opts.Unwatched == nil || !c.opts.Unwatched() {
+			c.reload()
+		}
+	}
+	wg.Go(func() { c.watch.Run(ctx, c.files, changed) })
 	tick := time.NewTicker(datesEvery)
 	defer tick.Stop()
 	for {
@@ -267,9 +274,13 @@ func (s *selection) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate
 func (c *Certs) reload() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	halfWritten := c.watch.BeginRead()
 	var fresh []*pair
 	for i, old := range c.pairs {
 		p, err := readPair(old.file, c.opts.Permits, old)
+		if halfWritten(old.file.Cert, old.file.Key) {
+			continue
+		}
 		if old.problem.set(err) {
 			c.opts.Log.Error("changed certificate cannot be used; keeping the previous one", "err", err,
 				"expires", old.cert.Leaf.NotAfter)
@@ -282,9 +293,9 @@ func (c *Certs) reload() {
 			fresh = append(fresh, p)
 		}
 	}
-	authorities, tickets, staples := c.authorities.reload(c.opts.Log), c.tickets.reload(c.opts.Log), c.updateStaples()
+	authorities, tickets, staples := c.authorities.reload(c.opts.Log, halfWritten), c.tickets.reload(c.opts.Log, halfWritten), c.updateStaples()
 	c.revoked.add = addRevokedBy(c.authorities.value)
-	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log)
+	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log, halfWritten)
 	if fresh != nil || authorities || revoked || tickets || staples {
 		c.publish()
 	}

@@ -46,9 +46,14 @@ func (k *reloadable[T]) read() (changed bool, err error) {
 }
 
 // reload is like read, but logs an error instead of returning it, once per distinct reason. After
-// an error, the old value stays in use.
-func (k *reloadable[T]) reload(log *slog.Logger) (changed bool) {
-	changed, err := k.read()
+// an error, or if a file is half-written, the old value stays in use.
+func (k *reloadable[T]) reload(log *slog.Logger, halfWritten func(...string) bool) (changed bool) {
+	next := *k
+	changed, err := next.read()
+	if halfWritten(k.files...) {
+		return false
+	}
+	*k = next
 	if k.problem.set(err) {
 		log.Error("changed file cannot be used; keeping its previous contents", "err", err)
 	}

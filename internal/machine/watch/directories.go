@@ -6,18 +6,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/fsnotify/fsnotify"
 )
 
 // watchDirectories watches the directories that files currently depend on, and removes watches that
 // are no longer needed. A directory that cannot be watched is covered by polling, and each poll
 // retries the watch.
-func (w *Watcher) watchDirectories(notices *fsnotify.Watcher, files, before []string) []string {
+func (w *Watcher) watchDirectories(notices *notifier, files, before []string) []string {
 	dirs := allDirectories(files)
 	for _, d := range before {
 		if !slices.Contains(dirs, d) {
-			notices.Remove(d) // fails if the directory, and with it the watch, is gone
+			notices.Remove(d)
 		}
 	}
 	for {

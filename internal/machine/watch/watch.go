@@ -5,7 +5,8 @@
 //
 // This package and the caller read the files separately. A callback therefore means only that
 // something may have changed, and must reread and compare the files itself. Every change is
-// followed by a callback.
+// followed by a callback. A writer can start at any time, so callers guard their reads with
+// [Watcher.BeginRead].
 package watch
 
 import (
@@ -16,9 +17,9 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/fsnotify/fsnotify"
 )
 
 const (
@@ -40,17 +41,21 @@ const (
 
 // Watcher watches one set of files. Create it with New.
 type Watcher struct {
-	log      *slog.Logger
-	checkNow chan struct{} // makes Run check immediately
-	watcher  func() (*fsnotify.Watcher, error)
-	poll     time.Duration
-	known    contents // see Known
+	log         *slog.Logger
+	checkNow    chan struct{} // makes Run check immediately
+	events      chan struct{} // makes Run check once the directories are quiet
+	newNotifier func(notify func()) (*notifier, error)
+	poll        time.Duration
+	known       contents // see Known
+
+	notifier  atomic.Pointer[notifier] // set by Run
+	postponed sync.Map                 // by name, the time at which a file was found half-written; nil once logged
 }
 
 // New returns a Watcher, which is inactive until Run is called. Directories that cannot be watched
 // are logged and polled.
 func New(log *slog.Logger) *Watcher {
-	return &Watcher{log: log, checkNow: make(chan struct{}, 1), watcher: fsnotify.NewWatcher, poll: pollEvery}
+	return &Watcher{log: log, checkNow: make(chan struct{}, 1), events: make(chan struct{}, 1), newNotifier: newNotifier, poll: pollEvery}
 }
 
 // Known reports the SHA-256 of a file as the caller has read it. Call it before Run, for the files in
@@ -60,10 +65,12 @@ func (w *Watcher) Known(name string, sum [sha256.Size]byte) {
 }
 
 // CheckNow makes Run fetch the list of files and read them now. Call it when the list has changed.
-func (w *Watcher) CheckNow() {
+func (w *Watcher) CheckNow() { signal(w.checkNow) }
+
+func signal(c chan<- struct{}) {
 	select {
-	case w.checkNow <- struct{}{}:
-	default: // a check is already pending
+	case c <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 
@@ -77,12 +84,12 @@ func (w *Watcher) CheckNow() {
 func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()) error {
 	tick := time.NewTicker(w.poll)
 	defer tick.Stop()
-	notices, err := w.watcher()
+	notices, err := w.newNotifier(func() { signal(w.events) })
 	if err != nil {
 		w.log.Warn("cannot watch directories; polling for changes instead", "err", err, "poll", w.poll)
-		notices = &fsnotify.Watcher{} // its channels are nil, so no events arrive
 	} else {
-		defer notices.Close() // waits for the watcher's goroutine
+		w.notifier.Store(notices)
+		defer notices.Close()
 	}
 	seen := w.known
 	var watched []string
@@ -92,7 +99,7 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 		if err == nil {
 			watched = w.watchDirectories(notices, names, watched)
 		}
-		if now := readAll(names); !slices.Equal(now, seen) {
+		if now := readAll(names); w.writerFinished() || !slices.Equal(now, seen) {
 			seen = now
 			changed()
 			w.CheckNow() // the list of files may have changed
@@ -102,16 +109,14 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 			return nil
 		case <-tick.C:
 		case <-w.checkNow:
-		case <-notices.Events:
-			waitUntilQuiet(ctx, notices)
-		case <-notices.Errors: // events were lost
-			waitUntilQuiet(ctx, notices)
+		case <-w.events:
+			waitUntilQuiet(ctx, w.events)
 		}
 	}
 }
 
 // waitUntilQuiet waits until no event has arrived for quietTime, but at most maxQuietWait.
-func waitUntilQuiet(ctx context.Context, w *fsnotify.Watcher) {
+func waitUntilQuiet(ctx context.Context, events <-chan struct{}) {
 	limit, cancel := context.WithTimeout(ctx, maxQuietWait)
 	defer cancel()
 	timer := time.NewTimer(quietTime)
@@ -122,9 +127,8 @@ func waitUntilQuiet(ctx context.Context, w *fsnotify.Watcher) {
 			return
 		case <-timer.C:
 			return
-		case <-w.Events:
+		case <-events:
 			timer.Reset(quietTime)
-		case <-w.Errors:
 		}
 	}
 }

@@ -17,8 +17,6 @@ import (
 	"time"
 
 	"roost/internal/machine/waittest"
-
-	"github.com/fsnotify/fsnotify"
 )
 
 // never is a poll interval that leaves a test to rely on notifications.
@@ -272,7 +270,7 @@ func TestPollingCoversUnwatchableFiles(t *testing.T) {
 	var log bytes.Buffer
 	w := New(slog.New(slog.NewTextHandler(&log, nil)))
 	w.poll = 10 * time.Millisecond
-	w.watcher = func() (*fsnotify.Watcher, error) { return nil, errors.New("no watch is left") }
+	w.newNotifier = func(func()) (*notifier, error) { return nil, errors.New("no watch is left") }
 	n := follow(t, w, file)
 	if !strings.Contains(log.String(), "no watch is left") {
 		t.Errorf("log = %q, want the watcher's error", log.String())

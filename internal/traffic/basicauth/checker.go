@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"roost/internal/machine/watch"
 )
 
 // Verdict is the outcome of a check.
@@ -46,6 +48,8 @@ type Options struct {
 	Workers int // how many passwords are hashed at once; at least 1
 	// Starting, if not nil, is called before the workers start, which they do for the first file.
 	Starting func(workers int)
+	// Watcher, if not nil, detects half-written files. The caller runs it.
+	Watcher *watch.Watcher
 }
 
 // Checker checks credentials. Create it with New. It is safe for concurrent use.

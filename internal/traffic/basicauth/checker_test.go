@@ -183,7 +183,24 @@ func TestChangesToTheFileOverrideTheCache(t *testing.T) {
 			t.Errorf("problems with an empty file = %+v, want none", p)
 		}
 		f.Load(nil)
+		time.Sleep(retiredFor)
 		f.expect(1, "bob:other", Unavailable)
+	})
+}
+
+func TestChecksInProgressSurviveARenamedFile(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		result := f.start(1, "ann:secret")
+		renamed := []string{f.file + ".new"}
+		if err := os.Rename(f.file, renamed[0]); err != nil {
+			t.Fatal(err)
+		}
+		f.Add(renamed)
+		f.Load(renamed)
+		f.Reload()
+		if got := <-result; got.Verdict != Granted || len(f.Files()) != 1 {
+			t.Errorf("result = %+v with the files %q, want Granted and only the new file", got, f.Files())
+		}
 	})
 }
 

@@ -1,6 +1,7 @@
 package basicauth
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,51 +14,83 @@ import (
 	"roost/internal/format/htpasswd"
 )
 
+// retiredFor is how long a file outlasts its routes, for requests that began before the reload.
+const retiredFor = time.Minute
+
 // file holds the contents of an htpasswd file. It is immutable.
 type file struct {
 	users   []htpasswd.User
 	byName  map[string]htpasswd.User
 	problem core.UsersProblem // its Reason is "" if there is none
+	retired time.Time         // when Load first omitted the file; zero for a current file
 }
+
+func (f *file) expired() bool { return !f.retired.IsZero() && time.Since(f.retired) >= retiredFor }
 
 // readable returns the named file, or nil if it cannot be read or is not loaded.
 func (c *Checker) readable(name string) *file {
-	if f := (*c.files.Load())[name]; f != nil && !f.problem.Unreadable {
+	if f := (*c.files.Load())[name]; f != nil && !f.problem.Unreadable && !f.expired() {
 		return f
 	}
 	return nil
 }
 
-// Load reads the named files, and forgets all others.
+// Load reads the named files, and retires all others.
 //
-// Earlier contents are never kept, because a change may be meant to remove a user. A file that cannot be
-// read admits nobody, and an invalid line does not admit its user.
+// Earlier contents are kept only while a file is half-written, because a change may be meant to remove a
+// user. A file that cannot be read admits nobody, and an invalid line does not admit its user.
 func (c *Checker) Load(names []string) {
 	c.loadMu.Lock()
 	defer c.loadMu.Unlock()
-	c.load(names)
+	c.load(names, nil)
+}
+
+// Add reads those of the named files that are not current, and leaves the others as they are.
+func (c *Checker) Add(names []string) {
+	c.loadMu.Lock()
+	defer c.loadMu.Unlock()
+	c.load(names, c.Files())
 }
 
 // Reload reads the current files again.
 func (c *Checker) Reload() {
 	c.loadMu.Lock()
 	defer c.loadMu.Unlock()
-	c.load(c.Files())
+	c.load(c.Files(), nil)
 }
 
-func (c *Checker) load(names []string) {
+// load reads the named files, except that those in keep stay unchanged. It retires all others.
+func (c *Checker) load(names, keep []string) {
 	if len(names) > 0 && c.cache == nil {
 		c.cache = newCache()
 		close(c.needed)
 	}
 	before, files := *c.files.Load(), map[string]*file{}
+	for _, name := range keep {
+		files[name] = before[name]
+	}
 	for _, name := range names {
 		if files[name] == nil {
-			files[name] = readFile(name)
-			c.noteChange(before[name], files[name])
+			files[name] = c.reread(name, before[name])
+		}
+	}
+	for name, f := range before {
+		if files[name] == nil && !f.expired() {
+			files[name] = &file{f.users, f.byName, f.problem, cmp.Or(f.retired, time.Now())}
 		}
 	}
 	c.files.Store(&files)
+}
+
+// reread returns the successor of before, which may be nil.
+func (c *Checker) reread(name string, before *file) *file {
+	halfWritten := c.opts.Watcher.BeginRead()
+	f := readFile(name)
+	if halfWritten(name) && before != nil && before.retired.IsZero() {
+		return before
+	}
+	c.noteChange(before, f)
+	return f
 }
 
 // noteChange logs how f differs from before, which may be nil, and keeps the start of a lasting problem.
@@ -76,13 +109,16 @@ func (c *Checker) noteChange(before, f *file) {
 }
 
 // Files returns the names of the current files, sorted.
-func (c *Checker) Files() []string { return slices.Sorted(maps.Keys(*c.files.Load())) }
+func (c *Checker) Files() []string {
+	files := *c.files.Load()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool { return !files[name].retired.IsZero() })
+}
 
 // Describe adds the files that have problems to s.
 func (c *Checker) Describe(s *core.Status) {
 	files := *c.files.Load()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		if p := files[name].problem; p.Reason != "" {
+		if p := files[name].problem; p.Reason != "" && files[name].retired.IsZero() {
 			s.UsersProblems = append(s.UsersProblems, p)
 		}
 	}
