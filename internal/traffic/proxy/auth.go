@@ -18,6 +18,7 @@ type authentication struct {
 	passed     int // number of checks that have passed
 	subrequest subrequest
 	grant      forwardauth.Grant
+	shared     sharedRules
 }
 
 type authCheck struct {

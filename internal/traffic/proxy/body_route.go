@@ -25,8 +25,8 @@ func bodyFaultReply(f route.BodyFault) LocalReply {
 }
 
 // awaitRoute ends Accept for a request whose route depends on its body. It refuses the request if the
-// head already shows that the body cannot be scanned.
-func (x *Exchange) awaitRoute() (reply LocalReply, ok bool) {
+// head already shows that the body cannot be scanned, or that no possible route would admit it.
+func (x *Exchange) awaitRoute(s *core.Snapshot) (reply LocalReply, ok bool) {
 	x.KeyInBody = true
 	if x.head.Length > route.MaxBodyScan {
 		return bodyFaultReply(route.BodyTooLarge), false
@@ -36,12 +36,14 @@ func (x *Exchange) awaitRoute() (reply LocalReply, ok bool) {
 			return bodyFaultReply(route.BodyEncoded), false
 		}
 	}
-	return LocalReply{}, true
+	return x.applyShared(s)
 }
 
 // RouteInBody reports whether an accepted exchange still waits for its body to select the route. It
 // has no pool until then.
-func (x *Exchange) RouteInBody() bool { return x.Record.Route == nil }
+func (x *Exchange) RouteInBody() bool {
+	return x.Record.Route == nil || x.auth != nil && x.auth.shared.provisional
+}
 
 // findBodyRoute matches the routes once the body is complete, and then finds the key. err is the
 // error in the body's framing, if any.
@@ -63,6 +65,7 @@ func (x *Exchange) findBodyRoute(s *core.Snapshot, p *BodyPeek, err error, now i
 }
 
 func (x *Exchange) useMembers(s *core.Snapshot, body route.Members, now int64) (PeekResult, LocalReply) {
+	x.refundShared()
 	mustRedirect := x.mustRedirect()
 	rt := route.MatchBody(x.listener, &x.Request, mustRedirect, body)
 	if mustRedirect && rt == nil {

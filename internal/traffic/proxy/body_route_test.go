@@ -89,3 +89,42 @@ func TestSecretPathIsNotRecordedWithoutARoute(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlySharedAuthPrecedesTheBody(t *testing.T) {
+	staff, guests := &core.Auth{Users: "staff"}, &core.Auth{Users: "guests"}
+	for name, c := range map[string]struct {
+		other core.Route
+		want  Need
+	}{
+		"the same users": {core.Route{Auth: staff}, NeedPassword},
+		"other users":    {core.Route{Auth: guests}, NeedBody},
+		"no auth":        {core.Route{}, NeedBody},
+		"a fixed 404":    {core.Route{Reply: &core.Reply{Status: 404}}, NeedPassword},
+	} {
+		w := newWorld(t)
+		w.snap.Listeners[0].Settings.Restricted = true
+		a, b := w.byModel("/*")
+		a.Auth = staff
+		b.Auth = c.other.Auth
+		b.Reply = c.other.Reply
+		w.accept(lines("POST / HTTP/1.1", "Host: h", "Content-Length: 9"))
+		if got, _ := w.x.Next(noon); got != c.want {
+			t.Errorf("second route with %s: Next() = %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestRateOfTheOnlyPossibleRouteCountsEachUploadOnce(t *testing.T) {
+	w := newWorld(t)
+	w.limit(perMinute(3, false))
+	w.snap.Listeners[0].Settings.Restricted = true
+	_, b := w.byModel("/*")
+	w.snap.Listeners[0].Routes = []*core.Route{b}
+	got := []uint16{w.post("/", `{"model":"b"}`).Status}
+	for range 3 {
+		got = append(got, w.accept(lines("POST / HTTP/1.1", "Host: h", "Content-Length: 9")).Status)
+	}
+	if want := "[0 0 0 429]"; fmt.Sprint(got) != want {
+		t.Errorf("statuses of one complete and three unfinished uploads = %v, want %s", got, want)
+	}
+}

@@ -54,9 +54,9 @@ func (x *DryRun) HTTP(s *core.Snapshot, p Peer, text string, now int64) {
 		case need == NeedNode, need == NeedReply:
 			x.Reply = reply
 			return
-		case x.RouteInBody() && x.Fault != route.NoBodyFault:
+		case need == NeedBody && x.RouteInBody() && x.Fault != route.NoBodyFault:
 			reply = bodyFaultReply(x.Fault)
-		case x.RouteInBody():
+		case need == NeedBody && x.RouteInBody():
 			_, reply = x.useMembers(s, x.Members, now)
 		case need == NeedBody, need == NeedMessage:
 			x.Switched = need == NeedMessage

@@ -118,6 +118,9 @@ const MaxInterim = 16
 func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
+	if x.auth != nil {
+		x.auth.shared = sharedRules{}
+	}
 	x.own.method = h.Method
 	x.own.grpc = isGRPC(h, text)
 	x.ReqBody.Body = h1.RequestBody(h)
@@ -190,7 +193,7 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 	x.flags.expect = h.Expect100 && h.Minor > 0 && x.ReqBody.Body.Framing != h1.NoBody
 
 	if routeInBody {
-		return x.awaitRoute()
+		return x.awaitRoute(s)
 	}
 	if reply, ok = x.applyRoute(s, rt, nil, now); !ok || x.flags.authenticating {
 		return reply, ok

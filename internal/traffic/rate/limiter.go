@@ -91,6 +91,14 @@ func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, now int64) (
 	return 0
 }
 
+// Wait returns the result that Take would have, without counting a request.
+func (l *Limiter) Wait(rt *core.Route, byKey bool, subject Subject, now int64) time.Duration {
+	if t := l.table.Load(); t != nil {
+		return time.Duration(t.longestWait(rt.Rates, byKey, subject, now))
+	}
+	return 0
+}
+
 // Refund undoes a successful call of Take, for a request that another limit has refused.
 func (l *Limiter) Refund(rt *core.Route, byKey bool, subject Subject, now int64) {
 	if t := l.table.Load(); t != nil && !l.dry {

@@ -184,6 +184,31 @@ func (engine subject) TestAuthenticatedRequestGetsContinueAndLosesItsTrailers(t 
 	}
 }
 
+func (engine subject) TestSharedAuthPrecedesTheBodyThatSelectsTheRoute(t *testing.T) {
+	p := engine.startWithAuth(t, func(s *Setup) {
+		s.Listener.Restricted = true
+		s.Routes = []*core.Route{forModel("big", RouteBy(t, "json:user")), forModel("small", RouteBy(t, "header:X-Org"))}
+	}, loginService(t), mirrorsBodies(t))
+	_, br := p.Send("POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n")
+	if res, _ := ReadAnswer(t, br, "POST"); res.StatusCode != 302 {
+		t.Errorf("the head of a POST without a session got %s, want 302", res.Status)
+	}
+	n := 1
+	p.Wait(n)
+	c, br := p.Send("")
+	for _, size := range []int{0, 300_000} {
+		for model, key := range map[string]string{"big": "ann", "small": "acme"} {
+			body := lateModel(model, size)
+			go io.WriteString(c, withSession(postOf(body)))
+			res, got := ReadAnswer(t, br, "POST")
+			n++
+			if r := p.Wait(n); got != body || string(r.Key) != key || len(res.Header.Values("Set-Cookie")) != 1 {
+				t.Fatalf("model %s after %d bytes: got %s with key %q and headers %v; want the body, key %q and one cookie", model, size, res.Status, r.Key, res.Header, key)
+			}
+		}
+	}
+}
+
 func (engine subject) TestAuthAppliesToRoutesThatTheBodySelects(t *testing.T) {
 	p := engine.startWithAuth(t, func(s *Setup) {
 		s.Routes = []*core.Route{forModel("big", RouteBy(t, "json:user")), forModel("small", RouteBy(t, "header:X-Org")), {Reply: &core.Reply{Status: 200, Body: "other"}}}

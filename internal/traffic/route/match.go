@@ -42,6 +42,19 @@ func MatchHead(lv *core.ListenerView, r *core.Request, beforeRedirect bool) (rt 
 	return rt, true
 }
 
+// AppendPossible appends the routes that a body could select for r, except those that refuse the client.
+func AppendPossible(dst []*core.Route, lv *core.ListenerView, r *core.Request) []*core.Route {
+	s, other := matcher{mode: listing, covering: dst}, *r
+	s.run(lv, &other)
+	return s.covering
+}
+
+// SetCaptures sets r.Captures and r.Pattern for a result of AppendPossible.
+func SetCaptures(rt *core.Route, r *core.Request) {
+	clearCaptures(r)
+	matchesPaths(&rt.Match, withAllPatterns(0, rt), r)
+}
+
 // MatchBody is like Match or MatchBeforeRedirect, for a request whose body has the given members.
 func MatchBody(lv *core.ListenerView, r *core.Request, beforeRedirect bool, body Members) *core.Route {
 	s := matcher{beforeRedirect: beforeRedirect, body: body}
@@ -56,6 +69,7 @@ const (
 	assuming                    // they hold
 	admitting                   // they hold if the route's allow list admits the client
 	collecting                  // they fail, and each route that may match is added to matcher.scan
+	listing                     // they fail, and each route that may admit the request is added to matcher.covering
 )
 
 // matcher holds the state of the search for one request's route.
@@ -150,6 +164,9 @@ func (s *matcher) try(lv *core.ListenerView, rt *core.Route, c candidate, r *cor
 	if s.mode == collecting && m.JSON != nil && lv.Settings.Restricted { // if rt wins, the conditions of those routes are needed too
 		search, other := *s, *r
 		search.checkOtherRoutes(lv, c.place, &other)
+	}
+	if s.mode == listing && s.rewriter == nil && !Refuses(rt, r.Client) {
+		s.covering = append(s.covering, rt)
 	}
 	return s.matchesBody(lv, rt, c.place, r)
 }
