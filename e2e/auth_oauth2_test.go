@@ -68,6 +68,14 @@ func TestOAuth2ProxyLogsUsersInThroughChromium(t *testing.T) {
 		}
 		t.Errorf("40 other organisations all reached node %s, want them spread over several nodes", first.Node)
 	})
+	t.Run("two tabs log in at once", func(t *testing.T) {
+		one := s.browser.newTab(t)
+		two := s.browser.newTab(t)
+		s.beginLogin(one, "/one")
+		s.beginLogin(two, "/two")
+		s.finishLogin(t, one, ann, "/one")
+		s.finishLogin(t, two, ann, "/two")
+	})
 	run("forged headers", func(t *testing.T, page *tab) {
 		for i := range 10 {
 			got := fetchSeen(page, fmt.Sprintf(`"/", {headers: {%q: "forged", %q: "forged%d", X_Auth_Request_Email: "forged"}}`, emailHeader, orgHeader, i))
@@ -163,8 +171,18 @@ func (s *loginSite) startService(t testing.TB) {
 // logIn opens a target in a new private tab, and signs in at the provider. It returns the request that then reaches a node.
 func (s *loginSite) logIn(t testing.TB, email, target string) (page *tab, got seen) {
 	t.Helper()
-	page = s.browser.newPrivateTab(t).open(s.origin + target)
+	page = s.browser.newPrivateTab(t)
+	s.beginLogin(page, target)
+	return page, s.finishLogin(t, page, email, target)
+}
+
+func (s *loginSite) beginLogin(page *tab, target string) {
+	page.open(s.origin + target)
 	page.await(fmt.Sprintf(`location.origin == %q && document.forms[0]`, s.provider.url))
+}
+
+func (s *loginSite) finishLogin(t testing.TB, page *tab, email, target string) (got seen) {
+	t.Helper()
 	page.eval(fmt.Sprintf(`document.forms[0].email.value = %q; setTimeout(() => document.forms[0].submit())`, email), nil)
 	page.await(fmt.Sprintf(`location.href == %q && document.readyState == "complete"`, s.origin+target))
 	got = pageSeen(page)
@@ -172,7 +190,7 @@ func (s *loginSite) logIn(t testing.TB, email, target string) (page *tab, got se
 	if got.Target != target {
 		t.Errorf("after the login, the node received %s, want %s", got.Target, target)
 	}
-	return page, got
+	return got
 }
 
 // pageSeen returns the response of inspect that a tab shows.
