@@ -256,3 +256,19 @@ func TestAgentWarnsIfItReachesNoBalancer(t *testing.T) {
 	a := startLocalAgent(t, "app1", &member{gossip: freePorts(t, 1)[0], key: gossipKey(t)}, "--domains", "shop.example.com", "--port", portIn(echoes(t, 1)[0]))
 	awaitLine(t, a.child, "no balancer is reachable")
 }
+
+func TestAnnouncedRuleRestrictsItsServices(t *testing.T) {
+	users, err := filepath.Abs("../examples/admins.htpasswd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newAnnouncedTo(t, fmt.Sprintf(`  - { domains: auth.test, auth: { users: %q } }
+  - { domains: allow.test, allow: 192.0.2.1 }
+  - { domains: rate.test, rate: 1/h }
+`, users))
+	client := clientOf(t, m.web, new(net.Dialer).DialContext)
+	startLocalAgent(t, "app1", m, "--name", "app", "--domains", "auth.test,allow.test,rate.test", "--port", portIn(newNode(t, inspect("app"))))
+	awaitAnswer(t, client, "ann:wrong@auth.test", http.StatusUnauthorized) // a 503 if the file is not loaded
+	awaitAnswer(t, client, "allow.test", http.StatusForbidden)
+	awaitAnswer(t, client, "rate.test", http.StatusTooManyRequests)
+}

@@ -144,6 +144,7 @@ routes:
 
 announced: # the names that agents may announce
   - { domains: "*.apps.example.com", listener: web }
+  - { domains: "*.staff.example.com", listener: web, allow: 10.0.0.0/8, auth: { users: admins.htpasswd }, rate: 20/s }
   - { domains: pay.apps.example.com, token: keys/hmac.secret, pool: { homes: 2 } }
 
 pools:

@@ -19,6 +19,7 @@ type announceDraft struct {
 	at        value
 	conf      core.AnnounceRule
 	listeners []reference // empty means all
+	access    routeDraft  // holds allow, auth and rate
 }
 
 func (f *configDraft) readAnnounced(d *decoder, v value) {
@@ -51,6 +52,9 @@ func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 				d.fail(v, CodeMissing, "leave the setting out if none is needed", "no token is given")
 			}
 		}, doc: "A file with a secret, such as one from `roost keygen`. Only services that have the same `token` may announce these names. List two files while you rotate the token. The token signs the announcement, and is never sent. A wildcard needs the tokens of all names that it covers."},
+		asInRoutes(d, r.access.allow(d), "The clients that may use these services, as in `routes`."),
+		asInRoutes(d, r.access.authSetting(d), "The authentication for these services, as in `routes`. Services with `protocol: tcp` are then rejected."),
+		asInRoutes(d, r.access.rates(d), "Rate limits, as in `routes`. Each service is counted separately. `by: key` uses the key that its agent announces."),
 		setting{name: "pool", kind: "a block of settings", nested: true, read: func(v value) { r.readPool(d, v) },
 			doc: "Settings for the pool of each service, as in `pools`, without `nodes`, `service` and `ports`. A service with several domains uses the rule for the first in alphabetical order."},
 	)
@@ -127,10 +131,19 @@ func (d *decoder) token(v value) core.Secret {
 func (d *decoder) resolveAnnounced(f *configDraft) {
 	for _, r := range f.announced {
 		for _, i := range d.findListeners(f, r.listeners) {
-			if l := f.listeners[i]; len(r.listeners) > 0 || !l.isOpaqueTCP() {
+			switch l := f.listeners[i]; {
+			case r.access.auth != nil && l.conf.Settings.Protocol == core.ServesTCP:
+				if len(r.listeners) > 0 {
+					d.fail(r.access.auth.at, CodeConflict, "name only HTTP listeners", "auth applies only to HTTP, but listener %s has protocol: tcp", l.conf.Name)
+				}
+			case len(r.listeners) > 0 || !l.isOpaqueTCP():
 				r.conf.Listeners = append(r.conf.Listeners, l.conf.Name)
+				r.access.onListeners.add(i)
 			}
 		}
+		r.conf.Allow = r.access.rt.Allow
+		r.conf.Auth = r.access.rt.Auth
+		r.conf.Rates = r.access.rt.Rates
 		f.cfg.Announced = append(f.cfg.Announced, r.conf)
 	}
 	if len(f.announced) > 0 && f.cfg.Gossip.Listen == "" && !d.hasErrorIn(value{path: "gossip"}) {

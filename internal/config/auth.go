@@ -174,7 +174,7 @@ func (r *routeDraft) hasUser() bool { return r.auth != nil && r.auth.users.writt
 // resolveAuth finds the pools of forward auth, and lets routes with equal settings share one Auth.
 func (d *decoder) resolveAuth(f *configDraft, pools []string, refs map[core.PoolID]core.PoolRef) {
 	var shared map[string]*core.Auth
-	for _, r := range f.routes {
+	for _, r := range f.routesAndRules() {
 		a := r.rt.Auth
 		if a == nil {
 			continue

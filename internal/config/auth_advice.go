@@ -13,11 +13,12 @@ import (
 )
 
 func (f *configDraft) checkAuth(d *decoder, order *shadow.Order) {
-	if !slices.ContainsFunc(f.routes, func(r *routeDraft) bool { return r.rt.Auth != nil }) {
+	all := f.routesAndRules()
+	if !slices.ContainsFunc(all, func(r *routeDraft) bool { return r.rt.Auth != nil }) {
 		return
 	}
-	for _, l := range f.listeners {
-		d.checkClearPasswords(l)
+	for i, l := range f.listeners {
+		d.checkClearPasswords(l, i, all)
 	}
 	d.checkOpenRewrites(f)
 	d.checkLoginPages(f, order)
@@ -56,15 +57,15 @@ func serviceWithHostPolicies(path string) string {
 
 // checkClearPasswords warns once if l requests passwords without TLS. A proxy in front may have
 // terminated TLS if l trusts one, or accepts only local connections.
-func (d *decoder) checkClearPasswords(l *listenerDraft) {
+func (d *decoder) checkClearPasswords(l *listenerDraft, index int, routes []*routeDraft) {
 	s := &l.conf.Settings
 	ip, _ := netip.ParseAddr(l.parsed.host)
 	isLocal := l.parsed.unix || l.parsed.host == "localhost" || ip.IsLoopback()
 	if l.conf.TLS != nil || len(s.Trust) > 0 || s.ProxyProtocol || isLocal {
 		return
 	}
-	for _, r := range l.rules {
-		if r.hasUser() && (s.RedirectPort == 0 || r.rt.NamesListener) {
+	for _, r := range routes {
+		if r.onListeners.has(index) && r.hasUser() && (s.RedirectPort == 0 || r.rt.NamesListener) {
 			d.warn(r.auth.at, CodeExposedSecret, "give the listener tls, or redirect: https; behind a proxy with TLS, set trusted_proxies",
 				"listener %s has no TLS, so passwords cross the network in clear text", l.conf.Name)
 			return

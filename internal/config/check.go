@@ -42,6 +42,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	d.checkSpellings(f)
 	d.checkRates(f)
 	d.checkSendToAll(f)
+	d.checkOpenAnnounced(f)
 	d.checkServices(f)
 	d.checkReachability(f)
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; hasCertificates(&f.tls) && !slices.ContainsFunc(f.listeners, shared) {
@@ -290,7 +291,7 @@ func (d *decoder) findListeners(f *configDraft, names []reference) (found []int)
 // checkPools warns about pools that have no nodes or no route.
 func (d *decoder) checkPools(f *configDraft) {
 	used := map[core.PoolID]bool{}
-	for _, r := range f.routes {
+	for _, r := range f.routesAndRules() {
 		used[r.rt.PoolID] = true
 		if r.rt.Auth != nil {
 			used[r.rt.Auth.PoolID] = true

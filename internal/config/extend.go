@@ -47,8 +47,7 @@ func NewBase(cfg *core.Config) *Base {
 		b.pools[cfg.Pools[i].ID] = true
 	}
 	for _, r := range slices.Backward(cfg.Routes) {
-		// A route that blocks some clients must also block them from announced services.
-		if r == nil || !matchesAll(&r.Match) || r.Match.Clients != nil && r.Reply != nil {
+		if r == nil || !followsAnnounced(r) {
 			break
 		}
 		b.fallbacks[r.Name] = true
@@ -59,6 +58,12 @@ func NewBase(cfg *core.Config) *Base {
 		b.listeners[l.Name] = baseListener{l, len(first), shadow.NewOrder(append(first, &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: "/*", Segments: []core.Segment{{Capture: -1, Rest: true}}}}}}), nil)}
 	}
 	return b
+}
+
+// followsAnnounced reports whether r is matched after announced services if it is at the end of the
+// file. A route that blocks some clients must also block them from those services.
+func followsAnnounced(r *core.Route) bool {
+	return matchesAll(&r.Match) && (r.Match.Clients == nil || r.Reply == nil)
 }
 
 // matchesAll reports whether m matches all requests of its clients.
@@ -78,6 +83,7 @@ type Extended struct {
 type announcedRoute struct {
 	core.Route
 	listeners []string
+	rule      int
 	rank      int // higher ranks are more specific, and come first
 	text      *yaml.Node
 }
@@ -242,8 +248,9 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 		}
 		pruneEmpty(r.at.effective)
 		r.rt.DefaultKey = app.Key == ""
-		routes = append(routes, announcedRoute{r.rt, listeners, k.rank, r.at.effective})
+		routes = append(routes, announcedRoute{r.rt, listeners, k.rule, k.rank, r.at.effective})
 	}
+	b.restrict(routes)
 	return routes, ""
 }
 
@@ -274,6 +281,7 @@ func (x *Extended) Config() *core.Config {
 		if len(routes) > 0 {
 			l.Routes = slices.Insert(slices.Clone(l.Routes), x.base.listeners[l.Name].first, routes...)
 			l.NeedsSNI = l.Settings.Protocol == core.ServesTCP
+			l.Settings.Restricted = slices.ContainsFunc(l.Routes, route.Restricts)
 			indexRoutes(l)
 		}
 	}
@@ -298,6 +306,11 @@ func (x *Extended) Effective() []byte {
 		r := blockNode("name", textNode(x.routes[i].Name))
 		r.Content[1].LineComment = "# announced"
 		r.Content = append(r.Content, x.routes[i].text.Content...)
+		for pair := range slices.Chunk(rules[x.routes[i].rule].Content, 2) {
+			if slices.Contains([]string{"allow", "auth", "rate"}, pair[0].Value) {
+				r.Content = append(r.Content, pair...)
+			}
+		}
 		added = append(added, r)
 	}
 	routes, pools := memberNode(root, "routes", yaml.SequenceNode), memberNode(root, "pools", yaml.MappingNode)

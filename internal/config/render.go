@@ -177,7 +177,11 @@ func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 // checkRenderedRules rejects rules that the file for another program could not enforce. It needs the
 // complete configuration.
 func (d *decoder) checkRenderedRules(f *configDraft, cfg *core.Config) {
-	if len(f.renders) == 0 || !render.HasMandatoryRules(cfg) {
+	if len(f.renders) == 0 {
+		return
+	}
+	cfg = f.withSampleServices(cfg)
+	if !render.HasMandatoryRules(cfg) {
 		return
 	}
 	for _, r := range f.renders {

@@ -57,6 +57,14 @@ type AnnounceRule struct {
 	Tokens    []Secret `setting:"token"`           // one must sign the announcement; if empty, no signature is needed
 	Pool      Pool     `setting:""`                // settings for each announced service's pool
 
+	// Restrictions of each announced service's routes.
+	Allow Networks `setting:"allow"`
+	Rates []Rate   `setting:"rate,custom"`
+	Auth  *Auth    `setting:"auth"`
+
 	KeyDecides bool     `setting:"-"` // the key of each service implies what its pool keeps
 	Written    []string `setting:"-"` // settings of Pool that keep their values whatever the key implies
 }
+
+// Restricts reports whether the rule has a restriction.
+func (r *AnnounceRule) Restricts() bool { return r.Allow != nil || r.Rates != nil || r.Auth != nil }

@@ -64,10 +64,18 @@ func (b *Balancer) reloadUsers(ctx context.Context) {
 }
 
 func usersFiles(cfg *core.Config) (files []string) {
-	for _, rt := range cfg.Routes {
-		if rt != nil && rt.Auth != nil && rt.Auth.IsBasic() && !slices.Contains(files, rt.Auth.Users) {
-			files = append(files, rt.Auth.Users)
+	add := func(a *core.Auth) {
+		if a != nil && a.IsBasic() && !slices.Contains(files, a.Users) {
+			files = append(files, a.Users)
 		}
+	}
+	for _, rt := range cfg.Routes {
+		if rt != nil {
+			add(rt.Auth)
+		}
+	}
+	for i := range cfg.Announced {
+		add(cfg.Announced[i].Auth)
 	}
 	return files
 }

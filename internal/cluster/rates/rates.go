@@ -53,7 +53,8 @@ func New(o Options) *Limits {
 
 // Configure allocates the limiter's table if cfg needs it.
 func (l *Limits) Configure(cfg *core.Config) {
-	if slices.ContainsFunc(cfg.Routes, func(r *core.Route) bool { return r.Rates != nil }) {
+	if slices.ContainsFunc(cfg.Routes, func(r *core.Route) bool { return r.Rates != nil }) ||
+		slices.ContainsFunc(cfg.Announced, func(r core.AnnounceRule) bool { return r.Rates != nil }) {
 		l.o.Limiter.Enable()
 	}
 }

@@ -25,7 +25,7 @@ type Rules struct {
 	cluster  string
 	all      []core.AnnounceRule
 	byDomain map[string]int
-	guarded  []string // the domains of rules with tokens
+	guarded  []string // the domains of rules with tokens or restrictions
 }
 
 // NewRules indexes the rules of a configuration.
@@ -34,7 +34,7 @@ func NewRules(cfg *core.Config) *Rules {
 	for i := range r.all {
 		for _, domain := range r.all[i].Domains {
 			r.byDomain[domain] = i
-			if len(r.all[i].Tokens) > 0 {
+			if len(r.all[i].Tokens) > 0 || r.all[i].Restricts() {
 				r.guarded = append(r.guarded, domain)
 			}
 		}
@@ -62,7 +62,8 @@ func (r *Rules) needsToken(domain string) bool {
 
 // forbids returns the reason why an announcement may not receive a domain's traffic, or "".
 func (r *Rules) forbids(o offer, domain string) string {
-	switch i, ok := r.Find(domain); {
+	i, ok := r.Find(domain)
+	switch {
 	case !ok:
 		return `no rule of "announced" allows this name`
 	case r.signed(o, i):
@@ -72,10 +73,15 @@ func (r *Rules) forbids(o offer, domain string) string {
 		return "the service's token is not valid for this name"
 	}
 	// A wildcard also needs the tokens of the domains that it covers: *.example.com would get the
-	// requests for pay.example.com while that is not announced.
+	// requests for pay.example.com while that is not announced. It would also get them without the
+	// restrictions of that name.
 	if suffix, wild := strings.CutPrefix(domain, "*"); wild {
 		for _, inside := range r.guarded {
-			if strings.HasSuffix(inside, suffix) && !r.signed(o, r.byDomain[inside]) {
+			switch rule := r.byDomain[inside]; {
+			case rule == i || !strings.HasSuffix(inside, suffix):
+			case r.all[rule].Restricts():
+				return "this wildcard covers " + inside + ", which has restrictions of its own"
+			case !r.signed(o, rule):
 				return "this wildcard covers " + inside + ", which needs a token of its own"
 			}
 		}
