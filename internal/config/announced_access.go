@@ -42,6 +42,9 @@ func (b *Base) restrict(routes []announcedRoute) {
 		rate.Compile([]*core.Route{r})
 		if r.Auth != nil {
 			copied = addReserved(copied, r.Auth.Copy)
+			for _, name := range routes[i].listeners {
+				copied = addReserved(copied, derivedFields(b.listeners[name].Settings.Headers.Request, r.Auth.Copy))
+			}
 		}
 	}
 	for i := range routes {
