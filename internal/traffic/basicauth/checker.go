@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
-
-	"roost/internal/machine/watch"
 )
 
 // Verdict is the outcome of a check.
@@ -48,8 +46,8 @@ type Options struct {
 	Workers int // how many passwords are hashed at once; at least 1
 	// Starting, if not nil, is called before the workers start, which they do for the first file.
 	Starting func(workers int)
-	// Watcher, if not nil, detects half-written files. The caller runs it.
-	Watcher *watch.Watcher
+	// BeginRead, if not nil, is called before a file is read, and its result afterwards.
+	BeginRead func() (halfWritten func(names ...string) bool)
 }
 
 // Checker checks credentials. Create it with New. It is safe for concurrent use.

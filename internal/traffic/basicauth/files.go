@@ -84,7 +84,10 @@ func (c *Checker) load(names, keep []string) {
 
 // reread returns the successor of before, which may be nil.
 func (c *Checker) reread(name string, before *file) *file {
-	halfWritten := c.opts.Watcher.BeginRead()
+	halfWritten := func(...string) bool { return false }
+	if c.opts.BeginRead != nil {
+		halfWritten = c.opts.BeginRead()
+	}
 	f := readFile(name)
 	if halfWritten(name) && before != nil && before.retired.IsZero() {
 		return before
