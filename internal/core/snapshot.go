@@ -160,6 +160,7 @@ type NodeView struct {
 	AdminState  AdminState
 	Cut         bool // taken down by an operator or past its drain deadline; open connections are closed
 	Unannounced bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
+	Newcomer    bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
 	Live        *Live
 	Via         *RelayPath // the relaying peer; nil for direct connections
 	Ports       *NodePorts // nil if Addr is the only address
@@ -220,7 +221,9 @@ type Live struct {
 	// Placed packs the number of keys that have recently chosen this node, and the time of the last.
 	// Package pick reads and writes it.
 	Placed atomic.Uint64
-	_      [128 - 112]byte
+	// Adopted counts the keys that have come from nodes that left; see NodeView.Newcomer.
+	Adopted atomic.Uint64
+	_       [128 - 120]byte
 
 	ConnectFail atomic.Uint64 // Requests whose connection was refused, unreachable or timed out
 	Broken      atomic.Uint64 // Requests with a reset, timeout or invalid data before a complete response head

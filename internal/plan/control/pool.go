@@ -10,6 +10,7 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/plan/health"
 	"roost/internal/plan/outlier"
+	"roost/internal/plan/rollout"
 )
 
 // pool holds the control state of one pool.
@@ -30,6 +31,10 @@ type pool struct {
 	borrowed       map[core.NodeID]*core.Node // nodes of the table that only a peer lists; see addresses.go
 	live           *core.PoolLive
 	outliers       outlier.Pool
+	rollout        rollout.State
+	gains          rollout.Gains // of table, until updateNodes has applied them
+	createdAt      int64
+	used           bool // a node has had requests
 
 	view     core.PoolView // as last published
 	viewedAt int64         // when view was built
@@ -87,7 +92,7 @@ func (w *World) assignPools(now int64, confs []core.Pool) {
 	for i := range confs {
 		p := unused[confs[i].ID]
 		if p == nil {
-			p = &pool{live: &core.PoolLive{}, allNodes: map[core.NodeID]*node{}}
+			p = &pool{createdAt: now, live: &core.PoolLive{}, allNodes: map[core.NodeID]*node{}}
 		}
 		delete(unused, confs[i].ID)
 		p.configure(&confs[i])
@@ -114,6 +119,7 @@ func (w *World) updatePools(now int64, plans map[core.PoolID]*plan, notes map[co
 			t = plans[id].table
 		}
 		if t != p.table {
+			p.rollout, p.gains = p.rollout.Next(t, w.isInUse(now, p), now)
 			level := slog.LevelDebug
 			if p.setTable(now, t) {
 				if newTables++; newTables <= maxTableLogs {
@@ -208,7 +214,7 @@ func (w *World) updateNodes(now int64, p *pool) {
 		listed[conf.Intent.Nodes[i].ID] = &conf.Intent.Nodes[i]
 	}
 	p.addBorrowed(listed, w.cluster.held != nil)
-	serving := slices.ContainsFunc(p.nodes, func(n *node) bool { return listed[n.conf.ID] != nil && n.hasServed() })
+	inUse := w.isInUse(now, p) && slices.ContainsFunc(p.nodes, func(n *node) bool { return listed[n.conf.ID] != nil && n.listed })
 	p.nodes = make([]*node, len(t.Roster))
 	for i := range t.Roster {
 		id := t.Roster[i].ID
@@ -220,10 +226,12 @@ func (w *World) updateNodes(now int64, p *pool) {
 		n.ref = core.NodeRef(i)
 		joins := !n.listed && listed[id] != nil
 		w.updateNode(now, p, n, listed[id])
-		if joins && serving {
-			n.health.StartSlowly(now)
-		}
+		p.warmUp(now, n, joins, inUse)
 		p.nodes[i] = n
+	}
+	p.gains = nil
+	if _, due := w.handover(now, p, t); due != 0 {
+		w.cluster.setTimer(due)
 	}
 }
 
@@ -256,11 +264,6 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 		}
 	}
 	w.log(slog.LevelInfo, "node is "+state.String(), attrs...)
-}
-
-// hasServed reports whether n is in service and has had requests, from any balancer.
-func (n *node) hasServed() bool {
-	return n.listed && n.health.State != core.Unhealthy && (n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0)
 }
 
 // reset clears n's health state, because the node is now a different process.
@@ -325,6 +328,7 @@ func countSlots(t *core.Table) (share []int, pins int) {
 func (p *pool) retire() {
 	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, core.PoolView{}, false, nil
 	p.mover = nil
+	p.rollout = rollout.State{}
 	choices.Configure(p.live, 0, false, 0)
 	p.dropUnusedNodes()
 }
@@ -424,6 +428,10 @@ func (p *pool) buildView(now int64) {
 			x.Tag = p.table.CookieTag(x.ID)
 		}
 		x.Weight = p.weight(now, n)
+		x.Newcomer = p.rollout.IsNewcomer(x.ID) && n.outlier.Evidence == ""
+		if x.AdminState != core.AdminUp {
+			n.live.Adopted.Store(0) // it is empty when it returns
+		}
 		if x.Weight > 0 {
 			v.Weight += uint64(x.Weight)
 			v.ActiveNodes++

@@ -36,7 +36,7 @@ func (w *World) planTables(now int64, cluster string, pools []core.Pool, own int
 			plans[id] = &plan{table: current}
 			continue
 		}
-		base := w.tableBase(id, hash)
+		base := w.tableBase(now, id, hash)
 		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
 			base.groups, base.prev = groups, prev
 		}
@@ -103,15 +103,21 @@ type tableBase struct {
 	groups      *mover        // has observed prev; nil if there are no groups to keep
 	unconfirmed bool          // a voter has not sent its lists
 	ofAgents    []core.NodeID // listed by agents that only peers know
+	handover    *place.Handover
+	due         bool // a reserved node has waited long enough
 }
 
-func (w *World) tableBase(id core.PoolID, hash core.Hash) tableBase {
+func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
 	b := tableBase{hash: hash, current: w.cluster.tables[id], unconfirmed: !w.cluster.allVotersListed(),
 		ofAgents: w.cluster.nodesOfUnknownAgents(id)}
 	if last := w.plans[id]; last != nil {
 		b.last = *last
 	}
 	b.prev = cmp.Or(b.current, b.last.table)
+	if p := w.poolOf(id); p != nil {
+		b.handover, _ = w.handover(now, p, b.prev)
+		b.due = b.handover != nil && len(b.handover.Reserved) < p.rollout.Waiting()
+	}
 	return b
 }
 
@@ -125,7 +131,7 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 	if b.groups != nil {
 		want.Nodes = b.groups.keepDraining(want.Nodes)
 	}
-	if last := &b.last; last.table != nil && last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, &want) {
+	if last := &b.last; last.table != nil && !b.due && last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, &want) {
 		// Skip the build, which is slow and would delay probe results.
 		return &plan{intent: want, table: b.prev}, nil
 	}
@@ -137,7 +143,7 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 }
 
 func (b *tableBase) input(id core.PoolID, want *core.Intent) place.Input {
-	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins}
+	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover}
 }
 
 // keepUnconfirmed adds the nodes of the current table that an unreachable member may still list.
@@ -196,7 +202,7 @@ func (w *World) inForce(c core.Change) bool {
 	if current == nil {
 		return false
 	}
-	in := place.Input{Pool: c.On(), Hash: place.HashFor(w.cfg.Cluster), Policy: current.Policy}
+	in := place.Input{Pool: c.On(), Hash: place.HashFor(w.cfg.Cluster), Policy: current.Policy, KeepSlots: true}
 	for _, r := range current.Roster {
 		if r.Share > 0 {
 			in.Nodes = append(in.Nodes, fromRoster(&r))

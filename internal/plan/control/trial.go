@@ -45,7 +45,10 @@ func (w *World) fork(now int64, c core.Change) *fork {
 	id := c.On()
 	f := &fork{now: now, change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &core.Edits{}), leads: w.cluster.leads(now)}
 	f.cfg, f.sources = w.ClusterConfig()
-	f.base = w.tableBase(id, place.HashFor(w.cfg.Cluster))
+	f.base = w.tableBase(now, id, place.HashFor(w.cfg.Cluster))
+	if h := f.base.handover; h != nil {
+		h.ReservesNew = false // show the keys that a new node will get
+	}
 	f.pool.allNodes = map[core.NodeID]*node{}
 	p := w.poolOf(id)
 	f.foreign = p == nil

@@ -197,7 +197,8 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	n.errorsInRow, n.failing, n.returnedAt = 0, Failures{}, now
 }
 
-// StartSlowly begins the slow start of a node that joins a pool which is already serving.
+// StartSlowly begins the slow start of a node that joins a pool which is already serving. With a
+// time of 0, it ends slow start.
 func (n *Node) StartSlowly(now int64) { n.returnedAt = now }
 
 func (n *Node) setState(v core.Health, reason string, now int64) {

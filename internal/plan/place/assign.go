@@ -12,7 +12,7 @@ import (
 // the slots that lost theirs. A node that was added while draining gets no slots until the drain
 // ends, because its keys would only pass on to other nodes.
 func (d *draft) rebalance(prev *core.Table) {
-	in := func(ref core.NodeRef) bool { return d.slots[ref] > 0 || !d.roster[ref].Closed }
+	in := func(ref core.NodeRef) bool { return d.slots[ref] > 0 || !d.roster[ref].Closed && !d.settled[ref] }
 	d.setLimits(in)
 	var needs []need
 	for i, n := range d.roster {
@@ -20,7 +20,8 @@ func (d *draft) rebalance(prev *core.Table) {
 		if i < len(prev.Roster) {
 			before = prev.Roster[i].Share
 		}
-		if n.Share > before && in(ref) || d.slots[ref] == 0 {
+		d.shrinks = d.shrinks || n.Share > 0 && n.Share < before
+		if !d.settled[ref] && (n.Share > before && in(ref) || d.slots[ref] == 0) {
 			needs = append(needs, need{ref, d.fairShare[ref]})
 		}
 	}
@@ -30,7 +31,9 @@ func (d *draft) rebalance(prev *core.Table) {
 			d.changeHome(uint32(slot), d.nextHome(uint32(slot)))
 		}
 	}
-	d.trim(d.trimLimit)
+	if !d.vacant || d.shrinks {
+		d.trim(d.trimLimit)
+	}
 }
 
 // nextHome returns the highest-ranked node for a slot that is not full. Such a node always exists,

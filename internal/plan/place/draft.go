@@ -23,6 +23,12 @@ type draft struct {
 	reranked  []bool         // by NodeRef: rebuildRow must rank the node again
 	near      []*[]uint32    // by NodeRef, during fillAll: slots that have or had the node in their row
 	homeless  []uint32       // during fillAll: slots that have or had no home
+
+	// handOver sets these fields.
+	settled     []bool // by NodeRef: the node is reserved or has inherited, and takes no further slots
+	keepsSecond bool   // a slot's previous home becomes its second home
+	vacant      bool   // some slots are only lent, so that shares may be uneven
+	shrinks     bool   // a node has more slots than its weight allows
 }
 
 // Tolerances around a node's share of slots, in percent.
@@ -64,6 +70,7 @@ func (ws *Workspace) newDraft(t *core.Table) *draft {
 		fillLimit: make([]int, n),
 		trimLimit: make([]int, n),
 		reranked:  make([]bool, n),
+		settled:   make([]bool, n),
 	}
 }
 
@@ -148,11 +155,15 @@ func (d *draft) setHome(slot uint32, ref core.NodeRef) {
 	}
 }
 
-// changeHome makes ref a slot's home. The previous home returns to its ranked position in the row.
+// changeHome makes ref a slot's home. The previous home returns to its ranked position in the row,
+// unless keepsSecond is set.
 func (d *draft) changeHome(slot uint32, ref core.NodeRef) {
 	old, row := d.homes[slot], d.rows[slot]
 	d.setHome(slot, ref)
 	if old == core.NoNode {
+		d.rebuildRow(slot, &group{})
+	} else if d.keepsSecond {
+		d.slots[old]--
 		d.rebuildRow(slot, &group{})
 	} else {
 		d.slots[old]--

@@ -28,6 +28,9 @@ type Input struct {
 	Policy core.Policy
 	Nodes  []core.Node
 	Pins   []core.PinIntent
+
+	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
+	KeepSlots bool      // no slot moves unless a node's weight has changed
 }
 
 // SlotsPerNode is the minimum number of slots per node. A slot, the granularity at which load
@@ -71,7 +74,7 @@ type Workspace struct {
 //   - drains, down nodes, pins and policy changes move no slots.
 //
 // In every table, a node is the first home of at most 1.05 times its share of slots, rounded up,
-// plus one, unless [Move] gave it more.
+// plus one, unless [Move] gave it more or a [Handover] is under way.
 //
 // A removed node stays in the roster without a share, so that its NodeRef is never reused for
 // another node and is restored if it returns. The roster therefore grows with every name ever used.
@@ -123,8 +126,11 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	d := ws.newDraft(t)
 	if prev == nil || prev.Hash != in.Hash || !d.inherit(prev, changed) {
 		d.buildFirst()
-	} else if len(changed) > 0 || in.Policy.Owner == core.Shared || reopens(prev, t) {
+	} else if len(changed) > 0 || !in.KeepSlots && (in.Policy.Owner == core.Shared || reopens(prev, t)) {
 		// Skipped in an exclusive pool whose nodes are unchanged, to preserve the effects of Move.
+		if in.Handover != nil && in.Policy.Owner == core.Shared {
+			d.handOver(prev, in.Handover)
+		}
 		d.rebalance(prev)
 	}
 	if hasFewNodes(t) && len(in.Pins) == 0 && (prev == nil || prev.Pages == nil) {

@@ -65,6 +65,9 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 		return core.Attempt{}, c.refusal
 	}
 	s.startAttempt(&a, c)
+	if s.adopts {
+		a.Live.Adopted.Add(1)
+	}
 	if k != nil {
 		a.Live.Samples.NoteSent(keyload.Tag(a.Key))
 	}

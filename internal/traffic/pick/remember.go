@@ -31,6 +31,8 @@ func (s *search) recall(k *core.Key) {
 	c := m.Get(k.Hash, s.now)
 	s.mayPlace = c.Free || c.Found && !m.ByTable()
 	if c.Node == core.NoNode || !takesRequests(s.pool, c.Node) || s.wasTried(c.Node) || s.isHeld(c.Node) {
+		s.own = c.Node
+		s.displaced = c.Found && c.Node != core.NoNode
 		return
 	}
 	history := max(c.Size, int64(k.Size))
@@ -75,7 +77,13 @@ func (s *search) chooseRemembered(o *order) (_ choice, ok bool) {
 	if !s.mayPlace {
 		return choice{}, false
 	}
-	ref := s.leastBusy(o)
+	ref := core.NoNode
+	if s.displaced {
+		ref = s.adopter(s.own)
+	}
+	if ref == core.NoNode {
+		ref = s.leastBusy(o)
+	}
 	return choice{node: ref, why: core.WhyLeastBusy}, ref != core.NoNode
 }
 

@@ -32,6 +32,9 @@ type search struct {
 	history    int64        // the larger of that body and this request's, which a move would cost
 	leaves     *core.Live   // the node that the key is leaving to even out the load, or nil
 
+	displaced bool // own is no longer in service
+	adopts    bool // the chosen node is the result of adopter
+
 	queueBound float64 // see hasShortestQueue; 0 until it is computed
 
 	ending *core.Live // the node of an attempt that would end first and free its slot, or nil

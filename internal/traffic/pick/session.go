@@ -43,6 +43,11 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 			own = c.Node
 		}
 	}
+	if named || own != core.NoNode {
+		if ref := s.adopter(own); ref != core.NoNode {
+			return choice{node: ref, why: core.WhyLeastBusy}, true
+		}
+	}
 	if named {
 		if ref := s.leastBusy(o); ref != core.NoNode {
 			return choice{node: ref, why: core.WhyLeastBusy}, true

@@ -1,0 +1,50 @@
+package control
+
+import (
+	"slices"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/plan/place"
+)
+
+// settledAfter is the age of a pool from which other balancers may be serving it.
+const settledAfter = int64(10 * time.Second)
+
+// handover returns the rollout's input for the table of p that follows prev, and when that changes.
+func (w *World) handover(now int64, p *pool, prev *core.Table) (h *place.Handover, due int64) {
+	h, due = p.rollout.Handover(prev, func(id core.NodeID) int64 {
+		if n := p.allNodes[id]; n != nil && p.isReady(n) {
+			return n.health.Since
+		}
+		return now
+	}, now)
+	if h != nil {
+		h.ReservesNew = p.conf.Health.SlowStart > 0 && w.isInUse(now, p)
+	}
+	return h, due
+}
+
+func (p *pool) isReady(n *node) bool {
+	return n.health.State != core.Unhealthy && (n.health.State != core.Checking || p.healthSettings(n).Kind == core.HealthNone)
+}
+
+// isInUse reports whether the nodes of p may hold state for keys. Until then, a node that joins gets
+// its share at once.
+func (w *World) isInUse(now int64, p *pool) bool {
+	p.used = p.used || slices.ContainsFunc(p.nodes, (*node).hasServed)
+	return p.used || len(w.cluster.balancers) > 1 && now-p.createdAt >= settledAfter
+}
+
+func (n *node) hasServed() bool { return n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0 }
+
+// warmUp begins a node's slow start when it joins, and again when it takes slots from other nodes. An
+// heir has none, because its keys have no other node that is warm.
+func (p *pool) warmUp(now int64, n *node, joins, inUse bool) {
+	switch isHeir, gains := p.gains[n.conf.ID]; {
+	case isHeir:
+		n.health.StartSlowly(0)
+	case inUse && (joins || gains):
+		n.health.StartSlowly(now)
+	}
+}

@@ -1,0 +1,124 @@
+package place
+
+import (
+	"iter"
+	"slices"
+
+	"roost/internal/core"
+)
+
+// Handover lets the nodes that join a pool inherit the slots of those that leave it, so that a
+// rollout moves each key once. A slot's previous home also becomes its second home, and so keeps the
+// keys that a warming node does not admit yet.
+type Handover struct {
+	// Vacancies are those of earlier tables. Build adds the nodes that leave now.
+	Vacancies []Vacancy
+	// Reserved lists nodes without slots that get some only by inheriting, in their order for that.
+	Reserved []core.NodeID
+	// ReservesNew also reserves the nodes that join now.
+	ReservesNew bool
+}
+
+// Vacancy holds the slots that a node had when it was drained or removed.
+type Vacancy struct {
+	Node  core.NodeID
+	Share uint32
+	slots []uint32
+	bits  uint8
+}
+
+// Slots yields the vacancy's slots in a table with the given SlotBits.
+func (v *Vacancy) Slots(bits uint8) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		for _, slot := range v.slots {
+			for s := slot << (bits - v.bits); s < (slot+1)<<(bits-v.bits); s++ {
+				if !yield(s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// IsOpen reports whether a node takes new keys.
+func IsOpen(n *core.RosterNode) bool { return n.Share > 0 && !n.Closed }
+
+// Vacated returns the vacancies of the nodes that are open in prev, but not in roster. They exclude
+// slots that such a node only held for one of the earlier vacancies.
+func Vacated(prev *core.Table, roster []core.RosterNode, earlier []Vacancy) (out []Vacancy) {
+	open := make(map[core.NodeID]bool, len(roster))
+	for i := range roster {
+		open[roster[i].ID] = IsOpen(&roster[i])
+	}
+	place := make([]int, len(prev.Roster)) // by NodeRef: 1-based index into out
+	for ref, n := range prev.Roster {
+		if IsOpen(&n) && !open[n.ID] {
+			out = append(out, Vacancy{Node: n.ID, Share: n.Share, bits: prev.SlotBits})
+			place[ref] = len(out)
+		}
+	}
+	if len(out) == 0 {
+		return nil
+	}
+	lent := make([]bool, prev.Slots())
+	for _, v := range earlier {
+		for slot := range v.Slots(prev.SlotBits) {
+			lent[slot] = true
+		}
+	}
+	for slot := range uint32(prev.Slots()) {
+		if at := place[prev.Row(slot)[0]]; at > 0 && !lent[slot] {
+			out[at-1].slots = append(out[at-1].slots, slot)
+		}
+	}
+	return slices.DeleteFunc(out, func(v Vacancy) bool { return len(v.slots) == 0 })
+}
+
+// handOver gives each vacancy to an open node without slots, and marks the nodes that rebalance must
+// leave as they are.
+func (d *draft) handOver(prev *core.Table, h *Handover) {
+	d.keepsSecond = true
+	refs := make(map[core.NodeID]core.NodeRef, len(d.nodes))
+	serving := false // an open node has slots
+	for _, c := range d.nodes {
+		if n := &d.roster[c.ref]; IsOpen(n) {
+			refs[n.ID] = c.ref
+			serving = serving || d.slots[c.ref] > 0
+		}
+	}
+	var heirs []core.NodeRef
+	for _, id := range h.Reserved {
+		if ref, ok := refs[id]; ok && d.slots[ref] == 0 {
+			heirs = append(heirs, ref)
+			d.settled[ref] = serving // otherwise no node is left to wait for
+		}
+	}
+	for _, c := range d.nodes {
+		if int(c.ref) >= len(prev.Roster) || !IsOpen(&prev.Roster[c.ref]) {
+			heirs = append(heirs, c.ref)
+			d.settled[c.ref] = serving && h.ReservesNew && d.slots[c.ref] == 0
+		}
+	}
+	inherit := func(ref core.NodeRef, v *Vacancy) {
+		for slot := range v.Slots(d.bits) {
+			d.changeHome(slot, ref)
+		}
+		d.settled[ref] = d.roster[ref].Share <= v.Share
+		d.shrinks = d.shrinks || d.roster[ref].Share < v.Share
+	}
+	vacancies := slices.Concat(h.Vacancies, Vacated(prev, d.roster, h.Vacancies))
+	vacancies = slices.DeleteFunc(vacancies, func(v Vacancy) bool {
+		ref, returns := refs[v.Node]
+		if returns && d.slots[ref] == 0 {
+			inherit(ref, &v)
+		}
+		return returns
+	})
+	for _, ref := range heirs {
+		if len(vacancies) > 0 && d.slots[ref] == 0 && !d.roster[ref].Closed {
+			inherit(ref, &vacancies[0])
+			vacancies = vacancies[1:]
+		}
+	}
+	d.vacant = len(vacancies) > 0
+}

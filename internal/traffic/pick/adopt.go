@@ -1,0 +1,27 @@
+package pick
+
+import "roost/internal/core"
+
+// adopter returns the node for a session or conversation whose node was drained or removed, or NoNode.
+// An old node may be the next to leave, so it is the newcomer that has adopted the fewest. from is NoNode
+// if the table no longer has the node.
+func (s *search) adopter(from core.NodeRef) core.NodeRef {
+	p := s.pool
+	best := core.NoNode
+	if from != core.NoNode && s.isListed(from) && !draining(p, from) {
+		return best
+	}
+	var least float64
+	for i := range p.Nodes {
+		n := &p.Nodes[i]
+		if ref := core.NodeRef(i); n.Newcomer && s.available(ref) {
+			adopted := float64(n.Live.Adopted.Load()) / float64(p.Table.Roster[i].Share)
+			if (best == core.NoNode || adopted < least) && s.belowLimit(ref) {
+				best = ref
+				least = adopted
+			}
+		}
+	}
+	s.adopts = best != core.NoNode
+	return best
+}
