@@ -293,6 +293,9 @@ type Target struct {
 	Node     NodeID
 	Addr     string
 	Settings HealthSettings
+	// StartedAt is when the node was added or undrained, or 0 if that was before the balancer started.
+	// A new value cancels a check that is under way, and begins another at once.
+	StartedAt int64
 }
 
 // ProbeResult is the result of one health check.

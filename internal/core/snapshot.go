@@ -133,12 +133,12 @@ type PoolView struct {
 	// MajorityInDoubt is set for the first MajorityWait of Minority. Requests wait meanwhile, because
 	// the cause may be an upgrade.
 	MajorityInDoubt bool
-	// AwaitsNodes is set for NodeWait after a registry has left the pool without a ready node.
-	// Requests wait meanwhile, because the only node may be restarting.
-	AwaitsNodes bool
+	// RecentlyUp is set while the pool has a working node, and for NodeWait afterwards. Requests that
+	// reach no node wait meanwhile, because the nodes may be restarting.
+	RecentlyUp bool
 }
 
-// NodeWait is how long PoolView.AwaitsNodes is set.
+// NodeWait is how long PoolView.RecentlyUp outlasts a pool's last working node.
 const NodeWait = 5 * time.Second
 
 // MajorityWait is the longest that a request waits while PoolView.MajorityInDoubt is set.
@@ -158,6 +158,7 @@ type NodeView struct {
 	Weight      uint32
 	Health      Health
 	AdminState  AdminState
+	Phase       Phase
 	Cut         bool // taken down by an operator or past its drain deadline; open connections are closed
 	Unannounced bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
 	Newcomer    bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave

@@ -96,6 +96,8 @@ type NodeStatus struct {
 	// Suspicion is the evidence that the node serves its keys worse than the other nodes do, although
 	// it passes its health checks. Such a node gets only the share Effective/Weight of its keys.
 	Suspicion string `json:"suspicion,omitempty"`
+
+	Phase string `json:"phase,omitempty"` // starting, warming, serving, draining, gone
 }
 
 // WarmFor is how long a key counts as warm on a node that served it.

@@ -101,14 +101,14 @@ func TestRestartedBalancerKeepsNoPodsForStoppedPeers(t *testing.T) {
 
 func TestRequestsWaitBrieflyAfterTheLastReadyPod(t *testing.T) {
 	c := newPodCluster(t)
-	awaits := func() bool { return c.balancers["a"].snap.Pools[0].AwaitsNodes }
-	if awaits() {
-		t.Error("requests wait although pods are ready")
+	awaits := func() bool { return c.balancers["a"].snap.Pools[0].RecentlyUp }
+	if !awaits() {
+		t.Error("RecentlyUp = false although pods are ready")
 	}
 	c.step("a", Listed{podListing("prod", 2, 200)})
 	c.run(int(core.NodeWait/tickEvery) - 1)
 	if !awaits() {
-		t.Error("AwaitsNodes = false just after the last ready pod was removed, want true")
+		t.Error("RecentlyUp = false just after the last ready pod was removed, want true")
 	}
 	c.run(2)
 	if awaits() {

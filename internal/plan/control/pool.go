@@ -20,7 +20,7 @@ type pool struct {
 	table          *core.Table
 	tableAt        int64  // when table was adopted
 	doubtUntil     int64  // end of PoolView.MajorityInDoubt
-	emptyUntil     int64  // end of PoolView.AwaitsNodes; 0 while the pool has an open node
+	upUntil        int64  // end of PoolView.RecentlyUp; never while a node works, and 0 before the first one does
 	mover          *mover // nil if moves are disabled
 	homeSlots      []int  // number of slots with each node as first home, by NodeRef
 	pins           int

@@ -208,7 +208,7 @@ func (w *World) updateView(now int64, p *pool) {
 	p.buildView(now)
 	p.view.Pace = w.pace(now, p)
 	w.updateMinority(now, p, &before)
-	w.updateAwaitsNodes(now, p)
+	w.updateRecentlyUp(now, p)
 	switch {
 	case p.inPanic && !was:
 		w.log(slog.LevelError, "no node of the pool is healthy: requests are tried anyway", slog.String("pool", string(p.conf.ID)))
@@ -217,24 +217,31 @@ func (w *World) updateView(now int64, p *pool) {
 	}
 }
 
-// updateAwaitsNodes sets AwaitsNodes in a pool's new view.
-func (w *World) updateAwaitsNodes(now int64, p *pool) {
-	if !p.conf.Exact || p.view.ActiveNodes > 0 || p.inPanic {
-		p.emptyUntil = 0
-		return
+// updateRecentlyUp sets RecentlyUp in a pool's new view.
+func (w *World) updateRecentlyUp(now int64, p *pool) {
+	switch {
+	case slices.ContainsFunc(p.nodes, func(n *node) bool { return w.isWorking(p, n) }):
+		p.upUntil = never
+	case p.upUntil == never, p.upUntil == 0 && p.conf.Exact: // a registry's first node may be about to start
+		p.upUntil = now + int64(core.NodeWait)
 	}
-	p.emptyUntil = cmp.Or(p.emptyUntil, now+int64(core.NodeWait))
-	if now < p.emptyUntil {
-		p.view.AwaitsNodes = true
-		w.cluster.setTimer(p.emptyUntil)
+	p.view.RecentlyUp = now < p.upUntil
+	if p.view.RecentlyUp {
+		w.cluster.setTimer(p.upUntil)
 	}
+}
+
+// isWorking reports whether n takes traffic, and has been checked by this balancer, its registry or a peer.
+func (w *World) isWorking(p *pool, n *node) bool {
+	return p.view.Nodes[n.ref].Weight > 0 &&
+		(n.health.State != core.Checking || n.health.Reason == "" && (p.conf.Exact || !w.shouldProbe(p, n)))
 }
 
 // isPublished reports whether the last snapshot matches the current views.
 func (w *World) isPublished() bool {
 	return w.lastSnapshot != nil && slices.EqualFunc(w.pools, w.lastSnapshot.Pools, func(p *pool, v core.PoolView) bool {
 		return p.table == v.Table && p.view.Liveness == v.Liveness && p.view.Pace == v.Pace && p.view.Minority == v.Minority &&
-			p.view.MajorityInDoubt == v.MajorityInDoubt && p.view.AwaitsNodes == v.AwaitsNodes && slices.Equal(p.view.Nodes, v.Nodes)
+			p.view.MajorityInDoubt == v.MajorityInDoubt && p.view.RecentlyUp == v.RecentlyUp && slices.Equal(p.view.Nodes, v.Nodes)
 	})
 }
 

@@ -27,6 +27,9 @@ const HoldFor = time.Second
 // the response if the result is StepDone.
 func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	countOutcome(p, a, o, now)
+	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
+		t.Unacked++
+	}
 	if !IsOutage(p, a, t, o, replay) {
 		step := FinishExcused(p, a, o, replay, t, now)
 		if o.Busy && step != core.StepRetry {
@@ -34,7 +37,9 @@ func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Repl
 		}
 		return step
 	}
-	hold(p, a.Live, now)
+	if o.Fault == core.NoFault { // countOutcome has handled a failed connect
+		hold(p, a.Live, now)
+	}
 	Release(a)
 	p.Live.Retries.Add(1)
 	return core.StepRetry // Begin returns RefusedEmpty if no node or try is left
@@ -48,18 +53,16 @@ func IsOutage(p *core.PoolView, a *core.Attempt, t *core.Tried, o *core.Outcome,
 		return false
 	}
 	if o.Fault == core.NoFault {
-		return o.Status == 503 && o.Stage == core.StageHead && a.Why == core.WhyPanic && replay.Replayable && p.Settings.RetryOn503 != core.RetryNone
+		return t.Kind == core.Generation && o.Status == 503 && o.Stage == core.StageHead && a.Why == core.WhyPanic &&
+			replay.Replayable && p.Settings.RetryOn503 != core.RetryNone
 	}
-	return o.Stage == core.StageConnect && o.Fault >= core.FaultRefused && o.Fault <= core.FaultResolve && a.Addr != ""
+	return o.Stage == core.StageConnect && FoundDown(a, o.Fault)
 }
 
 // FinishExcused is like Finish, for a failure caused by the client. The failure does not count
 // against the node's health.
 func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	Release(a)
-	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
-		t.Unacked++
-	}
 	step := nextStep(p, a, o, replay, t, now)
 	if step == core.StepRetry {
 		p.Live.Retries.Add(1)

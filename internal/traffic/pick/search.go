@@ -60,7 +60,7 @@ const suspectPathAfter = 2
 
 func (s *search) choose(k *core.Key, rnd uint64) choice {
 	s.sawAvailable, s.sawFull, s.sawFullHeld, s.onHold = false, false, false, core.NoNode
-	if s.tried.N > 0 && int(s.tried.N) >= maxTries(s.pool, core.FaultConnect) && s.waitsForOutage() {
+	if s.tried.N == core.MaxTries && s.ending == nil && WaitsForOutage(s.pool, s.tried) {
 		return choice{refusal: core.RefusedEmpty}
 	}
 	if s.tried.Unacked >= suspectPathAfter && s.tried.Via == nil && s.pool.Table.Policy.Owner == core.Shared && !s.pool.KeepsSessions() {
@@ -329,7 +329,7 @@ func (s *search) lastResort(k core.KeyHash) choice {
 	switch {
 	case ref != core.NoNode:
 		return choice{node: ref, why: core.WhySuccessor}
-	case s.sawAvailable && s.waitsForOutage():
+	case s.sawAvailable && s.avoidsHeld():
 		return choice{refusal: core.RefusedEmpty}
 	case s.onHold != core.NoNode:
 		return choice{node: s.onHold, why: core.WhyPanic}
@@ -350,7 +350,7 @@ func (s *search) lastResort(k core.KeyHash) choice {
 		n := &p.Table.Roster[ref]
 		switch {
 		case n.Share == 0 || n.Closed || p.Nodes[ref].Unannounced:
-		case s.waitsForOutage() && (s.tried.Has(ref) || s.isHeld(ref)):
+		case s.avoidsHeld() && (s.tried.Has(ref) || s.isHeld(ref)):
 		case s.tried.Has(ref):
 			if end.refusal == core.RefusedEmpty {
 				end.refusal = core.RefusedTried

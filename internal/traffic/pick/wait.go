@@ -57,14 +57,24 @@ func (s *search) mayQueue() bool {
 	return s.tried.QueuedAt != 0 || s.pool.Live.Waiting.Load() < int64(s.pool.Settings.QueueLen)
 }
 
-// waitsForOutage reports whether the request should wait if no node is up.
-func (s *search) waitsForOutage() bool { return WaitsForOutage(s.pool, s.tried) }
+// avoidsHeld reports whether the request waits for a hold to end, rather than try the node anyway. A
+// generation may wait for minutes, and would make too many attempts.
+func (s *search) avoidsHeld() bool {
+	return s.tried.Kind == core.Generation && s.pool.Settings.MaxTries > 1 && WaitsForOutage(s.pool, s.tried)
+}
 
 // WaitsForOutage reports whether a request should join the queue after RefusedEmpty. It must rest
-// there for [RestFor], and its list of tried nodes must be emptied.
+// there for [RestFor], and its list of tried nodes must be emptied. A generation outwaits
+// PoolView.RecentlyUp, because loading a model takes minutes.
 func WaitsForOutage(p *core.PoolView, t *core.Tried) bool {
 	set := &p.Settings
-	return t.Kind == core.Generation && set.QueueLen > 0 && set.MaxTries > 1 && set.Fallback == ""
+	return set.QueueLen > 0 && set.Fallback == "" &&
+		(p.RecentlyUp && t.N == 0 || set.MaxTries > 1 && (p.RecentlyUp || t.Kind == core.Generation))
+}
+
+// FoundDown reports whether an attempt that ended with f could not connect to its node.
+func FoundDown(a *core.Attempt, f core.Fault) bool {
+	return f >= core.FaultRefused && f <= core.FaultResolve && a.Addr != ""
 }
 
 // RestFor is the least time between two rounds of attempts of a request that waits for a node to

@@ -100,7 +100,8 @@ func (x *DryRun) Choose(now int64) (r core.Refusal) {
 		r = x.Exchange.Choose(0, now)
 	}
 	queues := x.head != nil && x.MayQueue(r) && x.Pool.Live.Waiting.Load() < int64(x.Pool.Settings.QueueLen)
-	if r != core.NotRefused && !queues && !MayPark(r, x.Pool) {
+	parks := r == core.RefusedOwnerInDoubt || x.head == nil && x.awaitsNodes(r)
+	if r != core.NotRefused && !queues && !parks {
 		x.Reply = refusalReply(r)
 	}
 	return r

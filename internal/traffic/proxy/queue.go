@@ -24,15 +24,15 @@ func (x *Exchange) kind() core.RequestKind {
 
 // MayQueue reports whether the request should wait in its pool's queue after a refusal.
 func (x *Exchange) MayQueue(r core.Refusal) bool {
-	return r == core.RefusedFull || r == core.RefusedEmpty && pick.WaitsForOutage(x.Pool, &x.tried)
+	return r == core.RefusedFull || x.awaitsNodes(r)
 }
 
 // Enqueued records that the request joins the queue after a refusal. It returns how long the request
-// may wait, and how long it must rest before it calls Choose again. A generation has one timeout for
-// all its waits, because it may return to the queue many times while no node is up.
+// may wait, and how long it must rest before it calls Choose again. All waits of a generation share
+// one timeout. So do those in an outage, during which a request returns to the queue many times.
 func (x *Exchange) Enqueued(r core.Refusal, now int64) (timeout, rest time.Duration) {
 	t := &x.tried
-	if t.QueuedAt == 0 || t.Kind != core.Generation {
+	if t.QueuedAt == 0 || t.Kind != core.Generation && r != core.RefusedEmpty {
 		t.QueuedAt = now
 	}
 	timeout = x.Pool.Settings.QueueTimeout
@@ -57,7 +57,17 @@ func (x *Exchange) QueuedAt() int64 { return x.tried.QueuedAt }
 // WaitsFor returns the node for which the request must wait after a refusal, or NoNode if any will do.
 func (x *Exchange) WaitsFor() core.NodeRef { return x.tried.Full }
 
-// MayPark reports whether a refusal may end within moments, so that the client should wait.
-func MayPark(r core.Refusal, pool *core.PoolView) bool {
-	return r == core.RefusedOwnerInDoubt || pool.AwaitsNodes && (r == core.RefusedEmpty || r == core.RefusedOwner)
+// awaitsNodes reports whether a refusal is due to an outage that the client should wait out.
+func (x *attempts) awaitsNodes(r core.Refusal) bool {
+	return r == core.RefusedEmpty && pick.WaitsForOutage(x.Pool, &x.tried)
+}
+
+// asOutage returns RefusedEmpty in place of r if the nodes are down and the client may wait for them.
+func (x *attempts) asOutage(r core.Refusal) core.Refusal {
+	down := pick.FoundDown(&x.Attempt, x.fault)
+	noOwner := r == core.RefusedOwner && x.Pool.ActiveNodes == 0 && !x.Pool.Minority
+	if (r == core.RefusedTried && down || noOwner && (down || x.tried.N == 0)) && x.awaitsNodes(core.RefusedEmpty) {
+		return core.RefusedEmpty
+	}
+	return r
 }

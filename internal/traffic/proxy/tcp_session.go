@@ -94,7 +94,18 @@ func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start int64) {
 func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rates: x.Rates}} }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal { return x.choose(rnd, now) }
+func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal {
+	r := x.choose(rnd, now)
+	if x.awaitsNodes(r) && now-x.began >= int64(pick.HoldFor) {
+		x.tried.N = 0 // the next call begins another round of attempts
+	}
+	return r
+}
+
+// MayPark reports whether the connection should wait after a refusal. The queue holds only requests.
+func (x *TCPSession) MayPark(r core.Refusal) bool {
+	return r == core.RefusedOwnerInDoubt || x.awaitsNodes(r)
+}
 
 // Refused returns the reason to record when Choose starts no attempt. If an earlier attempt failed,
 // the reason describes that failure.

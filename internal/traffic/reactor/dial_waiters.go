@@ -89,7 +89,7 @@ func (l *loop) runWaiter(d *dialing) {
 
 // park makes d wait for its key's owner, or for a ready node. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
-func (l *loop) park(d *dialing, pool *core.PoolView) bool {
+func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool {
 	if d.parkedAt == 0 {
 		d.parkedAt = l.mono
 	}
@@ -101,7 +101,7 @@ func (l *loop) park(d *dialing, pool *core.PoolView) bool {
 	if pool.MajorityInDoubt {
 		limit = core.MajorityWait
 	}
-	if pool.AwaitsNodes {
+	if refusal == core.RefusedEmpty {
 		limit = core.NodeWait
 	}
 	if full || time.Duration(l.mono-d.parkedAt) >= limit {

@@ -216,13 +216,9 @@ func TestAbortReleasesAParkedAuthSubrequest(t *testing.T) {
 	s.view = &s.snap.Load().Listeners[0]
 	s.pool = &s.snap.Load().Pools[0]
 	s.view.Routes[0].Auth = &core.Auth{PoolID: s.pool.ID, Path: "/check", Timeout: time.Hour}
-	s.pool.AwaitsNodes = true
-	s.pool.Settings.RefuseUnhealthy = true
-	for i := range s.pool.Nodes {
-		s.pool.Nodes[i].Weight = 0
-		s.pool.Nodes[i].Health = core.Unhealthy
-	}
-	s.pool.ActiveNodes = 0
+	s.pool.Table.Policy.Owner = core.Strict
+	s.pool.Minority = true
+	s.pool.MajorityInDoubt = true
 	client := s.conn(s.send(1000, phaseCases()[phaseKeyInMessage].request))
 	if s.loop.parked != 1 {
 		t.Fatalf("setup failed: %d requests are parked, want 1; records: %+v", s.loop.parked, s.records)

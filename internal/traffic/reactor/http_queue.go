@@ -11,7 +11,7 @@ import (
 // When every node of a pool is at its limit, requests wait in a queue. Each loop has one queue per
 // pool. Queues cost nothing while the pool has capacity. A session, a conversation or a key with an
 // owner waits for its own node, and requests for other nodes pass it. They also pass a retry, which
-// cannot use the nodes that it has tried. A generation also waits while no node is up.
+// cannot use the nodes that it has tried. Requests also wait during an outage; see pick.WaitsForOutage.
 //
 //	enqueue      the request has no node (attempt, http_exchange.go)
 //	wakeQueue    an attempt has ended: admit a request on this or another loop
@@ -105,11 +105,11 @@ func (l *loop) admitNext(pool *core.PoolLive) (admitted bool) {
 		if q.restUntil > l.mono || slices.Contains(full, ex.WaitsFor()) {
 			continue
 		}
-		outage := q.refusal == core.RefusedEmpty && ex.Pool.ActiveNodes == 0
+		outage := q.refusal == core.RefusedEmpty && ex.Pool.ActiveNodes == 0 && ex.Pool.KeepsConversations()
 		switch {
 		case l.tryQueued(q):
 			if outage {
-				return true // one request at a time finds out whether the node is up
+				return true // one request at a time finds out whether the model is loaded
 			}
 			admitted = true
 			i--
@@ -148,7 +148,7 @@ func (l *loop) tryQueued(q *queued) bool {
 func (l *loop) admitted(ex *exchange, refusal core.Refusal) {
 	defer l.recoverPanic(ex.client)
 	switch {
-	case refusal == core.RefusedOwnerInDoubt && l.park(ex.ownDial(), ex.Pool):
+	case refusal == core.RefusedOwnerInDoubt && l.park(ex.ownDial(), ex.Pool, refusal):
 	case refusal != core.NotRefused:
 		l.sendLocalReply(ex, ex.Refused(refusal))
 	default:

@@ -98,7 +98,7 @@ func (l *loop) connectTCP(t *tunnel) {
 	d := &tcp.dialing
 	d.tunnel, d.client, d.node, d.settings, d.attempt = t, t.client, &t.node, &tcp.settings, &tcp.Attempt
 	switch refusal := tcp.Choose(l.random(), l.now); {
-	case proxy.MayPark(refusal, tcp.Pool) && l.park(d, tcp.Pool):
+	case tcp.MayPark(refusal) && l.park(d, tcp.Pool, refusal):
 		return // runWaiter tries again
 	case refusal != core.NotRefused:
 		l.rejectTCP(t.client, tcp, tcp.Refused(refusal))
