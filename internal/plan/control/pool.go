@@ -118,6 +118,7 @@ func (w *World) updatePools(now int64, plans map[core.PoolID]*plan, notes map[co
 		if t == nil {
 			t = plans[id].table
 		}
+		p.rollout = p.rollout.Expire(now)
 		if t != p.table {
 			p.rollout, p.gains = p.rollout.Next(t, w.isInUse(now, p), now)
 			level := slog.LevelDebug

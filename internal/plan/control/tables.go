@@ -104,7 +104,7 @@ type tableBase struct {
 	unconfirmed bool          // a voter has not sent its lists
 	ofAgents    []core.NodeID // listed by agents that only peers know
 	handover    *place.Handover
-	due         bool // a reserved node has waited long enough
+	due         bool // a reservation or vacancy has ended
 }
 
 func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
@@ -116,7 +116,7 @@ func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
 	b.prev = cmp.Or(b.current, b.last.table)
 	if p := w.poolOf(id); p != nil {
 		b.handover, _ = w.handover(now, p, b.prev)
-		b.due = b.handover != nil && len(b.handover.Reserved) < p.rollout.Waiting()
+		b.due = p.rollout.IsDue(b.handover)
 	}
 	return b
 }

@@ -31,9 +31,12 @@ func (d *draft) rebalance(prev *core.Table) {
 			d.changeHome(uint32(slot), d.nextHome(uint32(slot)))
 		}
 	}
-	if !d.vacant || d.shrinks {
-		d.trim(d.trimLimit)
+	if d.vacant && !d.shrinks {
+		for ref, share := range d.fairShare {
+			d.trimLimit[ref] += share * slackVacant / 100
+		}
 	}
+	d.trim(d.trimLimit)
 }
 
 // nextHome returns the highest-ranked node for a slot that is not full. Such a node always exists,

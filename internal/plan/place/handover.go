@@ -121,4 +121,21 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 		}
 	}
 	d.vacant = len(vacancies) > 0
+	for i := range vacancies {
+		d.lend(prev, &vacancies[i])
+	}
+}
+
+// lend gives the slots of a node that was removed after a drain to the nodes that already serve them.
+func (d *draft) lend(prev *core.Table, v *Vacancy) {
+	isOpen := func(ref core.NodeRef) bool { return ref != core.NoNode && IsOpen(&d.roster[ref]) }
+	for slot := range v.Slots(d.bits) {
+		if d.homes[slot] != core.NoNode {
+			continue
+		}
+		row := prev.Row(slot >> (d.bits - prev.SlotBits))
+		if i := slices.IndexFunc(row[:], isOpen); i > 0 && prev.Roster[row[0]].Closed && d.slots[row[i]] > 0 {
+			d.changeHome(slot, row[i])
+		}
+	}
 }

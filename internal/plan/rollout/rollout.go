@@ -37,9 +37,9 @@ const (
 type State struct {
 	table     *core.Table
 	waiting   map[core.NodeID]int64 // open nodes without slots, with the time of their join
-	vacancies []vacancy
-	unmatched []int64 // join times of nodes that have waited in vain
-	hold      int64   // added to firstHold until holdUntil
+	vacancies []vacancy             // oldest first
+	unmatched []int64               // join times of nodes that have waited in vain
+	hold      int64                 // added to firstHold until holdUntil
 	holdUntil int64
 
 	newcomers map[core.NodeID]int64 // by time of their join
@@ -48,7 +48,8 @@ type State struct {
 
 type vacancy struct {
 	place.Vacancy
-	at int64
+	at   int64
+	lent bool // other nodes hold its slots, and may be uneven until it ends
 }
 
 // Gains lists the nodes that got their first slots in a table. The value is true for an heir.
@@ -99,7 +100,7 @@ func (s State) Next(t *core.Table, inUse bool, now int64) (State, Gains) {
 	next.unmatched = slices.DeleteFunc(slices.Clone(s.unmatched), func(at int64) bool { return now-at > maxGap })
 	for _, v := range s.vacancies {
 		if now-v.at < window && !next.findHeir(&v.Vacancy, gains, now) && !is[v.Node].open {
-			next.vacancies = append(next.vacancies, v)
+			next.vacancies = append(next.vacancies, vacancy{v.Vacancy, v.at, !is[v.Node].hasSlots})
 		}
 	}
 	for _, v := range place.Vacated(prev, t.Roster, s.open(now)) {
@@ -110,7 +111,7 @@ func (s State) Next(t *core.Table, inUse bool, now int64) (State, Gains) {
 			next.holdUntil = now + window
 			next.unmatched = next.unmatched[1:]
 		default:
-			next.vacancies = append(next.vacancies, vacancy{v, now})
+			next.vacancies = append(next.vacancies, vacancy{v, now, !is[v.Node].hasSlots})
 		}
 	}
 	for id, isHeir := range gains {
@@ -187,13 +188,16 @@ func (s *State) open(now int64) (all []place.Vacancy) {
 }
 
 // Handover returns the input for the table after prev. It reserves the nodes that are still waiting,
-// and returns when the first of them is due, or 0. readyAt returns since when a node has been healthy,
-// or now if it is not.
+// and returns when the first reservation or vacancy ends, or 0. readyAt returns since when a node has
+// been healthy, or now if it is not.
 func (s *State) Handover(prev *core.Table, readyAt func(core.NodeID) int64, now int64) (h *place.Handover, due int64) {
 	if prev == nil || s.table == nil || s.table.Digest != prev.Digest {
 		return nil, 0
 	}
 	h = &place.Handover{Vacancies: s.open(now)}
+	if i := slices.IndexFunc(s.vacancies, func(v vacancy) bool { return v.lent && now-v.at < window }); i >= 0 {
+		due = s.vacancies[i].at + window
+	}
 	hold := firstHold
 	if now < s.holdUntil {
 		hold += s.hold
@@ -208,5 +212,16 @@ func (s *State) Handover(prev *core.Table, readyAt func(core.NodeID) int64, now 
 	return h, due
 }
 
-// Waiting returns the number of nodes that have joined and have no slots yet.
-func (s *State) Waiting() int { return len(s.waiting) }
+// IsDue reports whether a reservation or a vacancy has ended, so that the table must be built again. h is
+// the result of Handover.
+func (s *State) IsDue(h *place.Handover) bool {
+	return h != nil && (len(h.Reserved) < len(s.waiting) || len(h.Vacancies) < len(s.vacancies))
+}
+
+// Expire returns the state without the vacancies that have ended.
+func (s State) Expire(now int64) State {
+	for len(s.vacancies) > 0 && now-s.vacancies[0].at >= window {
+		s.vacancies = s.vacancies[1:]
+	}
+	return s
+}
