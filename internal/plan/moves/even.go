@@ -56,7 +56,7 @@ func (n *node) excess() float64 { return float64(n.load) - n.share }
 func (p *Planner) Arrived() (some bool) {
 	displaced := slices.ContainsFunc(p.nodes, func(n *node) bool { return n.displaced > 0 })
 	for _, n := range p.nodes {
-		if n.arrived && n.open() && p.steady(n) {
+		if n.arrived && n.open() && p.steady(n) && !p.rollout.reserves(n, p.now) {
 			n.arrived, n.recheck = false, displaced
 			some = some || math.Abs(n.excess()) > startDeviation*n.share || p.needsSleepers() == n
 		}

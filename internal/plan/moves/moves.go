@@ -68,6 +68,7 @@ type Planner struct {
 	seen        []rangeUse // key ranges in use within MoveSettings.Remember, sorted
 	displacedAt int64      // when a failure or drain last moved a group
 	moved       []LargeMove
+	rollout     rolloutPace
 
 	step   Step    // the step being built
 	recent []batch // moves that count against the per-minute limit
@@ -156,6 +157,11 @@ func (p *Planner) observeNodes() {
 		rejoined := weight == 0 && n.displaced > 0
 		if n.weight > 0 && weight != n.weight && !rejoined && p.hasUnits() {
 			n.arrived, n.joinedAt = true, p.now
+		}
+		if wasThere && (n.Draining || n.weight == 0) {
+			p.rollout.noteDeparture(p.now)
+		} else if known[r.ID] == nil && n.arrived {
+			p.rollout.joinedAt = p.now
 		}
 		n.arrived = n.arrived && p.hasUnits()
 		p.nodes, p.byID[r.ID] = append(p.nodes, n), n
