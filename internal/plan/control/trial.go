@@ -38,7 +38,7 @@ type fork struct {
 	groups     moves.Pool
 	remembered func(core.KeyHash) core.NodeID // see preview.Trial; only reads the pool's memory
 
-	leads, foreign, awaitsCensus bool
+	leads, foreign, awaitsCensus, delayed bool
 }
 
 func (w *World) fork(now int64, c core.Change) *fork {
@@ -47,6 +47,8 @@ func (w *World) fork(now int64, c core.Change) *fork {
 	f.cfg, f.sources = w.ClusterConfig()
 	f.base = w.tableBase(now, id, place.HashFor(w.cfg.Cluster))
 	if h := f.base.handover; h != nil {
+		_, adds := c.(core.AddNode)
+		f.delayed = adds && h.ReservesNew && len(h.Vacancies) == 0 && f.base.prev.Policy.Owner == core.Shared
 		h.ReservesNew = false // show the keys that a new node will get
 	}
 	f.pool.allNodes = map[core.NodeID]*node{}
@@ -86,7 +88,7 @@ func (f *fork) try() (*preview.Trial, error) {
 	if f.base.prev == nil || f.awaitsCensus {
 		return nil, &core.ChangeError{Code: core.CodeShuttingDown, Text: fmt.Sprintf("the table of pool %q is not available yet: try again in a moment", f.change.On())}
 	}
-	t := &preview.Trial{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign}
+	t := &preview.Trial{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign, Delayed: f.delayed}
 	if m := f.pool.mover; m != nil && f.base.current != nil {
 		m.Observe(f.now, f.groups)
 		f.base.groups, t.Loads, t.Stopped = m, m.Loads(), m.rebalance.State == Stopped

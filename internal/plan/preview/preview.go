@@ -25,6 +25,7 @@ type Trial struct {
 	Awaited map[core.NodeID]int // groups that left a node in a failure or drain, and will return to it
 	Stopped bool                // an operator has stopped rebalances
 	Foreign bool                // only other balancers serve the pool
+	Delayed bool                // the added node first waits for a node to replace; After shows the end of that wait
 	// Remembered, if not nil, returns the node that the pool remembers for a key, or "".
 	Remembered func(core.KeyHash) core.NodeID
 	Differs    bool // the leader's table differs from the one this balancer would build

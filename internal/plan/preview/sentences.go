@@ -208,6 +208,8 @@ func (c *comparison) describeUncertainty() string {
 		return "This balancer does not serve the pool, so it has no health or connection data for it: use a balancer that does."
 	case c.Differs:
 		return "The outcome may differ: the leader has other settings for the pool, or has not caught up."
+	case c.Delayed && c.movesAny():
+		return fmt.Sprintf("The keys move after a short wait. If a node leaves by then, %s takes that node's keys instead.", c.name(c.node))
 	}
 	return ""
 }
