@@ -338,9 +338,15 @@ func TestRejectedListingIsRetried(t *testing.T) {
 		b.source("test:api").set("b:1")
 		time.Sleep(10 * time.Second)
 		b.expect("while List fails")
+		if s := b.status("api"); s.Problem != "an upgrade is under way" || s.SilentSince != nil {
+			t.Errorf("status while List fails = %+v, want its error as Problem, and no SilentSince", s)
+		}
 		refuse(false)
 		time.Sleep(listRetryDelay)
 		b.expect("after List works again", "b:1")
+		if s := b.status("api"); s.Problem != "" {
+			t.Errorf("Problem after List works again = %q, want none", s.Problem)
+		}
 	})
 }
 

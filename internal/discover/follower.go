@@ -1,7 +1,9 @@
 package discover
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"reflect"
 	"sync"
@@ -44,10 +46,11 @@ type follower struct {
 	applied     bool // the balancer has accepted the current listing
 	resumed     bool // no answer has arrived since the start or the last failure
 
-	mu     sync.Mutex   // guards the fields below
-	listed core.Listing // Source.Rev is the time of its last change, in Unix nanoseconds
-	status core.SourceStatus
-	health healthUser // the source, if it implements healthUser
+	mu      sync.Mutex   // guards the fields below
+	listed  core.Listing // Source.Rev is the time of its last change, in Unix nanoseconds
+	status  core.SourceStatus
+	refusal string     // why the balancer did not accept listed; empty if it did
+	health  healthUser // the source, if it implements healthUser
 }
 
 func newFollower(all *Sources, pool core.PoolID, conf core.NodeSource) *follower {
@@ -157,12 +160,31 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 	if f.applied {
 		return again
 	}
-	if err := f.all.o.List(ctx, f.listing()); err != nil {
+	err := f.all.o.List(ctx, f.listing())
+	// During an upgrade or a shutdown, the next process applies the list.
+	if e, ok := errors.AsType[*core.ChangeError](err); ctx.Err() == nil && (!ok || e.Code != core.CodeShuttingDown) {
+		f.noteRefusal(err)
+	}
+	if err != nil {
 		return listRetryDelay
 	}
 	f.applied = true
 	f.all.save()
 	return again
+}
+
+// noteRefusal records the result of passing the listing to the balancer.
+func (f *follower) noteRefusal(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err == nil {
+		f.refusal = ""
+		return
+	}
+	if f.refusal == "" {
+		f.all.o.Log.Warn("cannot apply the node list; keeping the previous one and retrying", "pool", string(f.pool), "source", f.conf.String(), "error", err)
+	}
+	f.refusal = err.Error()
 }
 
 // answered records a successful response, and reports whether the listing changed. With renew, it
@@ -216,6 +238,7 @@ func (f *follower) describe() core.SourceStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.status
+	s.Problem = cmp.Or(s.Problem, f.refusal)
 	s.Nodes = len(f.listed.Nodes)
 	return s
 }

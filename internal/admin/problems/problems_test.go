@@ -45,6 +45,14 @@ func TestHealthyBalancerHasAnEmptyList(t *testing.T) {
 	}
 }
 
+func TestRefusedListingIsAProblem(t *testing.T) {
+	s := healthy()
+	s.Pools[0].Sources = []core.SourceStatus{{Source: "kubernetes:app", Answered: new(testTime()), Problem: "cannot add node"}}
+	if got, want := summary(problems.Find(s, &problems.Traffic{}, testTime())), "warn source_refused"; got != want {
+		t.Errorf("Find = %q, want %q", got, want)
+	}
+}
+
 func TestListenerThresholds(t *testing.T) {
 	refused := func(code string, n, requests uint64) problems.Listener {
 		return problems.Listener{Requests: requests, Refusals: map[string]uint64{code: n}}
