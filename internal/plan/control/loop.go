@@ -21,9 +21,8 @@ const (
 	ticksPerCensus = 5
 
 	// inboxLen is the length of the event queue. Most steps take under a microsecond, and
-	// publishing 1,000 nodes takes 0.2 ms, so the queue fills only while a large table is built. It
-	// holds two seconds of results at 500 probes per second. Further probe results are dropped and
-	// counted; the next probe replaces them.
+	// publishing 1,000 nodes takes 0.2 ms, so the queue fills only while a large table is built.
+	// Senders then wait.
 	inboxLen = 1024
 )
 
@@ -74,12 +73,11 @@ type Options struct {
 
 // Loop drives a World. Create it with New and call Run once.
 type Loop struct {
-	opts    Options
-	start   time.Time
-	inbox   chan message
-	done    chan struct{} // closed when Run has returned
-	facts   atomic.Pointer[Facts]
-	dropped atomic.Uint64 // probe results dropped because the inbox was full
+	opts  Options
+	start time.Time
+	inbox chan message
+	done  chan struct{} // closed when Run has returned
+	facts atomic.Pointer[Facts]
 }
 
 // message is an event or a read of the World, with an optional channel for the result.
@@ -106,7 +104,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	w := NewWorld(l.opts.Origin)
 	tick := l.opts.Activity.NewTimer(tickEvery)
 	defer tick.Stop()
-	var dropped, ticks uint64
+	var ticks uint64
 	for {
 		select {
 		case <-ctx.Done():
@@ -133,10 +131,6 @@ func (l *Loop) Run(ctx context.Context) error {
 				t.Condition = l.opts.Condition()
 			}
 			l.perform(w.Step(l.now(), t))
-			if d := l.dropped.Load(); d != dropped {
-				l.opts.Log.Warn("dropped health check results: the control loop is too busy", "dropped", d-dropped)
-				dropped = d
-			}
 			tick.Next(l.needsTicks(w))
 		}
 	}
@@ -246,13 +240,12 @@ func (l *Loop) await(ctx context.Context, m message) error {
 	}
 }
 
-// Probed submits a probe result without blocking. If the inbox is full, the result is dropped and
-// counted.
+// Probed submits a probe result. While the inbox is full it waits, which delays only the next probe
+// of the same node.
 func (l *Loop) Probed(r core.ProbeResult) {
 	select {
 	case l.inbox <- message{event: Probed{r}}:
-	default:
-		l.dropped.Add(1)
+	case <-l.done:
 	}
 }
 

@@ -260,19 +260,25 @@ func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
 	})
 }
 
-func TestProbedNeverBlocksAndCountsDroppedResults(t *testing.T) {
+func TestProbedWaitsForABusyLoop(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1)) // not running yet, so the inbox fills up
-		for range inboxLen + 5 {
-			r.Probed(core.ProbeResult{Pool: "fn", Node: "a"})
+		sent := make(chan struct{}, 1)
+		send := func() {
+			for range inboxLen + 5 {
+				r.Probed(core.ProbeResult{Pool: "fn", Node: "a"})
+			}
+			sent <- struct{}{}
+		}
+		go send()
+		synctest.Wait()
+		if len(sent) > 0 {
+			t.Error("Probed returned although the inbox was full, so results were dropped")
 		}
 		r.run(t.Context())
-		time.Sleep(tickEvery)
-		synctest.Wait()
+		<-sent
 		r.end(t)
-		if n := strings.Count(r.log.String(), "dropped=5"); n != 1 {
-			t.Errorf("%d log lines contain dropped=5, want 1:\n%s", n, r.log.String())
-		}
+		send() // must not wait for a loop that has stopped
 	})
 }
 

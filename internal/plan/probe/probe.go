@@ -51,7 +51,7 @@ const (
 
 // Options configures a Prober.
 type Options struct {
-	Report  func(core.ProbeResult) // receives every result; called concurrently and must not block for long
+	Report  func(core.ProbeResult) // receives every result; called concurrently, and the target's next probe waits for it
 	Log     *slog.Logger           // nil discards the log
 	Version string                 // Roost's version, for the User-Agent
 }
