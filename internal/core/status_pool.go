@@ -120,7 +120,7 @@ type SourceStatus struct {
 	Nodes       int        `json:"nodes"`                  // number of nodes listed
 	Answered    *time.Time `json:"answered,omitempty"`     // last success; nil if none since startup
 	SilentSince *time.Time `json:"silent_since,omitempty"` // the last result stays in use while failing
-	Problem     string     `json:"problem,omitempty"`      // cause of the failure, and how to fix it
+	Problem     string     `json:"problem,omitempty"`      // cause of the failure; without SilentSince, why the list was refused
 	Notes       []string   `json:"notes,omitempty"`        // unusable entries, with reasons
 }
 

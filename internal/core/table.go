@@ -8,8 +8,8 @@ import (
 )
 
 type (
-	// NodeRef is an index into Table.Roster. Within an Era, it is never reused while live counters
-	// still refer to it.
+	// NodeRef is an index into Table.Roster. A node keeps it while it has a share. Some time after
+	// its removal, a new node may get it; see MinRemovedNodes.
 	NodeRef uint16
 
 	ListenerID uint16 // index into Snapshot.Listeners
@@ -21,6 +21,10 @@ const NoNode NodeRef = 0xFFFF
 
 // MaxNodes is the capacity of a pool's roster. NodeRef is 16 bits wide, and NoNode is reserved.
 const MaxNodes = 0xFFFF
+
+// MinRemovedNodes is the number of removed nodes that a roster holds before new nodes replace them.
+// A larger pool holds as many as it has nodes.
+const MinRemovedNodes = 256
 
 // Ownership determines how a key is routed when its home is full or unreachable.
 type Ownership uint8

@@ -135,6 +135,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	}
 	b.tables, b.sharesStore = &tablecache.Cache{}, s.Shared()
 	b.storage = persist.New(s, claim, persist.Options{Tables: b.tables, Log: b.log, Found: func(rev uint64) { b.ledger.Check(rev) }, Activity: b.activity, Self: self.Incarnation,
+		Freed:   func(bytes int) { b.engine.memory.NoteFreed(bytes) },
 		MayLead: func() bool { return b.snapshot.Load() != nil && b.acceptsChanges() == nil && !b.control.Yields() },
 		Handle:  func(e control.Event) { b.control.Handle(b.support.ctx, e) }})
 	pending.undo = append(pending.undo, b.storage.Release, func() { b.storage.Close() })

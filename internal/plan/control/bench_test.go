@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/plan/tablecache"
 )
 
 // thousandNodes returns a settled world with one pool of a thousand nodes.
@@ -87,4 +88,28 @@ func BenchmarkTickOf3000PoolsOfWhichOneHasRequests(b *testing.B) {
 		w.pools[7].nodes[0].live.Requests.Add(1)
 		w.Step(now, Tick{})
 	}
+}
+
+// BenchmarkReplaceOneOf1000Nodes includes the encoding of each table for the store.
+func BenchmarkReplaceOneOf1000Nodes(b *testing.B) {
+	w, now := thousandNodes(b)
+	var cache tablecache.Cache
+	var encoded []byte
+	replace := func(i int) {
+		cfg := twoNodes(byte(i))
+		cfg.Pools[0].Intent.Nodes = append([]core.Node(nil), w.cfg.Pools[0].Intent.Nodes...)
+		cfg.Pools[0].Intent.Nodes[i%1000].ID = core.NodeID(fmt.Sprint("new", i))
+		now += int64(routineGap)
+		for _, a := range w.Step(now, Configured{cfg}) {
+			if keep, ok := a.(Keep); ok {
+				cache.Put(keep.Manifest, keep.Tables)
+				encoded = cache.Get(keep.Tables[0].Digest).Encode()
+			}
+		}
+	}
+	replace(0)
+	for i := 1; b.Loop(); i++ {
+		replace(i)
+	}
+	b.ReportMetric(float64(len(encoded)), "bytes/table")
 }

@@ -395,7 +395,7 @@ func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
 	}
 	table := w.cluster.tables["fn"]
 	roster := table.Roster
-	table.Roster = append(slices.Clone(roster), make([]core.RosterNode, core.MaxNodes-len(roster))...) // the roster is full
+	table.Roster = append(slices.Clone(roster), slices.Repeat([]core.RosterNode{{Share: 1}}, core.MaxNodes-len(roster))...) // the roster is full
 	if _, log := steps(t, w, lists("c")); len(log) != 1 {
 		t.Fatalf("a peer's list that overflows the roster logged %q, want one line", log)
 	}

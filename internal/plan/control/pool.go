@@ -52,7 +52,8 @@ type node struct {
 	sources         []string   // kinds of conf.Sources
 	hold            *core.Held // the hold that determines the admin state
 	ref             core.NodeRef
-	listed          bool // false if no source lists the node any more
+	listed          bool  // false if no source lists the node any more
+	placedAt        int64 // time of the last table in which the node had a share
 	live            *core.Live
 	counters        counters // last values read from live
 	health          health.Node
@@ -225,11 +226,15 @@ func (w *World) updateNodes(now int64, p *pool) {
 			p.allNodes[id] = n
 		}
 		n.ref = core.NodeRef(i)
+		if t.Roster[i].Share > 0 {
+			n.placedAt = p.tableAt
+		}
 		joins := !n.listed && listed[id] != nil
 		w.updateNode(now, p, n, listed[id])
 		p.warmUp(now, n, joins, inUse)
 		p.nodes[i] = n
 	}
+	p.dropUnusedNodes() // their NodeRefs are no longer valid
 	p.gains = nil
 	if _, due := w.handover(now, p, t); due != 0 {
 		w.cluster.setTimer(due)

@@ -153,13 +153,38 @@ func TestSuccessorOfARestoredTableKeepsItsEra(t *testing.T) {
 	}
 }
 
-// A roster keeps every name that it ever had, so it can fill up.
+func TestRosterKeepsOnlyRecentAndBusyRemovedNodes(t *testing.T) {
+	const size, rollouts = 32, 14
+	w := NewWorld(newOrigin(1))
+	name := func(i int) core.NodeID { return core.NodeID(fmt.Sprint("pod-", i)) }
+	for r := range rollouts {
+		cfg := twoNodes(byte(r))
+		in := &cfg.Pools[0].Intent
+		in.Nodes = nil
+		for i := r * size; i < (r+1)*size; i++ {
+			in.Nodes = append(in.Nodes, core.Node{ID: name(i), Addr: fmt.Sprint("10.0.0.1:", i+1), Weight: core.WeightOne})
+		}
+		w.Step(int64(r+1)*int64(routineGap), Configured{cfg})
+		w.pools[0].allNodes[name(0)].live.Conns.Store(1)
+	}
+	p := w.pools[0]
+	if want := size + core.MinRemovedNodes; len(p.table.Roster) != want || len(p.allNodes) != want {
+		t.Errorf("the roster has %d nodes and the pool %d, want %d", len(p.table.Roster), len(p.allNodes), want)
+	}
+	for i := size*rollouts - core.MinRemovedNodes; i < size*rollouts; i++ {
+		if p.allNodes[name(i)] == nil {
+			t.Fatalf("the recent node %s was forgotten", name(i))
+		}
+	}
+}
+
+// Nodes that leave with the next table still need their entries, so a roster can be full.
 func TestUnusableRestoredTableIsDiscarded(t *testing.T) {
 	first, _ := steps(t, NewWorld(newOrigin(1)), Configured{twoNodes(1)})
 	full := *first.Pools[0].Table
 	full.Roster = slices.Clone(full.Roster)
 	for i := len(full.Roster); i < core.MaxNodes; i++ {
-		full.Roster = append(full.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("gone-", i))})
+		full.Roster = append(full.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("gone-", i)), Share: 1})
 	}
 	cfg := twoNodes(2)
 	cfg.Pools[0].Intent.Nodes[1].ID = "new"

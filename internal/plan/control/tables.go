@@ -51,7 +51,6 @@ func (w *World) planTables(now int64, cluster string, pools []core.Pool, own int
 	for i := range jobs {
 		id, base, made, err := jobs[i].conf.ID, &jobs[i].base, jobs[i].made, jobs[i].err
 		if err != nil && base.prev != nil && w.restored[base.prev.Digest] {
-			// This is also the only way to empty a roster that has reached core.MaxNodes.
 			w.log(slog.LevelWarn, "cannot build on the restored table; placing keys from scratch", slog.String("pool", string(id)), slog.Any("error", err))
 			made.table, err = place.Build(nil, base.input(id, &made.intent))
 		}
@@ -105,6 +104,7 @@ type tableBase struct {
 	ofAgents    []core.NodeID // listed by agents that only peers know
 	handover    *place.Handover
 	due         bool // a reservation or vacancy has ended
+	removedAt   map[core.NodeID]int64
 }
 
 func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
@@ -115,10 +115,26 @@ func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
 	}
 	b.prev = cmp.Or(b.current, b.last.table)
 	if p := w.poolOf(id); p != nil {
+		b.removedAt = p.removalTimes()
 		b.handover, _ = w.handover(now, p, b.prev)
 		b.due = p.rollout.IsDue(b.handover)
 	}
 	return b
+}
+
+// removalTimes returns the value for place.Input.RemovedAt.
+func (p *pool) removalTimes() map[core.NodeID]int64 {
+	times := map[core.NodeID]int64{}
+	for _, n := range p.nodes {
+		switch {
+		case p.table.Roster[n.ref].Share > 0:
+		case n.inUse() || n.live.PeerInFlight.Load() > 0:
+			times[n.conf.ID] = place.StillInUse
+		default:
+			times[n.conf.ID] = n.placedAt
+		}
+	}
+	return times
 }
 
 // plan builds the next table, for both real changes and previews. On error, only the plan's intent
@@ -143,15 +159,19 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 }
 
 func (b *tableBase) input(id core.PoolID, want *core.Intent) place.Input {
-	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover}
+	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover, RemovedAt: b.removedAt}
 }
 
 // keepUnconfirmed adds the nodes of the current table that an unreachable member may still list.
 // Otherwise their keys would move away, and move back when that member returns.
 func (b *tableBase) keepUnconfirmed(nodes []core.Node) []core.Node {
 	nodes = slices.Clip(nodes)
+	listed := make(map[core.NodeID]bool, len(nodes))
+	for i := range nodes {
+		listed[nodes[i].ID] = true
+	}
 	for _, r := range b.current.Roster {
-		if r.Share == 0 || !b.unconfirmed && !slices.Contains(b.ofAgents, r.ID) || slices.ContainsFunc(nodes, func(n core.Node) bool { return n.ID == r.ID }) {
+		if r.Share == 0 || !b.unconfirmed && !slices.Contains(b.ofAgents, r.ID) || listed[r.ID] {
 			continue
 		}
 		nodes = append(nodes, fromRoster(&r))

@@ -28,6 +28,9 @@ const (
 	// or three times as long if weights differ. The rows of larger tables are written without
 	// ranking.
 	maxRanked = 1 << 26
+	// fastSlotBits is the table size from which a search for the best compression would be the largest
+	// cost of a change.
+	fastSlotBits = 15
 	// explicit marks an entry that is not among the predictions.
 	explicit = 2 * core.RowLen
 )
@@ -59,11 +62,16 @@ func (ws *Workspace) Encode(t *core.Table) []byte {
 
 func (ws *Workspace) encodeRows(t *core.Table) (refs, guesses []byte) {
 	var out bytes.Buffer
-	if ws.deflate == nil {
-		ws.deflate, _ = flate.NewWriter(nil, flate.DefaultCompression) // fails only for an invalid level
+	level := flate.DefaultCompression
+	if t.SlotBits >= fastSlotBits {
+		level = flate.BestSpeed
+	}
+	if ws.deflate == nil || ws.level != level {
+		ws.level = level
+		ws.deflate, _ = flate.NewWriter(nil, level) // fails only for an invalid level
 	}
 	ws.deflate.Reset(&out)
-	g := newGuesser(t)
+	g := newGuesser(t, ws.Ranks)
 	var packed bitWriter
 	places := make([]byte, core.PageSlots*g.rowLen)
 	for first := uint32(0); int(first) < t.Slots(); first += core.PageSlots {
@@ -95,25 +103,31 @@ func (ws *Workspace) encodeRows(t *core.Table) (refs, guesses []byte) {
 
 // guesser predicts a slot's row from the data that precedes the row in an encoded table.
 type guesser struct {
-	ranking *ranking // nil if the table exceeds maxRanked
-	ranked  pageRows // top-ranked nodes in the slots of the current page, if ranking is set
-	rowLen  int      // number of nodes in each row
-	refBits int      // width of an explicit NodeRef
+	ranking *ranking   // nil if the table exceeds maxRanked
+	ranked  pageRows   // top-ranked nodes in the slots of the current page, if ranking is set
+	cached  []core.Row // the same for all slots; may be nil
+	rowLen  int        // number of nodes in each row
+	refBits int        // width of an explicit NodeRef
 	list    [2 * core.RowLen]core.NodeRef
 }
 
-func newGuesser(t *core.Table) *guesser {
+func newGuesser(t *core.Table, cache *Ranks) *guesser {
 	k := newRanking(t)
 	g := &guesser{rowLen: min(len(k.nodes), core.RowLen), refBits: bits.Len(uint(len(t.Roster)))}
 	if uint64(len(k.nodes))<<t.SlotBits <= maxRanked {
 		g.ranking = &k
+		if cache != nil && len(k.nodes) >= minCached {
+			g.cached = cache.update(t, &k)
+		}
 	}
 	return g
 }
 
 // rankPage makes the page that begins at slot first the current page.
 func (g *guesser) rankPage(first uint32) {
-	if g.ranking != nil {
+	if g.cached != nil {
+		copy(g.ranked[:], g.cached[first:])
+	} else if g.ranking != nil {
 		g.ranking.rank(first, g.ranked[:])
 	}
 }
@@ -193,7 +207,7 @@ func (ws *Workspace) decodeRows(t *core.Table, refs, guesses []byte, asPacked bo
 	} else if err := ws.inflate.(flate.Resetter).Reset(rest, nil); err != nil {
 		return err
 	}
-	g, checker := newGuesser(t), newRowChecker(t)
+	g, checker := newGuesser(t, ws.Ranks), newRowChecker(t)
 	explicitRefs := bitReader{b: refs}
 	places := make([]byte, core.PageSlots*g.rowLen)
 	var p packer

@@ -164,7 +164,7 @@ func TestRoundTripWithTooManyNodesToRank(t *testing.T) {
 		t.Skip("slow; run make long")
 	}
 	tb := buildNext(t, nil, nodeRange(0, 1100))
-	if newGuesser(tb).ranking != nil {
+	if newGuesser(tb, nil).ranking != nil {
 		t.Fatalf("the encoder ranks a table of %d slots, want it too large to rank", tb.Slots())
 	}
 	roundTrip(t, tb)

@@ -127,26 +127,50 @@ func (d *draft) inherit(prev *core.Table, changed []core.NodeRef) bool {
 			return false
 		}
 	}
-	var nodes []candidate
-	for _, ref := range changed {
-		d.reranked[ref] = true
-		if lives(ref) {
-			nodes = append(nodes, d.candidate(ref))
-		}
-	}
-	reranked := newGroup(nodes)
 	for slot := range d.rows {
 		row := prev.Row(uint32(slot) >> (d.bits - prev.SlotBits))
 		d.rows[slot] = *row
 		if lives(row[0]) {
 			d.setHome(uint32(slot), row[0])
 		}
-		if len(changed) > 0 {
-			d.rebuildRow(uint32(slot), &reranked)
+	}
+	d.rerank(changed)
+	return true
+}
+
+// rerank updates all rows for the nodes whose share has changed.
+func (d *draft) rerank(changed []core.NodeRef) {
+	if len(changed) == 0 {
+		return
+	}
+	var nodes []candidate
+	for _, ref := range changed {
+		d.reranked[ref] = true
+		if d.roster[ref].Share > 0 {
+			nodes = append(nodes, d.candidate(ref))
+		}
+	}
+	reranked := newGroup(nodes)
+	for slot := range uint32(len(d.rows)) {
+		if d.affects(slot, &reranked) {
+			d.rebuildRow(slot, &reranked)
 		}
 	}
 	clear(d.reranked)
-	return true
+}
+
+// affects reports whether a changed node is in a slot's row, or may enter it.
+func (d *draft) affects(slot uint32, reranked *group) bool {
+	row := &d.rows[slot]
+	for _, ref := range row {
+		if ref == core.NoNode || d.reranked[ref] {
+			return true
+		}
+	}
+	last := d.scoreIn(slot, row[core.RowLen-1])
+	least := thresholdOf(&last)
+	i, _ := reranked.next(0, d.slotSeed(slot), &least)
+	return i < len(reranked.nodes)
 }
 
 // setHome makes ref the home of a slot that has none.

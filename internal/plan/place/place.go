@@ -9,7 +9,6 @@
 package place
 
 import (
-	"cmp"
 	"compress/flate"
 	"crypto/sha256"
 	"fmt"
@@ -31,6 +30,9 @@ type Input struct {
 
 	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
 	KeepSlots bool      // no slot moves unless a node's weight has changed
+
+	// RemovedAt orders the removed nodes of the previous table. Those that it lacks are the oldest.
+	RemovedAt map[core.NodeID]int64
 }
 
 // SlotsPerNode is the minimum number of slots per node. A slot, the granularity at which load
@@ -50,9 +52,12 @@ func HashFor(cluster string) core.Hash {
 // table, allocating them costs more than the work itself. The zero value is ready for use. A
 // Workspace is not safe for concurrent use.
 type Workspace struct {
+	Ranks *Ranks // speeds up Encode and Decode; may be nil
+
 	rows    []core.Row
 	homes   []core.NodeRef
 	deflate *flate.Writer
+	level   int // of deflate
 	inflate io.Reader
 }
 
@@ -76,10 +81,9 @@ type Workspace struct {
 // In every table, a node is the first home of at most 1.05 times its share of slots, rounded up,
 // plus one, unless [Move] gave it more or a [Handover] is under way.
 //
-// A removed node stays in the roster without a share, so that its NodeRef is never reused for
-// another node and is restored if it returns. The roster therefore grows with every name ever used.
-// At core.MaxNodes, Build rejects new names; dropping old ones would renumber all nodes, which
-// requires a new era.
+// A removed node stays in the roster without a share, and has the same NodeRef if it returns. Beyond
+// [core.MinRemovedNodes], a new node takes the NodeRef of the one that was removed first. No other
+// node is renumbered, so forgetting a node moves no key.
 //
 // A first table examines every node in every slot. Since slots grow with nodes, the cost is
 // quadratic: 1 s of CPU time for 3,000 nodes and 10 s for 10,000. A later table costs little more
@@ -107,7 +111,7 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	if err := check(in); err != nil {
 		return nil, err
 	}
-	roster, changed, err := buildRoster(prev, in.Nodes)
+	roster, changed, err := buildRoster(prev, in)
 	if err != nil {
 		return nil, err
 	}
@@ -166,46 +170,6 @@ func check(in *Input) error {
 		return fmt.Errorf("invalid number of homes %d: must be 1 to %d", h, core.MaxHomes)
 	}
 	return nil
-}
-
-// buildRoster builds the roster. Nodes from prev keep their positions, and new nodes are appended
-// in name order. changed lists the nodes whose share has changed.
-func buildRoster(prev *core.Table, nodes []core.Node) (roster []core.RosterNode, changed []core.NodeRef, err error) {
-	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b core.Node) int { return cmp.Compare(a.ID, b.ID) })
-	refs := map[core.NodeID]int{}
-	if prev != nil {
-		roster = slices.Clone(prev.Roster)
-		for ref := range roster {
-			roster[ref].Share = 0
-			refs[roster[ref].ID] = ref
-		}
-	}
-	for i, n := range nodes {
-		switch {
-		case n.ID == "":
-			return nil, nil, fmt.Errorf("a node at %q has no id", n.Addr)
-		case i > 0 && nodes[i-1].ID == n.ID:
-			return nil, nil, fmt.Errorf("node %q is listed twice", n.ID)
-		case n.Weight < 1 || n.Weight > core.MaxWeight:
-			return nil, nil, fmt.Errorf("node %q has a weight of %d thousandths: must be 1 to %d", n.ID, n.Weight, core.MaxWeight)
-		}
-		ref, ok := refs[n.ID]
-		if !ok {
-			if ref = len(roster); ref == core.MaxNodes {
-				return nil, nil, fmt.Errorf("cannot add node %q: a pool holds at most %d node names, including removed nodes",
-					n.ID, core.MaxNodes)
-			}
-			roster = append(roster, core.RosterNode{})
-		}
-		closed := core.AdminStateOf(n.Holds) >= core.AdminDraining
-		roster[ref] = core.RosterNode{ID: n.ID, Share: n.Weight, Closed: closed, Zone: n.Zone}
-	}
-	for ref := range roster {
-		if prev == nil || ref >= len(prev.Roster) || roster[ref].Share != prev.Roster[ref].Share {
-			changed = append(changed, core.NodeRef(ref))
-		}
-	}
-	return roster, changed, nil
 }
 
 func slotBits(nodes int) uint8 {

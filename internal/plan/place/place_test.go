@@ -545,17 +545,17 @@ func TestBuildErrorsNameTheBadInput(t *testing.T) {
 	}
 }
 
-func TestFullRosterRejectsNewNode(t *testing.T) {
-	prev := build(t, nil, input(many(3)))
-	grown := *prev
-	grown.Roster = slices.Clone(prev.Roster)
-	for i := len(grown.Roster); i < core.MaxNodes; i++ {
-		grown.Roster = append(grown.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprintf("old-%d", i))})
+func TestRosterFullOfNodesInUseRejectsNewNode(t *testing.T) {
+	grown := withRemoved(build(t, nil, input(many(3))), core.MaxNodes)
+	in := input(many(4))
+	in.RemovedAt = map[core.NodeID]int64{}
+	for _, n := range grown.Roster {
+		in.RemovedAt[n.ID] = place.StillInUse
 	}
-	if _, err := place.Build(&grown, input(many(4))); err == nil || !strings.Contains(err.Error(), `cannot add node "node-3"`) {
+	if _, err := place.Build(grown, in); err == nil || !strings.Contains(err.Error(), `cannot add node "node-3"`) {
 		t.Errorf("Build with a full roster = %v, want the error that node-3 cannot be added", err)
 	}
-	again := build(t, &grown, input(append(many(3), nodes("old-60000")...)))
+	again := build(t, grown, input(append(many(3), nodes("old-60000")...)))
 	if again.Roster[60000].Share != core.WeightOne {
 		t.Error("a returning node did not get its old entry in the full roster")
 	}

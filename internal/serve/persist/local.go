@@ -56,6 +56,7 @@ func (l *Local) write() {
 
 // check tests whether the store is readable and, after a fault, whether it is writable again.
 func (l *Local) check() {
+	l.expireTables()
 	l.mu.Lock()
 	failing, paused, waits := l.fault != "", l.paused, l.waiting != nil
 	l.mu.Unlock()

@@ -28,7 +28,6 @@ import (
 	"roost/internal/machine/idle"
 	"roost/internal/plan/control"
 	"roost/internal/plan/ledger"
-	"roost/internal/plan/place"
 	"roost/internal/plan/tablecache"
 	"roost/internal/store"
 	"roost/internal/store/mirror"
@@ -72,6 +71,7 @@ type Options struct {
 	Tables *tablecache.Cache
 	Log    *slog.Logger
 	Found  func(rev uint64) // called with the revision of the stored edits at each check
+	Freed  func(bytes int)  // called when cached tables have expired; may be nil
 	// Activity slows the checks of a local store down, and is noted when a store fails. It may be nil.
 	Activity *idle.Activity
 
@@ -113,6 +113,13 @@ func (w *writer) wakeRun() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
+	}
+}
+
+// expireTables frees the tables that peers no longer need. It is part of each check.
+func (w *writer) expireTables() {
+	if n := w.o.Tables.Expire(time.Now()); n > 0 && w.o.Freed != nil {
+		w.o.Freed(n)
 	}
 }
 
@@ -259,10 +266,9 @@ func (w *writer) readAll(m *core.Manifest, encoded map[core.Digest][]byte) []tab
 	var workers sync.WaitGroup
 	for share := range slices.Chunk(results, len(results)/cores+1) {
 		workers.Go(func() {
-			var ws place.Workspace
 			for i := range share {
 				r, d := &share[i], m.Tables[share[i].pool]
-				r.table, r.err = w.read(&ws, r.pool, d, encoded[d])
+				r.table, r.err = w.read(r.pool, d, encoded[d])
 			}
 		})
 	}
@@ -270,11 +276,11 @@ func (w *writer) readAll(m *core.Manifest, encoded map[core.Digest][]byte) []tab
 	return results
 }
 
-func (w *writer) read(ws *place.Workspace, pool core.PoolID, d core.Digest, encoded []byte) (*core.Table, error) {
+func (w *writer) read(pool core.PoolID, d core.Digest, encoded []byte) (*core.Table, error) {
 	if t := w.o.Tables.Get(d); t != nil {
 		return t.Table, nil
 	}
-	t, err := ws.Decode(encoded)
+	t, err := w.o.Tables.Decode(pool, encoded)
 	if err == nil && (t.Pool != pool || t.Digest != d) {
 		err = fmt.Errorf("found table %v of pool %q instead", t.Digest, t.Pool)
 	}

@@ -124,6 +124,7 @@ func (s *Shared) write() {
 
 // handleCheck handles the result of a check of the store, and loads other balancers' changes.
 func (s *Shared) handleCheck(now store.Peek) {
+	s.expireTables()
 	inForce := s.o.Tables.InForce()
 	s.mu.Lock()
 	waits, lease, minEpoch := s.waiting != nil, s.lease, s.minEpoch

@@ -1,6 +1,8 @@
 package pick
 
 import (
+	"time"
+
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/traffic/sticky"
@@ -21,7 +23,7 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 	}
 	if named {
 		own = s.findTag(o, tag)
-		if k.AwaitNode && s.isUnknown(own) {
+		if k.AwaitNode && s.isUnknown(own, sticky.Age(k.Bytes, s.now)) {
 			return choice{refusal: core.RefusedUnknownNode}, true
 		}
 		if s.hasSessions(own) && !(remembers && draining(p, own) && m.Idle(m.Get(k.Hash, s.now), s.now)) {
@@ -35,7 +37,7 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 		switch {
 		case !c.Found && !named && k.Recall:
 			return choice{refusal: core.RefusedUnknownKey}, true
-		case c.Found && k.AwaitNode && s.isUnknown(c.Node):
+		case c.Found && k.AwaitNode && s.isUnknown(c.Node, c.Age):
 			return choice{refusal: core.RefusedUnknownNode}, true
 		case s.hasSessions(c.Node) && !(draining(p, c.Node) && m.Idle(c, s.now)):
 			return s.chooseOrWait(c.Node, core.WhyRemembered), true
@@ -92,10 +94,17 @@ func (s *search) findTag(o *order, tag core.CookieTag) core.NodeRef {
 	return core.NoNode
 }
 
+// tableLag is ample time for a table to reach all balancers, even if their clocks differ.
+const tableLag = 30 * time.Second
+
 // isUnknown reports whether a session's node may have been added so recently that this balancer
-// lacks the table or the address. Removed nodes stay in the table.
-func (s *search) isUnknown(ref core.NodeRef) bool {
-	return ref == core.NoNode || s.pool.Table.Roster[ref].Share > 0 && s.pool.Nodes[ref].Addr == ""
+// lacks the table or the address. age is the time since the session was known to be on that node.
+func (s *search) isUnknown(ref core.NodeRef, age time.Duration) bool {
+	if ref == core.NoNode {
+		// A long roster may have forgotten the node, and then no table will bring it back.
+		return age < tableLag || len(s.pool.Nodes) <= core.MinRemovedNodes
+	}
+	return s.pool.Table.Roster[ref].Share > 0 && s.pool.Nodes[ref].Addr == ""
 }
 
 // isListed reports whether a node is up or draining.

@@ -237,6 +237,23 @@ func TestUnknownSessionUsesTheTableAndMayBeRecalled(t *testing.T) {
 	}
 }
 
+func TestOldCookieDoesNotWaitForAForgottenNode(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.now += int64(time.Hour)
+	for range core.MinRemovedNodes {
+		s.pool.Table.Roster = append(s.pool.Table.Roster, core.RosterNode{})
+		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{AdminState: core.AdminDown, Live: new(core.Live)})
+	}
+	for age, want := range map[int64]core.Refusal{1: core.RefusedUnknownNode, 60: core.NotRefused} {
+		text := lines("GET / HTTP/1.1", "Host: h", fmt.Sprintf("Cookie: s=%08x%016x.123456789abc", s.now/1e9-age, 0))
+		parse(t, h1.Request, text, &s.req)
+		s.x.Accept(s.snap, &s.peer, &s.req, text, s.now, s.now)
+		if got := s.choose(); got != want {
+			t.Errorf("Choose for a cookie that is %d s old = %v, want %v", age, got, want)
+		}
+	}
+}
+
 func TestForgedCookieReachesOnlyNodesInService(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
 	s.setNode(0, core.AdminDown, core.Healthy)

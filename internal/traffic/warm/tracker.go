@@ -105,6 +105,8 @@ func (t *Tracker) follow(s *core.Snapshot) {
 				p.keys, p.others, p.returns = nil, nil, nil
 				p.failures = failures{}
 				t.dropMoves(p)
+			} else if p.view.Table != view.Table {
+				t.forgetReplaced(p, view.Table)
 			}
 			p.view, byRef[i], t.byID[view.ID] = view, p, p
 			t.keys, t.others = t.keys+len(p.keys), t.others+len(p.others)
@@ -119,11 +121,38 @@ func (t *Tracker) follow(s *core.Snapshot) {
 	t.byRef.Store(&byRef)
 }
 
-// continues reports whether key hashes and NodeRefs have the same meaning in both tables. They do
-// not after this balancer joins another cluster and adopts its table.
+// continues reports whether key hashes, and the NodeRefs of nodes that were not removed, have the same
+// meaning in both tables. They do not after this balancer joins another cluster and adopts its table.
 func continues(was, is *core.Table) bool {
 	return was == is || was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
-		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID })
+		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID || a.Share == 0 })
+}
+
+// forgetReplaced drops the data of removed nodes whose NodeRefs belong to other nodes in next.
+func (t *Tracker) forgetReplaced(p *pool, next *core.Table) {
+	gone := map[core.NodeRef]bool{}
+	for ref, n := range p.view.Table.Roster {
+		if n.ID != next.Roster[ref].ID {
+			gone[core.NodeRef(ref)] = true
+			delete(p.returns, core.NodeRef(ref))
+		}
+	}
+	if len(gone) == 0 {
+		return
+	}
+	for key, h := range p.keys {
+		if gone[h.home] {
+			delete(p.keys, key)
+		} else if gone[h.from] {
+			h.moved = 0
+			p.keys[key] = h
+		}
+	}
+	drop(&p.others, func(at pair, _ stay) bool { return gone[at.node] })
+	isGone := func(n tally) bool { return gone[n.node] }
+	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool {
+		return m.pool == p && (slices.ContainsFunc(m.from, isGone) || slices.ContainsFunc(m.to, isGone))
+	})
 }
 
 // poolOf returns the state for a pool, creating it if needed. It returns nil if the pool is not in

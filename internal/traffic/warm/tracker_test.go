@@ -228,6 +228,23 @@ func TestTableOfAnotherClusterResetsTracking(t *testing.T) {
 	}
 }
 
+func TestReusedNodeRefKeepsTheKeysOfOtherNodes(t *testing.T) {
+	w := newWorld(t, 4, 0)
+	w.round(100)
+	w.input.Nodes = w.input.Nodes[:3]
+	w.build()
+	w.round(100)
+	w.collect()
+	w.change(func(p *core.PoolView) {
+		p.Table = new(*p.Table)
+		p.Table.Roster = append(p.Table.Roster[:3:3], core.RosterNode{ID: "new"})
+	})
+	w.collect()
+	if r := w.report(); r.Keys != 100 || len(r.Moves) > 0 || r.Nodes[3] != (warm.NodeKeys{}) {
+		t.Errorf("Report = %+v, want 100 keys, and no moves or keys of the new node", r)
+	}
+}
+
 func TestBusiestKeysAreRankedByTime(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	for i := range 200_000 { // 20,000 a second
