@@ -189,9 +189,9 @@ func addNode(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [NAME=]ADDRESS[*WEIGHT]",
 		Short: "Add a node to a pool",
-		Long: "Add adds a node to a pool. It gets its share of keys at once; its name, or else its address, decides which ones. In a\n" +
+		Long: "Add adds a node to a pool. It gets keys once it passes a health check, or at once if no other node is healthy. In a\n" +
 			"pool with moves, groups move to it at the pool's rate. The port is optional if the node or its pool has named ports.\n" +
-			"In a pool that keeps sessions, it gets only new ones.\n" +
+			"Its name, or else its address, decides which keys it gets. In a pool that keeps sessions, it gets only new ones.\n" +
 			"With --wait it returns when the node is healthy; without health checks, a node becomes healthy by serving traffic.",
 		Example: "  roost nodes add 10.0.0.14:8080\n  roost nodes add d=10.0.0.14:8080*2 --zone eu-1 --wait\n" +
 			"  roost nodes add b4=10.0.1.4 --ports mqtt=1883,web=8080 --public b4.example.com",
@@ -229,7 +229,7 @@ func addNode(o *online) *cobra.Command {
 		if err := o.changed(cmd, done, err, "%s is added to pool %s", n.ID, pool); err != nil {
 			return err
 		}
-		return w.wait(cmd, c, pool, n.ID, untilHealthy{})
+		return w.wait(cmd, c, pool, n.ID, untilHealthy{undo: "rm"})
 	})
 	return cmd
 }
@@ -281,7 +281,7 @@ func hold(o *online, verb string) *cobra.Command {
 			"With --wait it returns when the node is drained."
 		cmd.Example = "  roost nodes down b"
 	}
-	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last available node of the pool")
+	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last healthy node of the pool")
 	w.register(cmd.Flags(), "the node is drained")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("deadline") {
@@ -314,15 +314,24 @@ func hold(o *online, verb string) *cobra.Command {
 }
 
 func undrain(o *online) *cobra.Command {
+	var w waiting
 	cmd := &cobra.Command{
-		Use:               "undrain NODE",
-		Short:             "Undo a drain or down",
+		Use:   "undrain NODE",
+		Short: "Undo a drain or down",
+		Long: "Undrain undoes a drain or down. The node gets traffic once it passes a new health check, or at once if no other node\n" +
+			"is healthy. With --wait it returns when the node is healthy.",
+		Example:           "  roost nodes undrain b --wait",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
+	w.register(cmd.Flags(), "the node is healthy")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return w.check(cmd) }
 	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		done, err := c.Undrain(cmd.Context(), pool, core.NodeID(args[0]))
-		return o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool)
+		if err := o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool); err != nil {
+			return err
+		}
+		return w.wait(cmd, c, pool, core.NodeID(args[0]), untilHealthy{undo: "drain"})
 	})
 	return cmd
 }

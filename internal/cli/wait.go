@@ -185,14 +185,14 @@ func (u untilIdle) timeoutNote(node core.NodeID) string {
 	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.state, node)
 }
 
-// untilHealthy waits until a node is healthy.
-type untilHealthy struct{}
+// untilHealthy waits until a node is healthy. undo is the subcommand that takes it out again.
+type untilHealthy struct{ undo string }
 
 func (untilHealthy) missing(n *core.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
 		return "", errors.New("the node was removed from the pool during the wait")
-	case n.Verdict == core.Healthy.Verdict():
+	case n.Verdict == core.Healthy.Verdict() && n.Phase != core.PhaseStarting.String():
 		return "", nil
 	case n.Reason == "":
 		return fmt.Sprintf("%s to be healthy (now %s)", n.ID, core.HealthOf(n.Verdict)), nil
@@ -202,6 +202,6 @@ func (untilHealthy) missing(n *core.NodeStatus) (string, error) {
 
 func (untilHealthy) done(node core.NodeID) string { return fmt.Sprintf("%s is healthy", node) }
 
-func (untilHealthy) timeoutNote(node core.NodeID) string {
-	return fmt.Sprintf("%s stays in the pool: undo with 'roost nodes rm %s'", node, node)
+func (u untilHealthy) timeoutNote(node core.NodeID) string {
+	return fmt.Sprintf("%s stays in the pool: undo with 'roost nodes %s %s'", node, u.undo, node)
 }

@@ -127,7 +127,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 				d.count("length", "128", 0, 1<<16, &s.QueueLen, "The number of requests that may wait when every node is at `limits.in_flight`. Further ones get a 503. In a longer queue, more clients would wait for a response that comes after they have left. With `keeps: conversations` the default is 1024."),
 				d.duration("timeout", "5s", 0, time.Hour, &s.QueueTimeout, "How long a request may wait before it gets a 503. Users leave after a few seconds, and balancers in front give up. With `keeps: conversations` the default is 2m."),
 			)
-		}, doc: "The queue for requests when every node is full. Sessions and [conversations](uses/language-models.md#full-servers) also wait there for their own node, and generations wait while no node is up."},
+		}, doc: "The queue for requests when every node is full. Sessions and [conversations](uses/language-models.md#full-servers) also wait there for their own node, and requests wait during a short outage of all nodes."},
 		setting{name: "retry", kind: "a block of settings", nested: true, read: func(v value) { readRetry(d, v, s) },
 			doc: "Which requests are retried on another node. A request is retried only if the node has certainly not started it, or if it may be repeated. Retries are limited to a tenth of all requests, plus ten after a start; those after a failed connection or a stale idle one do not count, nor do those after a refusal while another node accepts requests. If two nodes break the connection on the same request, no third one gets it. Nothing is retried for a client that has left."},
 		setting{name: "pins", kind: "pins by key", nested: true, read: func(v value) { p.readPins(d, v) },

@@ -76,6 +76,9 @@ const (
 	// inForceCheckEvery is how often waitInForce rechecks when no new tables arrive, because a
 	// later change may have undone the awaited one.
 	inForceCheckEvery = 100 * time.Millisecond
+	// firstCheckLimit is how long a change waits for the health check of a node that it starts.
+	firstCheckLimit = 500 * time.Millisecond
+	firstCheckPoll  = 2 * time.Millisecond
 )
 
 // Change applies one change and returns once it is in effect for requests. If ifRev is not nil, the
@@ -101,6 +104,7 @@ func (b *Balancer) changeIf(ctx context.Context, c core.Change, check func() err
 		return api.Changed{}, err
 	}
 	b.waitInForce(c) // without changeLock, so that other changes can proceed
+	b.waitForFirstCheck(ctx, c)
 	return api.Changed{Revision: rev, Pool: c.On(), Epoch: epochOf(b.snapshot.Load(), c.On())}, nil
 }
 
@@ -119,7 +123,7 @@ func (b *Balancer) change(ctx context.Context, c core.Change, check func() error
 		if err != nil {
 			return nil, errShuttingDown
 		}
-		next, err := intent.Apply(all, before, sources, c)
+		next, err := intent.Apply(all, before, sources, c, b.snapshot.Load().Pool(c.On()).Starting()...)
 		if err != nil || next == before {
 			return next, err
 		}
@@ -146,6 +150,28 @@ func (b *Balancer) waitInForce(c core.Change) {
 		case <-changed:
 		case <-time.After(inForceCheckEvery):
 		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// waitForFirstCheck waits briefly for the check of a node that c has added or undrained. A node that
+// is ready then serves when the command returns, and a script can go on to drain another.
+func (b *Balancer) waitForFirstCheck(ctx context.Context, c core.Change) {
+	var id core.NodeID
+	switch c := c.(type) {
+	case core.AddNode:
+		id = c.Node.ID
+	case core.LiftHold:
+		id = c.Node
+	default:
+		return
+	}
+	unchecked := func(n core.NodeView) bool {
+		return n.ID == id && n.Phase == core.PhaseStarting && n.Health == core.Checking
+	}
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) < firstCheckLimit; time.Sleep(firstCheckPoll) {
+		if p := b.snapshot.Load().Pool(c.On()); p == nil || !slices.ContainsFunc(p.Nodes, unchecked) {
 			return
 		}
 	}

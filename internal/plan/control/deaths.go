@@ -262,7 +262,7 @@ func (w *World) probeTargets() []core.Target {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
 			if n.listed && p.healthSettings(n).Kind != core.HealthNone && w.shouldProbe(p, n) {
-				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health})
+				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health, StartedAt: n.startedAt})
 			}
 		}
 	}
@@ -270,11 +270,11 @@ func (w *World) probeTargets() []core.Target {
 }
 
 // shouldProbe reports whether this balancer probes a node. To avoid swamping the node, only three
-// balancers, chosen by rendezvous hashing, probe it unless it is a suspect. The three are chosen
+// balancers, chosen by rendezvous hashing, probe it unless it is starting or a suspect. The three are chosen
 // among the balancers whose reports count here; otherwise the node might never become a suspect.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster
-	if len(c.balancers) <= probersPerNode {
+	if len(c.balancers) <= probersPerNode || p.awaitsCheck(n) {
 		return true
 	}
 	if c.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {

@@ -24,6 +24,7 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 		return
 	}
 	before := n.health
+	awaited := p.awaitsCheck(n)
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
 	if !r.OK && before.State == core.Healthy {
 		// It takes several failed probes to declare a node dead. Do not wait a full interval for
@@ -39,6 +40,9 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 	n.deadByResponses = n.deadByResponses && r.OK
 	w.applyHealth(now, p, n, &before)
 	w.noteCheckFailure(p, n, r.Failure, before.State)
+	if awaited && n.startedAt == w.publishedAt {
+		w.publishedAt -= int64(urgentGap) // the snapshot that added the node must not delay this one
+	}
 	if p.needsUpdate() || !w.isQuietNode(p, n) {
 		w.activity.add(p)
 	}

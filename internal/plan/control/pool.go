@@ -57,6 +57,9 @@ type node struct {
 	live            *core.Live
 	counters        counters // last values read from live
 	health          health.Node
+	inFirstTable    bool           // had a share in the first table that this process used
+	startedAt       int64          // see core.Target
+	withheld        bool           // gets no traffic while it awaits a check
 	passive         health.Passive // outcomes of the requests in the current tick
 	record          health.Record
 	outlier         outlier.Node
@@ -223,6 +226,7 @@ func (w *World) updateNodes(now int64, p *pool) {
 		n := p.allNodes[id]
 		if n == nil {
 			n = &node{conf: core.Node{ID: id}, live: &core.Live{}}
+			n.inFirstTable = p.view.Table == nil && t.Roster[i].Share > 0
 			p.allNodes[id] = n
 		}
 		n.ref = core.NodeRef(i)
@@ -254,12 +258,17 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 	if ports := core.PortsOf(c, p.conf.Ports); !reflect.DeepEqual(ports, n.ports) {
 		n.ports = ports
 	}
-	if !n.listed || n.conf.Addr != c.Addr {
+	isNew := !n.listed || n.conf.Addr != c.Addr
+	starts := isNew && !w.isFoundAtStartup(now, p, n)
+	if isNew {
 		n.reset(now)
 	}
 	n.listed, n.conf = true, *c
 	n.sources, n.hold = sourceKinds(c.Sources), decidingHold(c.Holds)
 	state := core.AdminStateOf(c.Holds)
+	if state < core.AdminDraining && (starts || was >= core.AdminDraining) {
+		p.start(now, n)
+	}
 	if state == was {
 		return
 	}
@@ -384,7 +393,7 @@ func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
 // takes none.
 func (p *pool) weight(now int64, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
-	if r.Closed || r.Share == 0 || n.conf.Addr == "" {
+	if r.Closed || r.Share == 0 || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
 		return 0
 	}
 	if p.hasExactLists() && (!n.listed || core.AdminStateOf(n.conf.Holds) >= core.AdminDraining) {
@@ -408,7 +417,9 @@ func (p *pool) checkView(now int64, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
 	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via
-	p.stale = p.stale || p.urgent || weight != v.Weight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
+	phase := p.phase(now, n)
+	p.urgent = p.urgent || (phase == core.PhaseStarting) != (v.Phase == core.PhaseStarting)
+	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.Weight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
 }
 
 // buildView rebuilds the pool's view.
@@ -417,7 +428,8 @@ func (p *pool) buildView(now int64) {
 	dead := make([]uint64, (len(p.nodes)+63)/64)
 	open := 0
 	p.cutOff = false
-	p.cutOff = !slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
+	p.admitIfAlone(now)
+	p.cutOff = !p.takesTraffic(now)
 	for i, n := range p.nodes {
 		x := core.NodeView{ID: n.conf.ID, Addr: n.conf.Addr, Health: n.health.State, AdminState: core.AdminStateOf(n.conf.Holds), Live: n.live, Via: n.via, Ports: n.ports}
 		switch {
@@ -434,6 +446,7 @@ func (p *pool) buildView(now int64) {
 			x.Tag = p.table.CookieTag(x.ID)
 		}
 		x.Weight = p.weight(now, n)
+		x.Phase = p.phase(now, n)
 		x.Newcomer = p.rollout.IsNewcomer(x.ID) && n.outlier.Evidence == ""
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns

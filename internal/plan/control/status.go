@@ -81,6 +81,7 @@ func (p *pool) newFacts(overridden intent.Overridden) *poolFacts {
 			Reason: n.health.Reason, Suspicion: n.outlier.Evidence, Since: time.Unix(0, n.health.Since).UTC(),
 			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.Weight) / core.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
+		s.Phase = v.Phase.String()
 		if v.Ports != nil {
 			s.Ports, s.Public = v.Ports.Addrs, v.Ports.Public
 		}
@@ -104,7 +105,9 @@ func unreadyStatus(u *core.UnreadyNode) core.NodeStatus {
 	s := core.NodeStatus{ID: n.ID, Address: n.Addr, Label: n.Label, Zone: n.Zone, Sources: sourceKinds(n.Sources),
 		AdminState: core.NotReadyState, Duty: core.NotReadyState, Health: core.Checking.String(), Verdict: core.Checking.Verdict(),
 		Since: time.Unix(0, u.Since).UTC(), Weight: float64(n.Weight) / core.WeightOne}
+	s.Phase = core.PhaseStarting.String()
 	if u.Terminating {
+		s.Phase = core.PhaseDraining.String()
 		s.Reason = core.CauseTerminating
 	}
 	return s

@@ -198,7 +198,7 @@ func (s *player) step(e Event) {
 
 // edit makes a change as the admin API does.
 func (s *player) edit(c core.Change) {
-	next, err := intent.Apply(s.cfg, s.edits, s.listed, c)
+	next, err := intent.Apply(s.cfg, s.edits, s.listed, c, s.w.lastSnapshot.Pool(c.On()).Starting()...)
 	switch ce := (*core.ChangeError)(nil); {
 	case errors.As(err, &ce):
 		s.printf("not changed: %s: %s", ce.Code, ce.Text)

@@ -33,6 +33,7 @@ type fork struct {
 	cfg        *core.Config
 	edits      *core.Edits
 	sources    []core.Listing
+	starting   []core.NodeID
 	base       tableBase
 	pool       pool
 	groups     moves.Pool
@@ -58,6 +59,7 @@ func (w *World) fork(now int64, c core.Change) *fork {
 		return f
 	}
 	view := p.view
+	f.starting = view.Starting()
 	if m, ok := choices.Of(&view); ok {
 		f.remembered = func(k core.KeyHash) core.NodeID {
 			if c := m.Get(k, now); c.Node != core.NoNode {
@@ -81,7 +83,7 @@ func (f *fork) try() (*preview.Trial, error) {
 	if f.refusal != nil {
 		return nil, f.refusal
 	}
-	next, err := intent.Apply(f.cfg, f.edits, f.sources, f.change)
+	next, err := intent.Apply(f.cfg, f.edits, f.sources, f.change, f.starting...)
 	if err != nil {
 		return nil, err
 	}

@@ -109,7 +109,7 @@ func (c *testCluster) checkPreview(r *rand.Rand, change core.Change) bool {
 	t, b := c.t, c.balancers[c.ids()[r.IntN(len(c.ids()))]]
 	trial, err := b.w.fork(c.now, change).try()
 	cfg, sources := b.w.cluster.addPeerLists(b.w.cfg, nil)
-	next, refusal := intent.Apply(cfg, b.w.edits, sources, change)
+	next, refusal := intent.Apply(cfg, b.w.edits, sources, change, b.w.pools[0].view.Starting()...)
 	if !reflect.DeepEqual(err, refusal) {
 		t.Errorf("the preview returned the error %v, want %v as from Apply", err, refusal)
 	}
@@ -119,6 +119,14 @@ func (c *testCluster) checkPreview(r *rand.Rand, change core.Change) bool {
 	before := &b.w.lastSnapshot.Pools[0] // b.snap may be older: steps of a testCluster nest
 	if next != b.w.edits {
 		c.all(Edited{next})
+	}
+	for _, id := range c.ids() { // a preview shows the keys that a node gets once it has passed its check
+		p := c.balancers[id].w.pools[0]
+		for _, n := range p.nodes {
+			if n.withheld && p.awaitsCheck(n) {
+				c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: n.conf.ID, Addr: n.conf.Addr, OK: true}})
+			}
+		}
 	}
 	after := &b.w.lastSnapshot.Pools[0]
 

@@ -196,11 +196,12 @@ func (l *history) checkPool(t *rapid.T, p *core.PoolView) {
 	takers := 0
 	for i := range p.Nodes {
 		n, r := &p.Nodes[i], &p.Table.Roster[i]
+		withheld := n.Phase == core.PhaseStarting && p.ActiveNodes > 0 && l.w.poolOf(p.ID).allNodes[n.ID].withheld
 		switch {
 		case n.ID != r.ID || n.Live == nil:
 			t.Fatalf("pool %s: node %d is %s, want %s as in the roster, with live counters", p.ID, i, n.ID, r.ID)
-		case (n.Health == core.Unhealthy || r.Closed || r.Share == 0) != (n.Weight == 0):
-			t.Fatalf("pool %s: node %s is %v, share %d, closed %v, and has weight %d; want 0 exactly if it is unhealthy, removed or closed",
+		case (withheld || n.Health == core.Unhealthy || r.Closed || r.Share == 0) != (n.Weight == 0):
+			t.Fatalf("pool %s: node %s is %v, share %d, closed %v, and has weight %d; want 0 exactly if it is withheld, unhealthy, removed or closed",
 				p.ID, n.ID, n.Health, r.Share, r.Closed, n.Weight)
 		case n.Weight > r.Share:
 			t.Fatalf("pool %s: node %s has weight %d, want at most its share %d", p.ID, n.ID, n.Weight, r.Share)

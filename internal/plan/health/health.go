@@ -16,8 +16,8 @@ import (
 	"roost/internal/core"
 )
 
-// Node is the health state of one node. The zero value is a node that has not been probed yet. It
-// receives traffic, so that startup need not wait for probes.
+// Node is the health state of one node. The zero value is a node that has not been probed yet. Its
+// factor is full, so that startup need not wait for probes.
 type Node struct {
 	State  core.Health
 	Reason string // why the node is unhealthy, degraded or on probation; empty if healthy
@@ -201,6 +201,18 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 // time of 0, it ends slow start.
 func (n *Node) StartSlowly(now int64) { n.returnedAt = now }
 
+// Warming reports whether slow start still reduces the node's share.
+func (n *Node) Warming(cfg *core.HealthSettings, now int64) bool {
+	return n.slowFactor(cfg, now) < fullFactor
+}
+
+// Recheck discards a good verdict, because the node may have been restarted since.
+func (n *Node) Recheck(now int64) {
+	if n.State != core.Unhealthy {
+		n.setState(core.Checking, "", now)
+	}
+}
+
 func (n *Node) setState(v core.Health, reason string, now int64) {
 	if n.State != v {
 		n.State, n.Since = v, now
@@ -218,11 +230,15 @@ func (n *Node) Factor(cfg *core.HealthSettings, now int64) uint32 {
 	case core.Degraded:
 		f = degradedFactor
 	}
+	return min(f, n.slowFactor(cfg, now))
+}
+
+func (n *Node) slowFactor(cfg *core.HealthSettings, now int64) uint32 {
 	if age := now - n.returnedAt; n.returnedAt != 0 && age < int64(cfg.SlowStart) {
 		step := 1 + age*slowSteps/int64(cfg.SlowStart)
-		f = min(f, uint32(step)*fullFactor/slowSteps)
+		return uint32(step) * fullFactor / slowSteps
 	}
-	return f
+	return fullFactor
 }
 
 // changed reports whether the verdict or the factor has changed since the last call.

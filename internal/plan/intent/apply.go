@@ -30,8 +30,8 @@ const causeOperator = "operator"
 // Apply applies one change to the edits e, which it does not modify and which may be nil. It
 // returns e itself if nothing changes. Otherwise it returns new edits with the next Rev that share
 // their unchanged parts with e. The error is a *core.ChangeError. Merge applies every change that
-// Apply accepts.
-func Apply(cfg *core.Config, e *core.Edits, listed []core.Listing, c core.Change) (*core.Edits, error) {
+// Apply accepts. starting lists the nodes of the pool that have yet to pass their health checks.
+func Apply(cfg *core.Config, e *core.Edits, listed []core.Listing, c core.Change, starting ...core.NodeID) (*core.Edits, error) {
 	id := c.On()
 	i := slices.IndexFunc(cfg.Pools, func(p core.Pool) bool { return p.ID == id })
 	if i < 0 {
@@ -39,7 +39,7 @@ func Apply(cfg *core.Config, e *core.Edits, listed []core.Listing, c core.Change
 	}
 	before := editsOf(e, id)
 	listed = slices.DeleteFunc(slices.Clone(listed), func(l core.Listing) bool { return l.Pool != id })
-	a := applier{merger: merge(&cfg.Pools[i], before, listed, 0), conf: &cfg.Pools[i], edits: before, listed: listed}
+	a := applier{merger: merge(&cfg.Pools[i], before, listed, 0), conf: &cfg.Pools[i], edits: before, listed: listed, starting: starting}
 	if len(cfg.Pools) > 1 {
 		a.flag = " --pool " + string(id)
 	}
@@ -88,6 +88,8 @@ type applier struct {
 	listed []core.Listing // the listings for this pool
 	edits  core.PoolEdits // shared with the previous edits, so copy before writing
 	flag   string         // --pool flag for the commands suggested in errors
+
+	starting []core.NodeID
 }
 
 func (a *applier) apply(c core.Change) (changed bool, err error) {
@@ -246,9 +248,12 @@ func (a *applier) setHold(id core.NodeID, h core.Hold, force bool) (bool, error)
 }
 
 // isLastAvailable reports whether a node is the only one in its pool whose holds allow new
-// requests.
+// requests, or the only healthy one of those.
 func (a *applier) isLastAvailable(id core.NodeID) bool {
-	open := func(n *core.Node) bool { return core.AdminStateOf(n.Holds) < core.AdminDraining }
+	healthy := !slices.Contains(a.starting, id)
+	open := func(n *core.Node) bool {
+		return core.AdminStateOf(n.Holds) < core.AdminDraining && !(healthy && slices.Contains(a.starting, n.ID))
+	}
 	for i := range a.pool.Intent.Nodes {
 		if n := &a.pool.Intent.Nodes[i]; n.ID != id && open(n) {
 			return false

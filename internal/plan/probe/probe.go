@@ -181,6 +181,9 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 	interval := max(s.target.Settings.Interval, minInterval)
 	timer := time.NewTimer(rand.N(min(interval, firstProbeWithin)))
 	defer timer.Stop()
+	if s.target.StartedAt != 0 {
+		timer.Reset(0) // traffic waits for the result
+	}
 	burstLeft := 0             // probes remaining in the current burst
 	var noBurstUntil time.Time // ProbeNow is ignored until then
 	for {

@@ -210,20 +210,29 @@ func TestLateResultDoesNotResumeAnotherRequest(t *testing.T) {
 	s.loop.runInbox()
 }
 
-// During its auth subrequest, an upgrade is parked as a short request. It must not be released as a tunnel.
-func TestAbortReleasesAParkedAuthSubrequest(t *testing.T) {
+// During its auth subrequest, an upgrade waits as a short request. It must not be released as a tunnel.
+func TestAbortReleasesAWaitingAuthSubrequest(t *testing.T) {
 	s := waitLoop{sessionLoop: newSessionLoop(t, func(*setup) {})}
 	s.view = &s.snap.Load().Listeners[0]
 	s.pool = &s.snap.Load().Pools[0]
 	s.view.Routes[0].Auth = &core.Auth{PoolID: s.pool.ID, Path: "/check", Timeout: time.Hour}
-	s.pool.Table.Policy.Owner = core.Strict
-	s.pool.Minority = true
-	s.pool.MajorityInDoubt = true
+	s.pool.RecentlyUp = true
+	s.pool.Settings.QueueLen = 1
+	s.pool.Settings.QueueTimeout = time.Hour
+	s.pool.Settings.RefuseUnhealthy = true
+	for i := range s.pool.Nodes {
+		s.pool.Nodes[i].Weight = 0
+		s.pool.Nodes[i].Health = core.Unhealthy
+	}
+	s.pool.ActiveNodes = 0
 	client := s.conn(s.send(1000, phaseCases()[phaseKeyInMessage].request))
-	if s.loop.parked != 1 {
-		t.Fatalf("setup failed: %d requests are parked, want 1; records: %+v", s.loop.parked, s.records)
+	if n := s.pool.Live.Waiting.Load(); n != 1 {
+		t.Fatalf("setup failed: %d requests are queued, want 1; records: %+v", n, s.records)
 	}
 	s.loop.forceAbort(client)
+	if n := s.pool.Live.Waiting.Load(); n != 0 {
+		t.Errorf("after the abort, %d requests are queued, want none", n)
+	}
 	if s.loop.parked != 0 || s.loop.parkedTunnels != 0 {
 		t.Errorf("after the abort, %d requests and %d tunnels are parked, want none", s.loop.parked, s.loop.parkedTunnels)
 	}

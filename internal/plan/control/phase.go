@@ -1,0 +1,58 @@
+package control
+
+import (
+	"slices"
+
+	"roost/internal/core"
+)
+
+// phase returns the place of n in its life cycle.
+func (p *pool) phase(now int64, n *node) core.Phase {
+	switch state := core.AdminStateOf(n.conf.Holds); {
+	case !n.listed || state == core.AdminDown:
+		return core.PhaseGone
+	case state == core.AdminDraining:
+		return core.PhaseDraining
+	case p.awaitsCheck(n) || n.health.State == core.Unhealthy && n.via == nil:
+		return core.PhaseStarting
+	case n.health.Warming(p.healthSettings(n), now):
+		return core.PhaseWarming
+	}
+	return core.PhaseServing
+}
+
+// isFoundAtStartup reports whether a node that is listed for the first time may have been serving
+// before this process began. Withholding its keys would move them to the nodes that are checked first.
+func (w *World) isFoundAtStartup(now int64, p *pool, n *node) bool {
+	return n.conf.Addr == "" && now-p.createdAt < settledAfter && (n.inFirstTable || len(w.cluster.balancers) > 1 && !p.used)
+}
+
+// start makes a node that was added, undrained or given another address pass a new health check. In
+// an exclusive pool it gets its keys meanwhile, because all balancers must agree on their owner.
+func (p *pool) start(now int64, n *node) {
+	if p.healthSettings(n).Kind == core.HealthNone {
+		return
+	}
+	n.health.Recheck(now)
+	n.startedAt = now
+	n.withheld = p.upUntil == never && p.table.Policy.Owner == core.Shared
+}
+
+// awaitsCheck reports whether the check that start asked for has no result yet.
+func (p *pool) awaitsCheck(n *node) bool {
+	return n.startedAt != 0 && n.health.State == core.Checking && p.healthSettings(n).Kind != core.HealthNone
+}
+
+// admitIfAlone gives traffic to the nodes that await a check if no other node takes any. They keep
+// it, or the first to pass would briefly get the keys of all.
+func (p *pool) admitIfAlone(now int64) {
+	if !p.takesTraffic(now) {
+		for _, n := range p.nodes {
+			n.withheld = false
+		}
+	}
+}
+
+func (p *pool) takesTraffic(now int64) bool {
+	return slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
+}
