@@ -65,6 +65,10 @@ func (x *Exchange) requireAuth(s *core.Snapshot, guard *core.Route) (reply Local
 			check.subject = beforeRewrite
 		}
 		x.stripFields(auth.Copy)
+		// Some frameworks serve the path in these fields instead of the one that the service has judged.
+		for _, name := range [...]string{"x-original-url", "x-rewrite-url"} {
+			forwardauth.Strip(name, x.head, x.text, &x.Request, x.listener.FieldNames)
+		}
 	}
 	a.checks = append(a.checks, check)
 	return LocalReply{}, true

@@ -102,7 +102,6 @@ func (engine subject) TestAuthServiceSuppliesTheKeyAndTheClientCannot(t *testing
 		if got != "/check?v=1[DELETE] [/a%2Fb?c=d] [127.0.0.1] [Bearer t] []" || h.Get("X-Forwarded-Host") != r.Host || q.Host != service || strings.Contains(fmt.Sprint(h), "forged") {
 			t.Errorf("the auth service got %s with headers %v, want /check?v=1 with the real X-Forwarded-* values and Authorization, and no forged or conditional headers", q.RequestURI, h)
 		}
-		r.Header.Del("X-Original-Url") // forwarded to nodes, as on any route
 		h = r.Header
 		if got := fmt.Sprint(h["X-Org"], h["X-Groups"], h["X-Other"], h["Authorization"]); got != want.fields || strings.Contains(fmt.Sprint(h), "forged") {
 			t.Errorf("the node got the headers %v, want X-Org, X-Groups, X-Other and Authorization to be %s, and none forged", h, want.fields)
