@@ -152,7 +152,7 @@ pools:
     allow_link_local: false
     nodes: # or service: shop, where gossip is off
       - "10.0.0.11:8080" # [NAME=]ADDRESS[*WEIGHT]
-      - { name: n2, address: "10.0.0.12:8080", weight: 2, zone: a }
+      - { name: n2, address: "10.0.0.12:8080", weight: 2, zone: a, drain: false }
       - "n3=app.internal:8080*0.5"
       - "unix:/run/app.sock"
     keeps: rooms # cache, sessions, conversations; chooses the defaults of spread, remember and owner

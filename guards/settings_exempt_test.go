@@ -48,7 +48,8 @@ func notSettings() []exemption {
 		{reason: "derived from the routes' restrictions", paths: "Listeners.Settings.Restricted Routes.ChecksRewrite"},
 		{reason: "derived from the limit and the route's match", paths: "Routes.Rates.ID Routes.Rates.Cost"},
 		{reason: "only header fields have slots", paths: "Routes.Match.Query.Slot"},
-		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.* Holds Holds.Cause Holds.Deadline Holds.Since.*")},
+		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.*")},
+		{reason: "only the kind of a hold affects traffic", paths: under("Pools.Intent.Nodes", "Holds Holds.Cause Holds.Deadline Holds.Since.*")},
 	}
 }
 

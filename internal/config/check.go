@@ -301,8 +301,12 @@ func (d *decoder) checkPools(f *configDraft) {
 		used[p.conf.Settings.Fallback] = true
 	}
 	for _, p := range f.pools {
-		if len(p.nodes)+len(p.conf.Sources) == 0 && p.conf.Service == "" {
+		switch {
+		case len(p.conf.Sources) > 0 || p.conf.Service != "":
+		case len(p.nodes) == 0:
 			d.warn(p.at, CodeEmptyPool, "", "the pool has no nodes: until the API adds some, its requests get a 503")
+		case !slices.ContainsFunc(p.conf.Intent.Nodes, func(n core.Node) bool { return len(n.Holds) == 0 }):
+			d.warn(p.at, CodeEmptyPool, "list the replacement in the same edit", "every node of the pool has drain: true, so none takes new traffic")
 		}
 		if !used[p.conf.ID] {
 			d.warn(p.at, CodeUnusedPool, "", "no route uses this pool")

@@ -32,7 +32,7 @@ const (
 	CodeKeeps         Code = "keeps"          // warning: the keys of a pool's routes imply different values of keeps
 	CodeOpenRoute     Code = "open_route"     // warning: a route sends the requests of any client to all nodes
 	CodeBypass        Code = "bypass"         // warning: clients can avoid a restriction, for example with another host or through a rewrite
-	CodeEmptyPool     Code = "empty_pool"     // warning: a pool has no nodes
+	CodeEmptyPool     Code = "empty_pool"     // warning: a pool has no nodes, or only drained ones
 	CodeUnusedPool    Code = "unused_pool"    // warning: no route uses a pool
 	CodeIdleService   Code = "idle_service"   // warning: no listener or pool uses a service
 	CodeUnusedTLS     Code = "unused_tls"     // warning: no listener uses these certificates

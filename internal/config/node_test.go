@@ -64,3 +64,14 @@ func TestErrorsAreExposedAsDiagnostics(t *testing.T) {
 		t.Errorf("Mistakes() of an empty pool = %+v, %+v; want no errors and one empty_pool warning in line 1", errors, warnings)
 	}
 }
+
+func TestDrainingEveryNodeIsAWarning(t *testing.T) {
+	for other, want := range map[string]bool{"": true, "127.0.0.1:2": false, `"dns:app.test:80"`: false} {
+		_, diags := Parse("roost.yaml", []byte(`pools: { p: { nodes: [ { address: "127.0.0.1:1", drain: true }, `+other+` ] } }`))
+		var report strings.Builder
+		diags.Text(&report)
+		if got := strings.Contains(report.String(), "every node of the pool"); got != want || diags.Failed() {
+			t.Errorf("beside %q: warning = %v, want %v and no error\n%s", other, got, want, &report)
+		}
+	}
+}

@@ -263,6 +263,7 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 	} else {
 		before, name := d.found.count(Error), ""
 		var written, ports value
+		var drain bool
 		d.section(v,
 			setting{name: "address", kind: "host:port, [v6]:port or unix:/path", required: true, read: func(v value) { written = v },
 				doc: "The address of the node. If the node or its pool has `ports`, the host alone is enough."},
@@ -276,7 +277,11 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 			d.namedPorts(&n.Ports, "The node's ports, at most 16. They add to those of the pool, and replace those of the same name.").storeIn(&ports),
 			setting{name: "public", kind: "host", read: func(v value) { n.Public = d.publicHost(v) },
 				doc: "The host that `redirect_to_node` sends to clients. The default is the host in `address`."},
+			d.toggle("drain", "false", &drain, "Drain the node: it gets no new traffic, and its requests, connections and sessions finish. Removing a node ends its sessions at once, so set this first. In a cluster, the node drains while any balancer's file has this setting."),
 		)
+		if drain {
+			n.Holds = []core.Hold{{Kind: core.Draining, Cause: core.CauseConfiguration}}
+		}
 		if ports.written() && d.hasErrorIn(ports) {
 			readAddress = d.hostOrAddress
 		}

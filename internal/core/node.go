@@ -95,10 +95,13 @@ const (
 // lifts an operator's hold.
 type Hold struct {
 	Kind     HoldKind      `json:"Kind"`
-	Cause    string        `json:"Cause"` // operator, agent, memory, leader
+	Cause    string        `json:"Cause"` // operator, configuration, agent, memory, leader
 	Since    Stamp         `json:"Since"`
 	Deadline time.Duration `json:"Deadline"` // 0 for no deadline
 }
+
+// CauseConfiguration is the Hold.Cause of a node with the setting drain. Such a hold has no Since.
+const CauseConfiguration = "configuration"
 
 // CutAt returns the hold's deadline in Unix nanoseconds, if it has one. Anything still open at the
 // node is closed at that time.

@@ -88,7 +88,7 @@ func Between(was, now *core.Config) []string {
 	}
 	for _, p := range wasParts {
 		if !after[p.name] {
-			lines = append(lines, p.name+": removed")
+			lines = append(lines, p.name+": removed"+p.loss)
 		}
 	}
 	if more := len(lines) - maxChanges; more > 0 {

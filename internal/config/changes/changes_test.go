@@ -159,3 +159,24 @@ announced: [ { domains: example.com, pool: { pins: { k: { homes: %[2]s } } } } ]
 		}
 	}
 }
+
+func TestDrainAndRemovalOfANode(t *testing.T) {
+	const serving, draining = "b=127.0.0.1:2", `{ name: b, address: "127.0.0.1:2", drain: true }`
+	for _, c := range []struct{ keeps, was, now, want string }{
+		{"sessions", serving, draining, "node b: drain false → true"},
+		{"sessions", serving, "", "node b: removed, which ends any sessions there; to let them finish, set drain: true before you remove a node"},
+		{"sessions", draining, "", "node b: removed, which ends any sessions there"},
+		{"sessions", `"dns:app.test:80"`, "", "nodes from dns:app.test:80: removed, which ends any sessions there"},
+		{"cache", serving, "", "node b: removed"},
+	} {
+		const file = "pools: { p: { keeps: %s, nodes: [ a=127.0.0.1:1, %s ] } }"
+		was := parse(t, fmt.Sprintf(file, c.keeps, c.was))
+		now := parse(t, fmt.Sprintf(file, c.keeps, c.now))
+		if got := Between(was, now); !slices.Equal(got, []string{"pool p: " + c.want}) {
+			t.Errorf("%s, from %q to %q: changes = %q, want %q", c.keeps, c.was, c.now, got, c.want)
+		}
+		if ClusterDigest(was) != ClusterDigest(now) {
+			t.Errorf("%s, from %q to %q: the cluster digest changed", c.keeps, c.was, c.now)
+		}
+	}
+}

@@ -13,14 +13,17 @@ type part struct {
 	kind     string // the first word of name, or "node" or "pin" for those parts of a pool
 	name     string
 	settings []setting
+	loss     string // appended to the line that reports the part's removal
 }
 
 func newPart(kind, name string, settings []setting) part {
-	return part{kind, kind + " " + name, settings}
+	return part{kind: kind, name: kind + " " + name, settings: settings}
 }
 
 // onlyPart returns a part of a kind that exists once.
-func onlyPart(kind string, settings []setting) part { return part{kind, kind, settings} }
+func onlyPart(kind string, settings []setting) part {
+	return part{kind: kind, name: kind, settings: settings}
+}
 
 // parts lists a configuration's parts. Listeners are identified by address, as their sockets are.
 func parts(c *core.Config, withNodes bool) []part {
@@ -89,15 +92,25 @@ func sameSettings(a, b core.Pool) bool {
 func (t tags) appendPoolParts(ps []part, p *core.Pool, own []setting, withNodes bool) []part {
 	pool, in := newPart("pool", string(p.ID), own), &p.Intent
 	ps = append(ps, pool)
+	loss := ""
+	if p.Settings.Keeps == core.KeepsSessions {
+		loss = ", which ends any sessions there"
+	}
 	for i := 0; withNodes && i < len(in.Nodes); i++ {
 		n := &in.Nodes[i]
-		ps = append(ps, part{"node", fmt.Sprintf("%s: node %s", pool.name, n.ID), t.settings(n, custom("weight", float64(n.Weight)/core.WeightOne))})
+		drains := core.AdminStateOf(n.Holds) == core.AdminDraining
+		node := part{kind: "node", name: fmt.Sprintf("%s: node %s", pool.name, n.ID), loss: loss}
+		node.settings = t.settings(n, custom("weight", float64(n.Weight)/core.WeightOne), custom("drain", drains))
+		if loss != "" && !drains {
+			node.loss += "; to let them finish, set drain: true before you remove a node"
+		}
+		ps = append(ps, node)
 	}
 	for _, s := range p.Sources {
-		ps = append(ps, part{"node", fmt.Sprintf("%s: nodes from %s", pool.name, s), nil})
+		ps = append(ps, part{kind: "node", name: fmt.Sprintf("%s: nodes from %s", pool.name, s), loss: loss})
 	}
 	for i := range in.Pins {
-		ps = append(ps, part{"pin", fmt.Sprintf("%s: pin %q", pool.name, in.Pins[i].Key), t.settings(&in.Pins[i])})
+		ps = append(ps, part{kind: "pin", name: fmt.Sprintf("%s: pin %q", pool.name, in.Pins[i].Key), settings: t.settings(&in.Pins[i])})
 	}
 	return ps
 }

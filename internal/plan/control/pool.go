@@ -264,7 +264,12 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 		n.reset(now)
 	}
 	n.listed, n.conf = true, *c
-	n.sources, n.hold = sourceKinds(c.Sources), decidingHold(c.Holds)
+	n.sources = sourceKinds(c.Sources)
+	heldSince := time.Unix(0, now).UTC()
+	if was != core.AdminUp {
+		heldSince = n.hold.Since
+	}
+	n.hold = decidingHold(c.Holds, heldSince)
 	state := core.AdminStateOf(c.Holds)
 	if state < core.AdminDraining && (starts || was >= core.AdminDraining) {
 		p.start(now, n)
@@ -303,21 +308,26 @@ func sourceKinds(sources []core.Source) []string {
 	return kinds
 }
 
-// decidingHold returns the hold that determines the admin state, or nil.
-func decidingHold(holds []core.Hold) *core.Held {
+// decidingHold returns the hold that determines the admin state, with the earliest deadline of any
+// such hold, or nil. A hold from the configuration has no time of its own, and gets since.
+func decidingHold(holds []core.Hold, since time.Time) (held *core.Held) {
 	state := core.AdminStateOf(holds)
 	for _, h := range holds {
 		if core.AdminStateOf([]core.Hold{h}) != state {
 			continue
 		}
-		held := &core.Held{Cause: h.Cause, Since: time.Unix(0, int64(h.Since.Wall)).UTC()}
-		if at, ok := h.CutAt(); ok {
+		if held == nil {
+			if h.Cause != core.CauseConfiguration {
+				since = time.Unix(0, int64(h.Since.Wall)).UTC()
+			}
+			held = &core.Held{Cause: h.Cause, Since: since}
+		}
+		if at, ok := h.CutAt(); ok && (held.Deadline == nil || at < held.Deadline.UnixNano()) {
 			deadline := time.Unix(0, at).UTC()
 			held.Deadline = &deadline
 		}
-		return held
 	}
-	return nil
+	return held
 }
 
 // countSlots counts the slots of each first home, and the pins.

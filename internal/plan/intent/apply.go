@@ -264,6 +264,10 @@ func (a *applier) isLastAvailable(id core.NodeID) bool {
 }
 
 func (a *applier) liftHold(id core.NodeID) (bool, error) {
+	if n := a.node(id); n != nil && slices.ContainsFunc(n.Holds, func(h core.Hold) bool { return h.Cause == core.CauseConfiguration }) {
+		return false, refuse(core.CodeListedElsewhere, "the configuration drains node %s of pool %s; remove its drain: true from the file of every balancer",
+			quoted(string(id)), quoted(string(a.pool.ID)))
+	}
 	if _, held := a.edits.Holds[id]; !held {
 		if a.node(id) == nil {
 			return false, a.noNode(id)
