@@ -216,10 +216,10 @@ func keyOf(k int) string { return fmt.Sprintf("/k%d", k%clusterKeys) }
 // homes holds the home node of each key, according to one member.
 type homes [clusterKeys]string
 
-func (m *member) place(t testing.TB, k int) string {
+func (b *balancer) place(t testing.TB, k int) string {
 	t.Helper()
 	var at api.Key
-	if err := json.Unmarshal([]byte(m.keyAt(t, keyOf(k))), &at); err != nil {
+	if err := json.Unmarshal([]byte(b.keyAt(t, keyOf(k))), &at); err != nil {
 		t.Fatal(err)
 	}
 	if len(at.Homes) == 0 {
@@ -228,10 +228,10 @@ func (m *member) place(t testing.TB, k int) string {
 	return string(at.Homes[0])
 }
 
-func (m *member) places(t testing.TB) (all homes) {
+func (b *balancer) places(t testing.TB) (all homes) {
 	t.Helper()
 	for k := range all {
-		all[k] = m.place(t, k)
+		all[k] = b.place(t, k)
 	}
 	return all
 }

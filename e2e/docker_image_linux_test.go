@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -186,6 +187,41 @@ func testComposeExample(t *testing.T, e *dockerEngine) {
 	awaitUsed(2)
 	e.docker(t, "restart", strings.Fields(compose("ps", "--quiet", "app"))[0])
 	awaitUsed(2)
+
+	// These are the two recipes of docs/guide/deploying.md.
+	client := &http.Client{Transport: e.transport()}
+	underLoad := func(deploy func()) []*call {
+		before := homes(len(strings.Fields(compose("ps", "--quiet", "app"))))
+		l := startLoad(t, 40, func(_ context.Context, c *call) {
+			var resp *http.Response
+			resp, c.node, c.err = do(client, http.MethodGet, "http://127.0.0.1:8080"+keyOf(c.n), nil)
+			if c.err == nil {
+				c.status = resp.StatusCode
+			}
+		})
+		l.begun(t, 10)
+		deploy()
+		for key, home := range homes(3) {
+			if slices.Contains(before, home) {
+				t.Fatalf("key %d is still on the old container %s", key, home)
+			}
+		}
+		return l.finish(t)
+	}
+	wantNoFailure(t, underLoad(func() {
+		old := strings.Fields(compose("ps", "--quiet", "app"))
+		compose("up", "--detach", "--no-recreate", "--scale", "app=5", "--wait", "app")
+		homes(5) // the image has no health check for --wait
+		e.docker(t, append([]string{"stop"}, old...)...)
+		e.docker(t, append([]string{"rm"}, old...)...)
+	}))
+	calls := underLoad(func() { compose("up", "--detach", "--force-recreate", "app") })
+	t.Run("recreate", func(t *testing.T) {
+		if i := slices.IndexFunc(calls, (*call).failed); i >= 0 && calls[i].end.Sub(calls[i].begin) > core.NodeWait*4/5 {
+			t.Skipf("SKIP: the containers took longer to start than a request waits: %v", calls[i])
+		}
+		wantNoFailure(t, calls)
+	})
 
 	for _, path := range []string{"/api/v1/view", "/api/v1/status", "/metrics"} {
 		if status, body := e.fetch(t, "http://127.0.0.1:7070"+path); status != http.StatusUnauthorized {

@@ -153,6 +153,19 @@ func (l *load) finish(t testing.TB) []*call {
 	return l.calls
 }
 
+// wantNoFailure fails the test for each call that failed.
+func wantNoFailure(t testing.TB, calls []*call) {
+	t.Helper()
+	failures := few{t: t}
+	defer failures.close()
+	for _, c := range calls {
+		if c.failed() {
+			failures.Errorf("request failed: %v", c)
+		}
+	}
+	t.Logf("%d of %d requests failed", failures.n, len(calls))
+}
+
 // exchange sends a GET or, with a body, a POST. It checks that the node echoes the target or the body, and records the result in c.
 func exchange(ctx context.Context, client *http.Client, url string, body []byte, c *call) {
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -98,10 +98,13 @@ func testStateOfRelease(t *testing.T, old string) {
 	if n := b.nodeStatus(t, "n3"); n.Duty != "up" {
 		t.Errorf("after the release's undrain, n3 is %s, want up", n.Duty)
 	}
+	get(t, newClient(t, false), b.url("/")) // only a pool in use reserves a new node
+	b.must(t, "nodes", "add", "n5="+newNode(t, echo("n5"))+"*2", "--wait")
+	b.must(t, "nodes", "rm", "n4")
 	want = b.persistentState(t)
 	b.term(t)
 
-	// A rollback keeps the state, too.
+	// A rollback keeps the state too, including the keys that n5 has inherited.
 	b = launchBinary(t, old, 1, state, admin, args...)
 	if got := b.persistentState(t); got != want {
 		t.Errorf("state after the rollback:\n%s\nwant:\n%s", got, want)
@@ -192,6 +195,46 @@ func testClusterWithRelease(t *testing.T, old string) {
 	boot(t, ms[0])
 	agree(t, ms)
 	stayed(t, ms[1].places(t), "", ms...)
+}
+
+func TestReleasedAndCurrentBalancersAgreeAfterARollout(t *testing.T) {
+	t.Parallel()
+	forReleases(t, []string{"eb468b0b"}, func(t *testing.T, old string) { // the last release without heirs
+		t.Run("the release leads", func(t *testing.T) { t.Parallel(); testMixedRollout(t, old, roostBinary(t)) })
+		t.Run("the release follows", func(t *testing.T) { t.Parallel(); testMixedRollout(t, roostBinary(t), old) })
+	})
+}
+
+func testMixedRollout(t *testing.T, leads, follows string) {
+	nodes := echoes(t, 6)
+	ms := newMembers(t, "sqlite", nodeList(nodes[:3]...))
+	ms[0].bin = leads
+	ms[1].bin = leads
+	ms[2].bin = follows
+	boot(t, ms[:2]...)
+	agree(t, ms[:2])
+	boot(t, ms[2])
+	if leader := agree(t, ms); leader == ms[2] {
+		t.Fatalf("%s leads, although it joined last", leader.name)
+	}
+	l := goRound(t, 100, ms...)
+	for i, m := range ms {
+		l.begun(t, 20)
+		m.by(t, m.bin, "nodes", "add", fmt.Sprintf("n%d=%s", i+4, nodes[i+3]), "--wait")
+		m.by(t, m.bin, "nodes", "drain", fmt.Sprint("n", i+1), "--wait")
+	}
+	wantNoFailure(t, l.finish(t))
+	client := newClient(t, false)
+	waittest.Until(t, func() string {
+		for k, home := range ms[0].places(t) {
+			for _, m := range ms {
+				if resp, _ := get(t, client, m.url(keyOf(k))); resp.Header.Get("Node") != home || home < "n4" {
+					return fmt.Sprintf("%s sends key %d to %s, and its home is %s; want the same new node", m.name, k, resp.Header.Get("Node"), home)
+				}
+			}
+		}
+		return apart(t, ms, 0) // equal tables cover all other keys
+	})
 }
 
 // TestTheEngineStdIsStillAccepted checks that the flag and the setting for a removed engine only cause a warning.

@@ -98,7 +98,7 @@ func (d *deployment) publish(t *testing.T) {
 func (d *deployment) serve(t *testing.T, binary string, i int, settings, more string) *balancer {
 	t.Helper()
 	kubeconfig := kubeconfigVariable(t, fmt.Sprintf(`server: "https://%s", insecure-skip-tls-verify: true`, registryAddress), registryToken)
-	config := fmt.Sprintf("pools: { app: { nodes: [ 'kubernetes:%s' ], %s } }\n%s", d.service, settings, more)
+	config := fmt.Sprintf("pools: { default: { nodes: [ 'kubernetes:%s' ], %s } }\n%s", d.service, settings, more)
 	return serveOnHost(t, d.api.host, binary, fmt.Sprintf("127.0.0.1:%d", 9000+10*d.number+i), config, kubeconfig)
 }
 
@@ -213,11 +213,13 @@ func testRolloutWithStoppedBalancer(t *testing.T, d *deployment) {
 		next := d.add(t, podStarting)
 		d.apply(t, running...)
 		l.begun(t, 30)
+		before := running[0].places(t)
 		next.barredFrom.Store(math.MaxInt64)
 		next.conditions = podReady
 		old.conditions = podTerminating
 		d.apply(t, running...)
 		bar(old)
+		awaitHeir(t, running[0], before, old.ip+":80", next.ip+":80")
 		l.begun(t, 30)
 		old.conditions = podStopping
 		d.apply(t, running...)
@@ -231,19 +233,12 @@ func testRolloutWithStoppedBalancer(t *testing.T, d *deployment) {
 	bar(surplus...)
 	l.begun(t, 100)
 
-	calls, failures := l.finish(t), few{t: t}
-	defer failures.close()
-	for _, c := range calls {
-		if c.failed() {
-			failures.Errorf("request failed during the rollout: %v", c)
-		}
-	}
+	wantNoFailure(t, l.finish(t))
 	for _, p := range d.all {
 		if n := p.wrong.Load(); n > 0 {
 			t.Errorf("pod %s got %d requests while it was not ready, terminating or deleted", p.name, n)
 		}
 	}
-	t.Logf("%d of %d requests failed", failures.n, len(calls))
 }
 
 func testRolloutWithReleases(t *testing.T, d *deployment) {
@@ -383,7 +378,7 @@ func testOnlyPodIsNotReady(t *testing.T, d *deployment) {
 	if c := d.get(t, client, b, "/k1"); c.status != http.StatusServiceUnavailable {
 		t.Errorf("request without a ready pod: %v; want status 503", c)
 	}
-	b.awaitInStatus(t, "Pool app has no ready node, so its clients are refused: kubernetes:unready reports "+pod.name+" as not ready")
+	b.awaitInStatus(t, "Pool default has no ready node, so its clients are refused: kubernetes:unready reports "+pod.name+" as not ready")
 	if out := b.must(t, "top"); !strings.Contains(out, "not_ready") {
 		t.Errorf("roost top does not show the pod as not_ready:\n%s", out)
 	}

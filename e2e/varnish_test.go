@@ -23,9 +23,14 @@ sub vcl_recv {
 }
 `
 
+func startVarnish(t testing.TB, addr, vcl string) *child {
+	t.Helper()
+	return start(t, exec.Command(program(t, "varnishd"), "-F", "-j", "none", "-T", "none", "-a", addr, "-f", vcl, "-n", shortDir(t),
+		"-s", "malloc,8m", "-p", "vsl_space=1m", "-p", "thread_pool_min=10"))
+}
+
 func TestVarnishExamplePurgesAllCaches(t *testing.T) {
 	t.Parallel()
-	varnishd := program(t, "varnishd")
 	var version atomic.Int64
 	origin := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
@@ -37,8 +42,7 @@ func TestVarnishExamplePurgesAllCaches(t *testing.T) {
 	var addrs []string
 	for i := range 3 {
 		addr := porttest.Free(t)
-		caches = append(caches, start(t, exec.Command(varnishd, "-F", "-j", "none", "-T", "none", "-a", addr, "-f", vcl, "-n", shortDir(t),
-			"-s", "malloc,8m", "-p", "vsl_space=1m", "-p", "thread_pool_min=10")))
+		caches = append(caches, startVarnish(t, addr, vcl))
 		addrs = append(addrs, addr)
 		config = strings.Replace(config, fmt.Sprintf("10.0.0.%d:6081", 11+i), addr, 1)
 	}
