@@ -66,7 +66,13 @@ func varnishRollout(t testing.TB, addrs []string, front cacheFront) float64 {
 		caches[i].kill()
 	}
 	l.begun(t, 13*pages) // until any wait for a vacancy and any slow start have ended
-	wantNoFailure(t, l.finish(t))
+	calls := l.finish(t)
+	wantNoFailure(t, calls)
+	reasons := map[string]int{}
+	for _, c := range calls {
+		reasons[c.why]++
+	}
+	t.Logf("%d origin fetches; requests by routing reason: %v", fetches.Load(), reasons)
 	return float64(fetches.Load()) / pages
 }
 
@@ -74,7 +80,11 @@ func roostForCaches(t testing.TB, caches []string) (string, func([]string)) {
 	m := newMember(t, "lb", strings.Join(caches, ","), freePorts(t, 3))
 	m.gossip = ""
 	boot(t, m)
-	return m.web, func(caches []string) { m.editNodes(t, caches...) }
+	return m.web, func(caches []string) {
+		m.nodes = strings.Join(caches, ",")
+		m.write(t)
+		m.signal(t, syscall.SIGHUP)
+	}
 }
 
 // hashingNginxConf takes a directory, the servers, and the address to listen on.
