@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/plan/place"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
@@ -474,6 +475,7 @@ func TestListingIsAppliedAndVisibleToLaterChanges(t *testing.T) {
 	if err := lb.List(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
+	waittest.For(t, "node b to pass its first check", func() bool { return len(lb.snapshot.Load().Pool("fn").Starting()) == 0 })
 	lb.change(core.SetHold{Pool: "fn", Node: core.NodeID(a), Hold: core.Hold{Kind: core.Draining, Cause: "operator"}})
 	if body, _ := dial(t, lb.addr("web")).get("/x"); body != "b /x" {
 		t.Errorf("body after draining node a = %q, want \"b /x\"", body)
