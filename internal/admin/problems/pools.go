@@ -278,7 +278,7 @@ func (f *finder) sources(p *core.PoolStatus) {
 		case from.SilentSince != nil:
 			f.warnf("source_failing", subject, "The source %s of pool %s does not respond%s", from.Source, p.ID, because(from.Problem)).since(*from.SilentSince).fix("%s", fix)
 		case from.Problem != "":
-			f.warnf("source_refused", subject, "The latest list from the source %s of pool %s is not in effect%s", from.Source, p.ID, because(from.Problem)).
+			f.warnf("source_failing", subject, "The latest list from the source %s of pool %s is not in effect%s", from.Source, p.ID, because(from.Problem)).
 				fix("Remove that cause. Until then, the pool keeps its previous nodes.")
 		case from.Answered == nil:
 			f.warnf("source_failing", subject, "The source %s of pool %s has not responded yet", from.Source, p.ID).fix("%s", fix)

@@ -48,7 +48,7 @@ func TestHealthyBalancerHasAnEmptyList(t *testing.T) {
 func TestRefusedListingIsAProblem(t *testing.T) {
 	s := healthy()
 	s.Pools[0].Sources = []core.SourceStatus{{Source: "kubernetes:app", Answered: new(testTime()), Problem: "cannot add node"}}
-	if got, want := summary(problems.Find(s, &problems.Traffic{}, testTime())), "warn source_refused"; got != want {
+	if got, want := summary(problems.Find(s, &problems.Traffic{}, testTime())), "warn source_failing"; got != want {
 		t.Errorf("Find = %q, want %q", got, want)
 	}
 }
