@@ -55,6 +55,7 @@ func TestOnlyChangedTablesAreReplacedAndStored(t *testing.T) {
 	s := &countingStore{faultyStore: newFaultyStore()}
 	expectStored := func(lb *testBalancer, when string, want int64) {
 		t.Helper()
+		waittest.For(t, when+" to store its tables", func() bool { return s.tables.Load() >= want }) // Settle gives up on a busy machine
 		lb.storage.Settle(t.Context())
 		if got := s.tables.Swap(0); got != want {
 			t.Errorf("%s stored %d tables, want %d", when, got, want)
