@@ -86,6 +86,19 @@ func whileSessionsStay(t *testing.T, when string, sessions []cookieSession, ms [
 	}
 }
 
+// bootReleasedSessions starts a cluster of the binary old. Each member has its own copy, so that it can be upgraded alone.
+func bootReleasedSessions(t *testing.T, old string, nodes []string) []*member {
+	ms := newMembers(t, "sqlite", nodeList(nodes...))
+	for _, m := range ms {
+		m.config = releasedSessionsConfig
+		m.bin = filepath.Join(shortDir(t), "roost")
+		install(t, old, m.bin)
+	}
+	boot(t, ms...)
+	agree(t, ms)
+	return ms
+}
+
 func TestUpgradeFromHashedSessionsMovesNone(t *testing.T) {
 	t.Parallel()
 	forReleases(t, []string{lastWithoutKeeps}, testUpgradeMovesNoSession)
@@ -96,14 +109,7 @@ func testUpgradeMovesNoSession(t *testing.T, old string) {
 	for _, name := range []string{"n1", "n2", "n3", "n4"} {
 		nodes = append(nodes, newNode(t, echoWithLogin(name)))
 	}
-	ms := newMembers(t, "sqlite", nodeList(nodes[:3]...))
-	for _, m := range ms {
-		m.config = releasedSessionsConfig
-		m.bin = filepath.Join(shortDir(t), "roost")
-		install(t, old, m.bin)
-	}
-	boot(t, ms...)
-	agree(t, ms)
+	ms := bootReleasedSessions(t, old, nodes[:3])
 	upgrade := func(m *member) {
 		install(t, roostBinary(t), m.bin)
 		m.upgrade(t)
@@ -154,14 +160,7 @@ func testMixedClusterLosesNoSession(t *testing.T, old string) {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		nodes = append(nodes, newNode(t, echoWithLogin(name)))
 	}
-	ms := newMembers(t, "sqlite", nodeList(nodes...))
-	for _, m := range ms {
-		m.config = releasedSessionsConfig
-		m.bin = filepath.Join(shortDir(t), "roost")
-		install(t, old, m.bin)
-	}
-	boot(t, ms...)
-	agree(t, ms)
+	ms := bootReleasedSessions(t, old, nodes)
 	shared := newClient(t, false)
 	shared.Transport.(*http.Transport).IdleConnTimeout = idleAtMost
 	var sessions []cookieSession
