@@ -94,6 +94,9 @@ func (t *table) find(id uint64) bucket {
 }
 
 // claim returns a full bucket for an ID that find has not found. Its slot is nil if there is no room.
+//
+// No loop waits for another, so requests that arrive while their bucket is being claimed may pass
+// uncounted.
 func (t *table) claim(id uint64, account uint32, now int64) bucket {
 	for range setSlots {
 		s, fullAt := t.vacancy(id, now)
