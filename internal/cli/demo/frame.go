@@ -149,7 +149,7 @@ func summary(s state) string {
 		fmt.Fprintf(&b, "  Roost        %s cold starts: %s of functions that lost their home (%s of %s were called),\n", human.Thousands(a.coldAfterKill()),
 			human.Thousands(ak.Restarts), human.Thousands(ak.Back), human.Thousands(ak.Homes))
 		fmt.Fprintf(&b, "               %s of functions never called before, %s of all others;\n", human.Thousands(ak.First), human.Thousands(ak.Again))
-		fmt.Fprintf(&b, "               %s functions of surviving nodes moved\n", human.Thousands(ak.Moved))
+		fmt.Fprintf(&b, "               %s of surviving nodes moved\n", human.Count(ak.Moved, "function"))
 		fmt.Fprintf(&b, "  round robin  %s cold starts\n", human.Thousands(r.coldAfterKill()))
 	}
 	if a.Hot != nil && r.Hot != nil {
