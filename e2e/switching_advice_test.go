@@ -31,6 +31,17 @@ func decidingParts(t *testing.T, addr string) string {
 	return strings.Join(deciding, " ")
 }
 
+// proxyOfDirective returns the program that has a directive, and the part that users would copy into a key.
+func proxyOfDirective(directive string) (name, argument string) {
+	switch word, rest, _ := strings.Cut(directive, " "); word {
+	case "balance":
+		return "haproxy", strings.TrimPrefix(rest, "hash ")
+	case "lb_policy":
+		return "caddy", rest
+	}
+	return "nginx", strings.TrimPrefix(directive, "hash ")
+}
+
 // TestSwitchingAdviceGivesTheSameAffinity runs each directive in its own proxy, and in Roost the key that both roost check
 // and the manual give for it.
 func TestSwitchingAdviceGivesTheSameAffinity(t *testing.T) {
@@ -41,7 +52,16 @@ func TestSwitchingAdviceGivesTheSameAffinity(t *testing.T) {
 		"haproxy": "frontend web\nbind 0.0.0.0:80\nhttp-request set-src hdr(x-forwarded-for)\ndefault_backend app\n",
 	}
 	page := strings.ToLower(readText(t, switchingPage))
-	advised := regexp.MustCompile(`; write (?:key: )?"?([^\s,"]+)`)
+	advised := regexp.MustCompile(`; write (?:key: )?"?([^\n,"]+)`)
+	// The manual omits these directives. Each has the key of the row that it extends.
+	unlisted := map[string]string{
+		"url":             ", hash $request_uri consistent, lb_policy uri_hash",
+		"host":            ", lb_policy header Host",
+		"{host}{url}":     ", hash $host$request_uri consistent",
+		"header:x-tenant": ", lb_policy header x-tenant",
+		"query:room":      ", hash $arg_room consistent, balance url_param room check_post",
+		"none":            ", random, balance random, lb_policy round_robin",
+	}
 	for _, c := range []struct{ key, parts, directives string }{
 		{"url", "path room page", "hash $request_uri, balance uri whole"},
 		{"path", "path", "hash $uri, balance uri"},
@@ -64,22 +84,20 @@ func TestSwitchingAdviceGivesTheSameAffinity(t *testing.T) {
 				}
 			}
 			compare("Roost", serveConfig(t, 1, "admin: { listen: ADMIN }\n"+config("127.0.0.1:0", c.key)).addr)
-			for directive := range strings.SplitSeq(c.directives, ", ") {
-				name := "nginx"
-				argument, ok := strings.CutPrefix(directive, "balance ")
-				if ok {
-					name = "haproxy"
-				}
+			for directive := range strings.SplitSeq(c.directives+unlisted[c.key], ", ") {
+				name, argument := proxyOfDirective(directive)
 				compare(directive, startOldProxy(t, name, fronts[name], directive, nodes...))
-				if !regexp.MustCompile("`" + regexp.QuoteMeta(directive) + "`.*`key: \"?" + regexp.QuoteMeta(c.key) + "\"?`").MatchString(page) {
+				listed := strings.Contains(c.directives, directive)
+				row := regexp.MustCompile("`" + regexp.QuoteMeta(directive) + "`.*`key: \"?" + regexp.QuoteMeta(c.key) + "\"?`")
+				if listed && !row.MatchString(page) {
 					t.Errorf("%s has no row from %s to %s", switchingPage, directive, c.key)
 				}
-				file := files(t.TempDir()).write(t, "roost.yaml", []byte(config("127.0.0.1:0", strings.TrimPrefix(argument, "hash "))))
+				file := files(t.TempDir()).write(t, "roost.yaml", []byte(config("127.0.0.1:0", argument)))
 				out, errs, _ := command(t, patience, "", roostBinary(t), "check", file)
 				if m := advised.FindStringSubmatch(out + errs); m == nil || m[1] != c.key {
 					t.Errorf("roost check for %s printed %q, want the advice %s", directive, out+errs, c.key)
 				}
-				if c.key == "url" {
+				if listed && c.key == "url" {
 					addr := porttest.Free(t)
 					startRendered(t, name, addr, t.TempDir(), config(addr, c.key))
 					compare("the rendered "+name, addr)

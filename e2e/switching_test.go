@@ -27,14 +27,19 @@ func switchingRecipe(t *testing.T, heading, language string, pairs ...string) st
 	return strings.NewReplacer(pairs...).Replace(block)
 }
 
-// startOldProxy starts HAProxy or a version of nginx, and returns its address, which replaces 0.0.0.0:80 in front. An empty
+// startOldProxy starts HAProxy, Caddy or a version of nginx, and returns its address, which replaces 0.0.0.0:80 in front. An empty
 // front forwards all requests to the group app, which has the directive and the servers.
 func startOldProxy(t *testing.T, name, front, directive string, servers ...string) string {
 	t.Helper()
 	dir, addr := t.TempDir(), porttest.Free(t)
 	var conf string
 	var args []string
-	if name == "haproxy" {
+	switch name {
+	case "caddy":
+		_, port, _ := strings.Cut(addr, ":")
+		conf = fmt.Sprintf("{\nadmin off\n}\n:%s {\nbind 127.0.0.1\nreverse_proxy %s {\n%s\n}\n}\n", port, strings.Join(servers, " "), directive)
+		args = []string{"run", "--adapter", "caddyfile", "--config"}
+	case "haproxy":
 		if front == "" {
 			front = "frontend web\nbind 0.0.0.0:80\ndefault_backend app\n"
 		}
@@ -44,7 +49,7 @@ func startOldProxy(t *testing.T, name, front, directive string, servers ...strin
 			conf += fmt.Sprintf("server n%d %s\n", i+1, server)
 		}
 		args = []string{"-db", "-f"}
-	} else {
+	default:
 		if front == "" {
 			front = "server { listen 0.0.0.0:80; location / { proxy_pass http://app; } }"
 		}
@@ -54,7 +59,9 @@ func startOldProxy(t *testing.T, name, front, directive string, servers ...strin
 		args = []string{"-e", "stderr", "-p", dir, "-c"}
 	}
 	file := files(dir).write(t, "proxy.conf", []byte(strings.ReplaceAll(conf, "0.0.0.0:80", addr)))
-	start(t, exec.Command(program(t, name), append(args, file)...)).listens(t, addr)
+	cmd := exec.Command(program(t, name), append(args, file)...)
+	cmd.Env = []string{"HOME=" + dir} // Caddy saves its configuration there
+	start(t, cmd).listens(t, addr)
 	return addr
 }
 

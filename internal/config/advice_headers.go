@@ -43,6 +43,9 @@ func headerNameAdvice(name string, v *yaml.Node) advice {
 
 // headerValueAdvice reports a value that was meant to remove the header, or has another proxy's syntax.
 func headerValueAdvice(name string, v value) advice {
+	if headerNameAdvice(name, v.n).problem != "" { // advice on the value would contradict that on the name
+		return advice{}
+	}
 	text := strings.Trim(typedText(v), spaces)
 	if a := templateAdvice(text, "sent"); a.problem != "" {
 		return a

@@ -22,9 +22,16 @@ func bareVariable(name string) string {
 
 // sourceCaveat returns a clause on how the result of equivalentSource differs from the original, or "".
 func sourceCaveat(name string) string {
+	if strings.HasPrefix(name, "cookie ") { // Caddy and HAProxy issue this cookie themselves
+		return ", and on_missing_key: set_cookie unless the nodes set that cookie"
+	}
 	switch lowerASCII(bareVariable(name)) {
-	case "uri": // Caddy's has the query; those of nginx and HAProxy do not
-		return ", which has no query; url includes it"
+	case "uri", "document_uri", "uri.path":
+		if equivalentSource(name) == "path" {
+			return ", which is not decoded and has no query; url includes the query"
+		}
+	case "remote":
+		return ", which has no port"
 	case "ip_hash":
 		return ", which is the whole address; nginx hashes only the first three bytes of IPv4"
 	case "http_host", "hostport", "hdr(host)", "req.hdr(host)":
@@ -43,12 +50,15 @@ func sourceCaveat(name string) string {
 
 // equivalentSource returns Roost's name for a part of a request that another proxy calls name, or "".
 func equivalentSource(name string) string {
+	if name == "{uri}" || name == "{http.request.uri}" { // Caddy's has the query; those of nginx and HAProxy do not
+		return "url"
+	}
 	name = bareVariable(name)
 	switch lowerASCII(name) {
 	case "remote_addr", "binary_remote_addr", "proxy_add_x_forwarded_for", "realip_remote_addr", "remote_host", "remote.host", "remote_ip", "remote",
-		"src", "ci", "source", "ip", "ip_hash":
+		"src", "ci", "source", "ip", "ip_hash", "client_ip_hash":
 		return "client_ip"
-	case "host", "http_host", "server_name", "hostport", "hdr(host)", "req.hdr(host)":
+	case "host", "http_host", "server_name", "hostport", "hdr(host)", "req.hdr(host)", "header host", "header.host":
 		return "host"
 	case "uri", "document_uri", "uri.path", "path":
 		return "path"
@@ -71,6 +81,7 @@ func equivalentSource(name string) string {
 		{"arg_", "query:"}, {"query.", "query:"}, {"uri.query.", "query:"}, {"url_param(", "query:"}, {"url_param ", "query:"}, {"query ", "query:"},
 	} {
 		if rest, ok := strings.CutPrefix(name, form[0]); ok && rest != "" {
+			rest, _, _ = strings.Cut(rest, " ") // options follow, as in "cookie SRV insert"
 			if form[0] == "http_" {
 				rest = strings.ReplaceAll(rest, "_", "-")
 			}
@@ -193,7 +204,7 @@ func targetHint(variable string, inURL bool) string {
 		return "write /* for the path, or for the part that the route's * matched; the query is kept"
 	case inURL && (source == "host" || source == "scheme"):
 		return `write "{scheme}://{host}/*" for the request's own URL, and change the parts that differ`
-	case isOneOf(strings.TrimPrefix(variable, "$"), "args", "is_args", "query_string", "query"):
+	case isOneOf(bareVariable(variable), "args", "is_args", "query_string", "query"):
 		return "leave it out: the query is kept"
 	}
 	return "a target can use only * and the captures of the route's path, and the start of a URL also {scheme} and {host}"
@@ -202,22 +213,23 @@ func targetHint(variable string, inURL bool) string {
 // targetErrorHint is like targetHint, for an unknown name in braces. It returns "" unless the name is a
 // placeholder of another proxy.
 func targetErrorHint(name string) string {
-	if equivalentSource(name) == "" && name != "query" {
+	if equivalentSource(name) == "" && bareVariable(name) != "query" {
 		return ""
 	}
 	return targetHint(name, false)
 }
 
 // sourceHint suggests a spelling for an unknown part of a request, or returns "".
-func sourceHint(name string) string {
+func sourceHint(written string) string {
+	name := strings.Trim(written, "{}")
 	variable := strings.TrimPrefix(strings.TrimPrefix(name, "env."), "$")
-	switch source := equivalentSource(name); {
+	switch source := equivalentSource(written); {
 	case name == "baseq":
 		return `write "{host}{url}"`
 	case len(foreignVariable.FindAllString(name, 2)) > 1:
 		return templateHint(name)
 	case source != "" && source != name:
-		return "write " + source + sourceCaveat(name)
+		return "write " + source + sourceCaveat(written)
 	case isOneOf(name, "round_robin", "roundrobin", "least_conn", "leastconn", "random"):
 		return "write key: none, which selects the less busy of two nodes"
 	case variable != name && isVariable(variable) && variable == strings.ToUpper(variable):
@@ -238,6 +250,7 @@ func templateHint(text string) string {
 
 // keyHint is like sourceHint, for a key. Only header values can use the scheme and the request ID.
 func keyHint(name string) string {
+	name = strings.TrimSuffix(name, " consistent") // nginx's option is always on in Roost
 	if isOneOf(equivalentSource(name), "scheme", "request_id") {
 		return "a key cannot use it; leave it out, or write key: none for no affinity"
 	}

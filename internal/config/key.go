@@ -143,13 +143,15 @@ func (d *decoder) failTemplate(v value, text string, err error, code Code, pathO
 		d.failSyntax(v, code, err)
 		return
 	}
+	written := se.Got
 	if se.Off > 0 && text[se.Off-1] == '{' {
 		if !pathOK {
 			return
 		}
 		code = CodeCapture
+		written = "{" + written + "}"
 	}
-	d.fail(v.atOffset(se.Off), code, cmp.Or(hint(se.Got), didYouMean(se.Got, se.Known)), "%s", se.Msg)
+	d.fail(v.atOffset(se.Off), code, cmp.Or(hint(written), didYouMean(se.Got, se.Known)), "%s", se.Msg)
 }
 
 // checkKeyNames warns about a name that looks like an expression, as in {query:room|lower}. Such a

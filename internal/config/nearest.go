@@ -67,7 +67,7 @@ func foreignHint(name string) string {
 	case is("forward_auth", "auth_request"):
 		return "write auth: { pool: POOL, path: /PATH } in the route"
 	case is("strip_prefix"):
-		return "write match: { path: /prefix/* } and rewrite: /* in the route"
+		return "write match: { path: /prefix/* } and rewrite: /* in the route; a GET of /prefix is then redirected to /prefix/"
 	case is("path_prefix", "path_beg", "prefix", "location"):
 		return "write match: { path: /prefix/* } in the route; it matches whole segments, so not /prefix2"
 	case is("sticky"):
@@ -84,6 +84,8 @@ func foreignHint(name string) string {
 		return "write response_headers in the listener or the route; NAME replaces the node's header, and +NAME adds to it"
 	case is("limit_req", "limit_req_zone", "rate_limit", "throttle"):
 		return "write rate: 12/s in the route; 12 requests may then arrive at once, unless you set its burst"
+	case is("average"):
+		return "write limit: 12/s in the route's rate; unlike in Traefik, its burst is then 12 unless you set it"
 	case is("model", "models", "body"):
 		return "a route selects requests by a member of their JSON body with match: { json: { model: NAME } }"
 	case is("deny"):
@@ -99,7 +101,9 @@ func foreignChoiceHint(name, text string) string {
 	case "protocol: https", "protocol: ssl", "protocol: tls":
 		return "leave protocol out, and write tls: true"
 	case "on_503: non_idempotent":
-		return "write true to retry all requests"
+		return "write true to retry POSTs too; unlike nginx, Roost retries a 503 only if it has Retry-After"
+	case "client_auth: require":
+		return "write required, which also verifies the certificate against client_ca"
 	case "status: permanent":
 		return "write 301, or 308 to keep the method"
 	case "status: temporary", "status: redirect":
@@ -167,9 +171,7 @@ func equivalentTerms(word string) []string {
 		return []string{"fall"}
 	case "code", "status_code":
 		return []string{"status"}
-	case "average":
-		return []string{"limit"}
-	case "require", "require_and_verify", "requireandverifyclientcert":
+	case "require_and_verify", "requireandverifyclientcert":
 		return []string{"required"}
 	case "every":
 		return []string{"interval"}
