@@ -94,7 +94,7 @@ e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' selects
 	$(GO) run ./testrun $(ARGS) e2e
 
 .PHONY: qualify
-qualify: ## trial releases for all platforms, the renamed module, and the releases that make e2e leaves out; not part of CI
+qualify: ## trial releases for all platforms, the renamed module, and all earlier releases; not part of CI
 	.ci/compile platforms
 	$(GO) run ./testrun $(ARGS) qualify
 

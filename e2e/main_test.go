@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 		os.Exit(nodeMain(name))
 	}
 	flag.StringVar(&binDir, "programs", "", "the `folder` of built programs, shared with other test processes; default: a temporary one")
-	flag.Var(&testedReleases, "releases", "the `set` of earlier releases to test with: all, ends (the first and the latest) or between")
+	flag.Var(&testedReleases, "releases", "the `set` of earlier releases to test with: all, or ends (the first and the latest)")
 	flag.Parse()
 	if testing.Short() {
 		fmt.Println("SKIP: end-to-end tests run without -short")

@@ -98,11 +98,10 @@ func endToEndLane() lane {
 	return lane{func(all []string) []string { return without(all, slices.Concat(smokeTests, qualifyTests)) }, releasetest.Ends}
 }
 
-// qualifyLane has qualifyTests, and repeats the tests that use earlier releases with the releases
-// that the other lanes leave out.
+// qualifyLane has qualifyTests, and repeats the tests that use earlier releases with all of them.
 func qualifyLane() (lane, error) {
 	released, err := testsUsing("e2e", "forReleases")
-	return lane{func(all []string) []string { return within(all, slices.Concat(qualifyTests, released)) }, releasetest.Between}, err
+	return lane{func(all []string) []string { return within(all, slices.Concat(qualifyTests, released)) }, releasetest.Every}, err
 }
 
 // first returns all, with the elements that are also in some moved to the front.

@@ -43,7 +43,7 @@ func TestListedNamesExist(t *testing.T) {
 	}
 }
 
-func TestEachEndToEndTestRunsOnceWithEachRelease(t *testing.T) {
+func TestSuitesCoverEachEndToEndTestWithEachRelease(t *testing.T) {
 	source := sources(t, "e2e/*_test.go")
 	var all []string
 	for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(\w+ \*testing\.T\)`).FindAllStringSubmatch(source, -1) {
@@ -71,8 +71,12 @@ func TestEachEndToEndTestRunsOnceWithEachRelease(t *testing.T) {
 	}
 	for _, test := range all {
 		for _, commit := range releasetest.All() {
-			if n := runs[[2]string{test, commit}]; n != 1 {
-				t.Errorf("%s with release %s is in %d suites, want 1", test, commit, n)
+			want := 1
+			if slices.Contains(released, test) && releasetest.Ends.Has(commit) {
+				want = 2 // make qualify covers all releases, also those that CI has covered
+			}
+			if n := runs[[2]string{test, commit}]; n != want {
+				t.Errorf("%s with release %s is in %d suites, want %d", test, commit, n, want)
 			}
 		}
 	}

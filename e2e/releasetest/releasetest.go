@@ -20,27 +20,25 @@ func All() []string { return []string{First, "ae14ebb", "7803a147", "eb468b0b"} 
 // Latest returns the commit of the latest release.
 func Latest() string { return All()[len(All())-1] }
 
-// A Set selects releases, so that CI and make qualify can divide the work between them.
+// A Set selects releases, so that CI can leave some to make qualify.
 type Set string
 
 const (
-	Every   Set = "all"
-	Ends    Set = "ends"    // the first and the latest release
-	Between Set = "between" // all other releases
+	Every Set = "all"
+	Ends  Set = "ends" // the first and the latest release
 )
 
 // Has reports whether the set contains a release.
 func (s Set) Has(commit string) bool {
-	isEnd := commit == First || commit == Latest()
-	return s == Every || s == Ends && isEnd || s == Between && !isEnd
+	return s == Every || commit == First || commit == Latest()
 }
 
 func (s Set) String() string { return string(s) }
 
 // Set parses the name of a set, for [flag.Value].
 func (s *Set) Set(name string) error {
-	if !slices.Contains([]Set{Every, Ends, Between}, Set(name)) {
-		return fmt.Errorf("want %s, %s or %s", Every, Ends, Between)
+	if !slices.Contains([]Set{Every, Ends}, Set(name)) {
+		return fmt.Errorf("want %s or %s", Every, Ends)
 	}
 	*s = Set(name)
 	return nil
