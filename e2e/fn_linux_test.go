@@ -105,11 +105,14 @@ func (s *fnSite) starts() int {
 	return len(lines)
 }
 
-// startRoost serves the manual's recipe, with only the nodes replaced.
-func (s *fnSite) startRoost(b *testing.B) {
+// startRoost serves the manual's recipe, with its nodes replaced and with extra settings for its pool.
+func (s *fnSite) startRoost(b *testing.B, settings ...string) {
 	_, recipe, _ := strings.Cut(readText(b, "../docs/uses/functions-and-caches.md"), "```yaml\n")
 	recipe, _, _ = strings.Cut(recipe, "```")
 	recipe = regexp.MustCompile(`nodes: \[.*\]`).ReplaceAllString(recipe, "nodes: [ "+strings.Join(s.nodes, ", ")+" ]")
+	for _, setting := range settings {
+		recipe += "    " + setting + "\n"
+	}
 	cmd := s.command(roostBinary(b), "serve", "-c", files(s.dir).write(b, "roost.yaml", []byte(recipe)))
 	launchCommand(b, cmd, shortDir(b), "")
 	s.awaitServer(b, fnFront)
@@ -127,8 +130,12 @@ func BenchmarkFnContainerStarts(b *testing.B) {
 	withFactor := func(b *testing.B, factor int) int {
 		return countFnStarts(b, func(s *fnSite, b *testing.B) { s.startHAProxy(b, factor) })
 	}
+	withSettings := func(b *testing.B, settings ...string) int {
+		return countFnStarts(b, func(s *fnSite, b *testing.B) { s.startRoost(b, settings...) })
+	}
 	var roost, haproxy int
-	b.Run("roost", func(b *testing.B) { roost = countFnStarts(b, (*fnSite).startRoost) })
+	b.Run("roost", func(b *testing.B) { roost = withSettings(b) })
+	b.Run("roost-no-spread", func(b *testing.B) { withSettings(b, "spread: off") })
 	b.Run("haproxy-125", func(b *testing.B) { haproxy = withFactor(b, 125) })
 	b.Run("haproxy-200", func(b *testing.B) { withFactor(b, 200) })
 	b.Run("haproxy-unbounded", func(b *testing.B) { withFactor(b, 0) })
