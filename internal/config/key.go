@@ -136,7 +136,7 @@ func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex core.Matc
 
 // failTemplate reports an error in a text with braces. If the path is invalid, an unknown name in
 // braces is not reported, because it may be one of the path's captures. hint suggests a spelling
-// for an unknown name, or returns "".
+// for an unknown name, or returns "". The name keeps its braces, because {uri} and uri differ.
 func (d *decoder) failTemplate(v value, text string, err error, code Code, pathOK bool, hint func(name string) string) {
 	se, isSyntax := err.(*route.SyntaxError)
 	if !isSyntax || se.Got == "" {
