@@ -30,6 +30,14 @@ func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Repl
 	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
 		t.Unacked++
 	}
+	if a.Fresh && FoundDown(a, o.Fault) && !t.Session {
+		// The last connection was not merely stale: its node has stopped.
+		if t.WasReset {
+			Release(a)
+			return core.StepFail
+		}
+		t.WasReset = true
+	}
 	if !IsOutage(p, a, t, o, replay) {
 		step := FinishExcused(p, a, o, replay, t, now)
 		if o.Busy && step != core.StepRetry {
@@ -73,7 +81,7 @@ func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay co
 // nextStep decides what to do after an attempt has ended.
 func nextStep(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	most := maxTries(p, o.Fault)
-	mayTry := !replay.EarlyData && int(t.N) < most
+	mayTry := !replay.EarlyData && (int(t.N) < most || BrokeInOutage(p, t, o.Fault, now))
 	// Even an unsent request may not be replayable: its body can be read and discarded before the
 	// node reports that it did not process the request.
 	safe := replay.Replayable && (!o.Sent || replay.Idempotent)
@@ -102,7 +110,7 @@ func nextStep(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Re
 	case o.Stage == core.StageConnect:
 		return core.StepRetry
 	}
-	if safe && closedWhileIdle(o) && !t.Has(core.NoNode) {
+	if safe && closedWhileIdle(o) && !t.Has(core.NoNode) && t.N < core.MaxTries {
 		t.AllowRepeat() // not the node's fault, so the key stays on its home
 		return core.StepRetry
 	}

@@ -2,6 +2,7 @@ package pick
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -75,6 +76,19 @@ func WaitsForOutage(p *core.PoolView, t *core.Tried) bool {
 // FoundDown reports whether an attempt that ended with f could not connect to its node.
 func FoundDown(a *core.Attempt, f core.Fault) bool {
 	return f >= core.FaultRefused && f <= core.FaultResolve && a.Addr != ""
+}
+
+// BrokeInOutage reports whether f is a broken connection of a request that has also found a node down.
+// The nodes are then probably stopping together. A request that may be repeated goes on as it would
+// after a refused connection, so that the order in which it met them does not matter.
+func BrokeInOutage(p *core.PoolView, t *core.Tried, f core.Fault, now int64) bool {
+	if f != core.FaultReset || !WaitsForOutage(p, t) {
+		return false
+	}
+	s := search{pool: p, now: now}
+	return slices.ContainsFunc(t.Refs[:t.N], func(ref core.NodeRef) bool {
+		return ref != core.NoNode && (int(ref) >= len(p.Nodes) || s.isHeld(ref)) // removed, or down
+	})
 }
 
 // RestFor is the least time between two rounds of attempts of a request that waits for a node to

@@ -177,7 +177,7 @@ func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	}
 	a, refused := pick.Begin(x.Pool, k, &x.tried, rnd, now)
 	if refused != core.NotRefused {
-		return x.asOutage(refused)
+		return x.asOutage(refused, now)
 	}
 	if r := &x.Record; r.Tries > 0 && r.Left.Node == "" && r.Node != a.ID {
 		r.Left = core.LeftNode{Node: r.Node, Status: x.status, Fault: x.fault}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"strings"
 	"testing"
 
 	"roost/internal/core"
@@ -47,6 +48,54 @@ func TestUnsentRequestWaitsOutAShortOutage(t *testing.T) {
 					t.Errorf("Choose after the wait = %v, node %d; want the session's node %d", r, s.x.Attempt.Node, node)
 				}
 			})
+		})
+	}
+}
+
+// When all nodes stop at once, a request meets refused and broken connections in any order. It must
+// fail only if two nodes broke it, because it may then be the cause.
+func TestRequestThatOneStoppingNodeBrokeWaitsOutTheOutage(t *testing.T) {
+	for attempts, waits := range map[string]bool{
+		"reset refused refused":         true,
+		"refused reset refused":         true,
+		"refused refused reset":         true,
+		"stale refused refused refused": true,
+		"refused refused stale refused": true,
+		"refused refused stale reset":   true,
+		"refused stale reset refused":   true,
+		"refused reset reset":           false,
+		"stale refused stale":           false,
+		"stale refused refused reset":   false,
+		"reset stale refused":           false,
+	} {
+		t.Run(attempts, func(t *testing.T) {
+			s := newSite(t, core.MissingBalance)
+			s.pool.Settings.Keeps = core.KeepsCache
+			s.pool.Settings.Remember = 0
+			s.pool.Settings.MaxTries = 3
+			s.pool.Settings.QueueLen = 1
+			s.pool.RecentlyUp = true
+			step := core.StepRetry
+			r := s.begin("key")
+			for i, outcome := range strings.Fields(attempts) {
+				if step != core.StepRetry || r != core.NotRefused {
+					t.Fatalf("attempt %d was not made: step %v, refusal %v", i+1, step, r)
+				}
+				s.x.Replayable = true
+				s.x.Reused = outcome == "stale"
+				s.x.Sent = outcome != "refused"
+				if s.x.Sent {
+					step = s.x.End(core.StageHead, core.FaultReset, nil, s.now)
+				} else {
+					step = s.x.End(core.StageConnect, core.FaultRefused, nil, s.now)
+				}
+				if step == core.StepRetry {
+					r = s.choose()
+				}
+			}
+			if s.x.MayQueue(r) != waits || (step == core.StepFail) == waits {
+				t.Errorf("step %v, refusal %v; want waiting = %t, and failure otherwise", step, r, waits)
+			}
 		})
 	}
 }

@@ -63,8 +63,8 @@ func (x *attempts) awaitsNodes(r core.Refusal) bool {
 }
 
 // asOutage returns RefusedEmpty in place of r if the nodes are down and the client may wait for them.
-func (x *attempts) asOutage(r core.Refusal) core.Refusal {
-	down := pick.FoundDown(&x.Attempt, x.fault)
+func (x *attempts) asOutage(r core.Refusal, now int64) core.Refusal {
+	down := pick.FoundDown(&x.Attempt, x.fault) || pick.BrokeInOutage(x.Pool, &x.tried, x.fault, now)
 	noOwner := r == core.RefusedOwner && x.Pool.ActiveNodes == 0 && !x.Pool.Minority
 	if (r == core.RefusedTried && down || noOwner && (down || x.tried.N == 0)) && x.awaitsNodes(core.RefusedEmpty) {
 		return core.RefusedEmpty
