@@ -19,8 +19,16 @@ import (
 )
 
 // whoami stands in for the application of examples/compose, because the engine has no registry.
-const whoami = `require("http").createServer((q, a) => a.end(require("os").hostname())).listen(80)
-process.on("SIGTERM", () => process.exit())`
+// It drains as docs/guide/deploying.md requires. The close method of http.Server would drop idle
+// connections at once, together with any request that is just arriving.
+const whoami = `const server = require("http").createServer((q, a) => {
+	server.listening || a.setHeader("Connection", "close")
+	a.end(require("os").hostname())
+}).listen(80)
+process.on("SIGTERM", () => {
+	require("net").Server.prototype.close.call(server)
+	setTimeout(process.exit, 300).unref()
+})`
 
 func TestImageOnADockerEngine(t *testing.T) {
 	t.Parallel()
