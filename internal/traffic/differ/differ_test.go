@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // careless starts a faulty proxy, which copies bytes without parsing them and turns a reset into a clean close.
@@ -113,6 +114,33 @@ func TestCorpusIsRewrittenWithObservedResults(t *testing.T) {
 	for _, wrong := range []string{"> before a case\n", "## a\n~ nonsense\n", "## a\n? b\n", "## a\n> \\{x*y}\n"} {
 		if _, err := Corpus(wrong); err == nil || !strings.Contains(err.Error(), "line ") {
 			t.Errorf("Corpus(%q) = %v, want an error with a line number", wrong, err)
+		}
+	}
+}
+
+// A proxy may dial while a case ends, and then leave the connection idle.
+func TestEndDoesNotWaitForLateConnections(t *testing.T) {
+	n, err := Listen()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	var ending sync.WaitGroup
+	defer ending.Wait()
+	n.all.Add(1) // keeps end waiting
+	defer n.all.Done()
+	for _, name := range []string{"early", "late"} {
+		c, err := net.Dial("tcp", n.Addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if name == "early" {
+			ending.Go(func() { n.end() })
+		}
+		c.SetReadDeadline(time.Now().Add(ioTimeout))
+		if _, err := c.Read(make([]byte, 1)); err != io.EOF {
+			t.Fatalf("Read on the %s connection: %v, want EOF", name, err)
 		}
 	}
 }

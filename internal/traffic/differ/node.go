@@ -100,6 +100,7 @@ type Node struct {
 	got       []*Message
 	responded []Answer            // the response to each request in got
 	conns     map[string]net.Conn // keyed by remote address
+	closing   bool                // end is waiting for the connections to close
 	connAdded *sync.Cond          // signalled when a connection is added
 	all       sync.WaitGroup      // counts the connection goroutines
 }
@@ -129,6 +130,11 @@ func (n *Node) accept() {
 			return
 		}
 		n.mu.Lock()
+		if n.closing { // the proxy dialed late, and would keep this connection idle
+			n.mu.Unlock()
+			c.Close()
+			continue
+		}
 		n.conns[c.RemoteAddr().String()] = c
 		n.all.Add(1)
 		n.mu.Unlock()
@@ -157,6 +163,7 @@ func (n *Node) end() (got, responded []Message) {
 			n.connAdded.Wait()
 		}
 	}
+	n.closing = true
 	for _, c := range n.conns {
 		c.Close()
 	}
@@ -164,6 +171,7 @@ func (n *Node) end() (got, responded []Message) {
 	n.all.Wait()
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.closing = false
 	for i, m := range n.got {
 		got = append(got, *m)
 		responded = append(responded, n.responded[i].final(m.method()))
@@ -192,7 +200,9 @@ func (n *Node) serve(c net.Conn) {
 	defer func() {
 		c.Close()
 		n.mu.Lock()
-		delete(n.conns, c.RemoteAddr().String())
+		if addr := c.RemoteAddr().String(); n.conns[addr] == c { // a new connection may have reused the port
+			delete(n.conns, addr)
+		}
 		n.mu.Unlock()
 	}()
 	var b []byte
