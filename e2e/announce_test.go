@@ -153,6 +153,20 @@ func TestAnnouncedServicesOutliveTheBalancerAndItsFile(t *testing.T) {
 		}
 		return all
 	}
+	waittest.Until(t, func() string { // a node that its agent reports as up has yet to pass the balancer's check
+		serving := 0
+		for _, p := range m.status(t).Pools {
+			for _, n := range p.Nodes {
+				if n.Phase == "serving" {
+					serving++
+				}
+			}
+		}
+		if serving != 6 {
+			return fmt.Sprintf("%d nodes are serving, want 6", serving)
+		}
+		return ""
+	})
 	was := homes()
 	m.more = "  - { domains: example.org }"
 	m.write(t)
