@@ -100,7 +100,7 @@ routes:
     pool: fn
   - name: tenants
     match: { listener: web, path: /app/* }
-    auth: { pool: fleet, port: web, path: /check, copy: [ X-Auth-Org ], timeout: 5s } # forward auth
+    auth: { pool: fleet, port: web, host: app.example.com, path: /check, copy: [ X-Auth-Org ], timeout: 5s } # forward auth
     key: "header:X-Auth-Org"
     pool: fn
   - name: purge

@@ -75,7 +75,7 @@ func notRendered() []exemption {
 		{reason: "render.File selects the listeners", paths: "Listeners.ServedBy"},
 		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.ByPath Listeners.ByValue Listeners.FieldNames Routes.Match.Fields.Slot"},
 		{reason: "the pool is found by Routes.Pool", paths: "Routes.PoolID"},
-		{reason: "all forward auth is an error", paths: under("Routes.Auth", "Pool PoolID Port Path Copy Timeout")},
+		{reason: "all forward auth is an error", paths: under("Routes.Auth", "Pool PoolID Port Host Path Copy Timeout")},
 		{reason: "every rate is an error", paths: under("Routes.Rates", "Count Per Burst ByKey")},
 		{reason: "every match on the body is an error", paths: under("Routes.Match.JSON", "Path Values Any Absent")},
 		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},

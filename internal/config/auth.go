@@ -48,8 +48,10 @@ func (r *routeDraft) readAuth(d *decoder, v value) {
 			if text, ok := d.text(v); ok {
 				a.PoolID = core.PoolID(text)
 			}
-		}, doc: "For forward auth: the pool of the service that decides about each request. Its `fallback` pool is never used for that. The `Host` is the pool's `tls.server_name`, or else the node's address."}.storeIn(&at.pool)),
+		}, doc: "For forward auth: the pool of the service that decides about each request. Its `fallback` pool is never used for that."}.storeIn(&at.pool)),
 		forward(d.portName(&a.Port, "Which of the `ports` of the service's nodes is called. You can leave it out if each node has only one.").storeIn(&at.port)),
+		forward(setting{name: "host", kind: "host", read: func(v value) { a.Host = d.authHost(v) },
+			doc: "For forward auth: the `Host` header that the service gets, with an optional port. Set it for a service that accepts only the site's own name, such as Vouch. The default is the pool's `tls.server_name`, or else the node's address. It is never the client's `Host`, which could select another site of the service's web server."}),
 		forward(setting{name: "path", kind: "path", read: func(v value) { a.Path = d.authPath(v) },
 			doc: "For forward auth: the path that the service gets, with an optional query. It is required, because a wrong path that responds with 200 would admit everybody. The listener's `request_headers` apply to this request, but not the route's. If the service sets cookies, the response gets `Cache-Control: private`."}.storeIn(&at.path)),
 		forward(setting{name: "copy", kind: "names of headers", read: func(v value) {
@@ -120,6 +122,16 @@ func (d *decoder) realm(v value) string {
 	invalid := func(c rune) bool { return unicode.IsControl(c) || c == '"' || c == '\\' }
 	if ok && (text == "" || len(text) > maxRealm || strings.ContainsFunc(text, invalid)) {
 		d.fail(v, CodeValue, "", "a realm has 1 to %d bytes, without double quotes, backslashes or control characters", maxRealm)
+	}
+	return text
+}
+
+func (d *decoder) authHost(v value) string {
+	text, ok := d.text(v)
+	if host := route.WithoutPort(text); strings.ContainsAny(text, "/${") || host != text && !isPort(text[len(host)+1:]) {
+		d.fail(v, CodeValue, "write a fixed name, such as app.example.com; the client's host is in X-Forwarded-Host", "%s is not a host with an optional port", quoted(text))
+	} else if ok {
+		d.host(v, host, forDialling)
 	}
 	return text
 }

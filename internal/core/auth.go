@@ -16,6 +16,7 @@ type Auth struct {
 	Pool    PoolRef       `setting:"-"`
 	PoolID  PoolID        `setting:"pool"`
 	Port    string        `setting:"port"` // name of the node port to use; "" for the node's main address
+	Host    string        `setting:"host"` // the Host that the service gets; "" for the pool's server name or the node's address
 	Path    string        `setting:"path"` // the request target that the service gets
 	Copy    []string      `setting:"copy"` // names of the response fields that replace the client's, as written
 	Timeout time.Duration `setting:"timeout"`
@@ -26,7 +27,7 @@ func (a *Auth) IsBasic() bool { return a.Users != "" }
 
 // SameCheck reports whether a request that has passed a need not pass b as well.
 func (a *Auth) SameCheck(b *Auth) bool {
-	return a.Users == b.Users && a.PoolID == b.PoolID && a.Port == b.Port && a.Path == b.Path && slices.Equal(a.Copy, b.Copy)
+	return a.Users == b.Users && a.PoolID == b.PoolID && a.Port == b.Port && a.Host == b.Host && a.Path == b.Path && slices.Equal(a.Copy, b.Copy)
 }
 
 // UsersProblem describes an htpasswd file that cannot be read, or has invalid lines.

@@ -66,6 +66,7 @@ func TestRulesAreRenderedOrAnError(t *testing.T) {
 		{"", "respond: 204, " + users, all, "route r: auth"},
 		{"", admin + `auth: { users: ../../examples/admins.htpasswd, realm: "off" }`, all, "route r: auth"},
 		{"", admin + "auth: { pool: first, path: /check }", all, "route r: auth"},
+		{"", admin + "auth: { pool: first, host: app.test, path: /check }", all, "route r: auth"},
 		{"", admin + "rate: 12/s", all, "route r: rate"},
 		{"", "match: { path: /a }, respond: 204, rate: 12/s", all, "route r: rate"},
 		{"", admin + "rewrite: /*", "template", "route r: rewrite"},

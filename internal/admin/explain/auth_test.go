@@ -24,7 +24,7 @@ routes:
     request_headers: { X-User: "{user}" }
     pool: app
   - { name: public, match: { path: /public }, key: "header:X-Org", pool: app }
-  - { name: site, auth: { pool: login, path: /oauth2/auth, copy: X-Org }, key: "header:X-Org", pool: app }
+  - { name: site, auth: { pool: login, host: app.test, path: /oauth2/auth, copy: X-Org }, key: "header:X-Org", pool: app }
 pools: { app: { nodes: [ a=10.0.0.1:80 ] }, login: { nodes: [ l=10.0.0.2:80 ] } }
 `))
 	if cfg == nil {

@@ -85,6 +85,9 @@ func (s *report) describeAuth(a *core.Auth, suffix string) {
 	if a.Port != "" {
 		text += " at port " + a.Port
 	}
+	if a.Host != "" {
+		text += " with Host " + a.Host
+	}
 	text += " within " + human.DurationExact(a.Timeout)
 	if a.IsBasic() {
 		text = fmt.Sprintf("a password from %s, in realm %q", a.Users, a.Realm)

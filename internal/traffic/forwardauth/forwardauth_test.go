@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
 )
 
 func TestAppendDescriptionAlwaysSetsPathAndClient(t *testing.T) {
@@ -19,7 +20,7 @@ func TestAppendDescriptionAlwaysSetsPathAndClient(t *testing.T) {
 		{"/a?b", netip.MustParseAddr("fe80::1%eth0"), "X-Forwarded-Uri: /a?b|X-Forwarded-For: fe80::1|X-Real-IP: fe80::1|"},
 		{"?b", netip.Addr{}, "X-Forwarded-Uri: /?b|X-Forwarded-For: unknown|X-Real-IP: unknown|"},
 	} {
-		lines := AppendDescription(nil, &core.Request{Method: "PUT", Host: "h:8", Target: c.target, Client: c.client}, "https")
+		lines := AppendDescription(nil, &core.Request{Method: "PUT", Host: "h:8", Target: c.target, Client: c.client}, route.AsWritten, "https")
 		if got := strings.ReplaceAll(string(lines), "\r\n", "|"); got != start+c.want {
 			t.Errorf("AppendDescription for %q = %s, want %s", c.target, got, start+c.want)
 		}

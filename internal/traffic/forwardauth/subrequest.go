@@ -14,17 +14,17 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// AppendDescription appends the fields that describe r to the service. scheme is the one that the
-// client used.
+// AppendDescription appends the fields that describe r to the service, with the given reading of its
+// path. scheme is the one that the client used.
 //
 // The host is the one that selected the route, and X-Forwarded-For has only the client's address, even
 // behind a trusted proxy. Services read the first address of a list, which the client can choose.
-func AppendDescription(dst []byte, r *core.Request, scheme string) []byte {
+func AppendDescription(dst []byte, r *core.Request, reading route.Reading, scheme string) []byte {
 	dst = append(append(dst, "X-Forwarded-Method: "...), r.Method...)
 	dst = append(append(dst, "\r\nX-Forwarded-Proto: "...), scheme...)
 	dst = append(append(dst, "\r\nX-Forwarded-Host: "...), r.Host...)
 	dst = append(dst, "\r\nX-Forwarded-Uri: "...)
-	dst = append(route.AppendNormalTarget(dst, r.Target), "\r\n"...)
+	dst = append(reading.Append(dst, r.Target), "\r\n"...)
 	return appendClient(dst, r.Client)
 }
 

@@ -25,6 +25,9 @@ type authCheck struct {
 	*core.Auth
 	service *core.PoolView // nil for basic auth
 	subject subject
+	reading route.Reading // of the subject's path
+	next    route.Reading // the one after it; set when the subrequest is written
+	copied  bool          // a response has supplied fields for the node
 }
 
 // subject is the URL that the next subrequest of a check describes. If a rewrite leads to a path that
@@ -41,7 +44,11 @@ const (
 // reply refuses the request.
 func (x *Exchange) requireAuth(s *core.Snapshot, guard *core.Route) (reply LocalReply, ok bool) {
 	own, auth := x.Record.Route, guard.Auth
-	if !auth.IsBasic() && route.IsAmbiguous(own, guard, &x.Request) {
+	judgesBoth, rewriteOK := false, true
+	if !auth.IsBasic() && own.Rewrite != nil {
+		judgesBoth, rewriteOK = route.GuardsRewritten(x.listener, auth.PoolID, own, &x.Request)
+	}
+	if !rewriteOK || !auth.IsBasic() && route.IsAmbiguous(own, guard, &x.Request) {
 		return LocalReply{400, "path_ambiguous", "the authentication service and the node could read this path differently"}, false
 	}
 	if x.auth == nil {
@@ -61,7 +68,7 @@ func (x *Exchange) requireAuth(s *core.Snapshot, guard *core.Route) (reply Local
 	check := authCheck{Auth: auth}
 	if !auth.IsBasic() {
 		check.service = &s.Pools[auth.Pool] // never its fallback, whose 200 is no consent
-		if own.Rewrite != nil && route.GuardsRewritten(x.listener, auth.PoolID, own, &x.Request) {
+		if judgesBoth {
 			check.subject = beforeRewrite
 		}
 		x.stripFields(auth.Copy)

@@ -63,9 +63,10 @@ routes:
 }
 
 func (g generator) target() string {
-	return g.oneOf("", "", "/static", "/static", "/v1", "/open", "/v1/static") +
-		g.oneOf("/", "/", g.oneOf("//", "/./", "/../", "/%2e%2e/", "/..%2F", "/..;/", `/..\`)) +
-		g.oneOf("admin", "admin", "%61dmin", "page") + g.oneOf("/x", "/x", "/a%2Fb", ";v/x", "//x") + g.oneOf("", "?q=1")
+	return g.oneOf("", "", "/static", "/static", "/v1", "/open", "/v1/static", g.oneOf("//static", "/static;v", "/v1//static", "/;v")) +
+		g.oneOf("/", "/", g.oneOf("//", "/;v/", "/;/"), g.oneOf("//", "/./", "/../", "/%2e%2e/", "/..%2F", "/..;/", `/..\`)) +
+		g.oneOf("admin", "admin", "%61dmin", "page") + g.oneOf("/x", "/x", "/a%2Fb", ";v/x", "//x") +
+		g.oneOf("", "", g.oneOf(";jsessionid=1", ";.css", ";/a.css", "//")) + g.oneOf("", "?q=1")
 }
 
 // decodedPath reads a target as a service does.
@@ -77,10 +78,29 @@ func decodedPath(target string) string {
 
 func isService(q sent) bool { return q.pool == "login" && q.Host == "10.0.0.4:80" }
 
-// respondAsServers plays a service with a public /static/. All other pools and sites respond with 200.
+var parameters = regexp.MustCompile(`;[^/]*`)
+
+// cleanPath reads a target as a servlet container does.
+func cleanPath(target string) string {
+	return path.Clean("/" + parameters.ReplaceAllString(strings.ReplaceAll(decodedPath(target), `\`, "/"), ""))
+}
+
+// servedPaths returns the paths that different nodes read in a target.
+func servedPaths(target string) []string {
+	beforeSemicolon, _, _ := strings.Cut(target, ";")
+	paths := []string{cleanPath(target), cleanPath(beforeSemicolon)}
+	if u, err := url.Parse(target); err == nil && u.Host != "" {
+		paths = append(paths, cleanPath(u.EscapedPath()))
+	}
+	return paths
+}
+
+// respondAsServers plays a service with public style sheets and a public /static/, in which it merges
+// slashes. All other pools and sites respond with 200.
 func respondAsServers(q sent) string {
+	uri := decodedPath(q.Header.Get("X-Forwarded-Uri"))
 	switch {
-	case !isService(q), strings.HasPrefix(q.Header.Get("X-Forwarded-Uri"), "/static/"):
+	case !isService(q), strings.HasPrefix(strings.TrimLeft(uri, "/"), "static/"), strings.HasSuffix(uri, ".css"):
 		return "200 OK"
 	case q.Header.Get("Cookie") == "user=ann":
 		return "200 OK\r\nRemote-User: ann"
@@ -89,8 +109,8 @@ func respondAsServers(q sent) string {
 }
 
 func TestNoRequestReachesARestrictedPathWithoutConsent(t *testing.T) {
-	params := regexp.MustCompile(`;[^/]*`)
 	var files, admitted, rewritten uint64
+	spellings := map[string]int{}
 	for seed := range *seeds {
 		g := generator{rand.New(rand.NewPCG(seed, 0))}
 		text, trusted := g.config()
@@ -114,24 +134,32 @@ func TestNoRequestReachesARestrictedPathWithoutConsent(t *testing.T) {
 			if h := v.node.Header; slices.Contains(h.Values(forged), "forged") || strings.Contains(h.Get("X-User"), "forged") || len(h["Remote-User"]) > 1 {
 				t.Fatalf("seed %d: GET %s reached the node with the headers %v, want one user and none forged:%s", seed, target, h, text)
 			}
-			served := path.Clean(params.ReplaceAllString(strings.ReplaceAll(decodedPath(v.node.RequestURI), `\`, "/"), ""))
-			if !strings.HasPrefix(served, "/admin/") {
-				continue
-			}
-			consents := func(q sent) bool {
-				return isService(q) && decodedPath(q.Header.Get("X-Forwarded-Uri")) == served && strings.HasPrefix(respondAsServers(q), "200")
-			}
-			if !slices.ContainsFunc(v.subrequests, consents) {
-				t.Fatalf("seed %d: request %d for %s reached %s without the service's consent:%s", seed, i, target, served, text)
-			}
-			admitted++
-			if v.node.RequestURI != target {
-				rewritten++
+			for kind, served := range servedPaths(v.node.RequestURI) {
+				// A route for /admin/* does not cover //host/admin, so only a check that took place must allow for it.
+				if !strings.HasPrefix(served, "/admin/") || kind == 2 && len(v.subrequests) == 0 {
+					continue
+				}
+				consents := func(q sent) bool {
+					return isService(q) && path.Clean(decodedPath(q.Header.Get("X-Forwarded-Uri"))) == served && strings.HasPrefix(respondAsServers(q), "200")
+				}
+				if !slices.ContainsFunc(v.subrequests, consents) {
+					t.Fatalf("seed %d: request %d for %s reached %s without the service's consent:%s", seed, i, target, served, text)
+				}
+				admitted++
+				isRewritten := v.node.RequestURI != target
+				if isRewritten {
+					rewritten++
+				}
+				for _, mark := range []string{";", "//"} {
+					if strings.Contains(target, mark) {
+						spellings[fmt.Sprintf("%s rewritten=%t", mark, isRewritten)]++
+					}
+				}
 			}
 		}
 	}
-	t.Logf("%d files admitted %d requests to restricted paths, %d after a rewrite", files, admitted, rewritten)
-	if files < *seeds/3 || rewritten == 0 || admitted == rewritten {
+	t.Logf("%d files admitted %d readings of restricted paths, %d after a rewrite; spellings: %v", files, admitted, rewritten, spellings)
+	if files < *seeds/3 || rewritten == 0 || admitted == rewritten || len(spellings) < 4 {
 		t.Error("the generator covers too little")
 	}
 }

@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -105,6 +106,7 @@ routes:
   - { match: { path: /admin/* }, auth: { pool: login, path: /, copy: Remote-User }, pool: app }
   - { match: { path: /v1/* }, rewrite: /*, pool: app }
   - { match: { path: /wiki/* }, rewrite: /*, auth: { pool: login, path: / }, pool: wiki }
+  - { match: { path: "/img/{name}" }, rewrite: "/data/{name}.png", auth: { pool: login, path: / }, pool: wiki }
   - { pool: app }
 pools:
   app: { nodes: "10.0.0.1:80" }
@@ -121,7 +123,12 @@ func TestServiceJudgesTheClientsURLAndThenTheRestrictedPath(t *testing.T) {
 		"/v1/x":                "",
 		"/open//x;y":           "",
 		"/admin/a/../x":        "path_ambiguous",
-		"/admin/x;.css":        "path_ambiguous",
+		"/admin/..;/x":         "path_ambiguous",
+		"/admin/x;a/%2e%2e/y":  "path_ambiguous",
+		"/admin/x;a%2F..%2Fy":  "path_ambiguous",
+		"/ADMIN;a/x":           "path_ambiguous",
+		"/;%2Fadmin/admin/x":   "path_ambiguous",
+		"/img/a.db;":           "path_ambiguous",
 		"/admin%2Fx":           "path_ambiguous",
 		"/v1/ADMIN/x":          "path_ambiguous",
 	} {
@@ -132,6 +139,88 @@ func TestServiceJudgesTheClientsURLAndThenTheRestrictedPath(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("GET %s: got %q, want %q", target, got, want)
+		}
+	}
+}
+
+func TestServiceJudgesEachReadingOfAPath(t *testing.T) {
+	s := newSite(t, siteConfig)
+	for _, c := range []struct{ target, judged, forwarded string }{
+		{"/admin/x;.css?a;b//", "/admin/x;.css?a;b// /admin/x?a;b//", ""},
+		{"/admin;jsessionid=1", "/admin;jsessionid=1 /admin", ""},
+		{"/admin/a//%62/", "/admin/a//b/ /admin/a/b/", ""},
+		{"/admin/a%3Bb", "/admin/a%3Bb", ""},
+		{"/admin/a;v/b;w", "/admin/a;v/b;w /admin/a/b /admin/a", ""},
+		{"//admin/a%20b", "//admin/a%20b /admin/a%20b /a%20b", ""},
+		{"//admin/x", "//admin/x /admin/x /x", ""},
+		{"/v1//admin/x", "/v1//admin/x /v1/admin/x /admin/x", "/admin/x"},
+		{"/v1/admin/x;v", "/v1/admin/x;v /v1/admin/x /admin/x;v /admin/x", "/admin/x;v"},
+		{"/wiki/Steins;Gate", "/wiki/Steins;Gate /wiki/Steins", "/Steins;Gate"},
+	} {
+		s.respond = func(sent) string { return "200 OK" }
+		v := s.get(0, c.target, "Host: h")
+		var judged []string
+		for i, q := range v.subrequests {
+			judged = append(judged, q.Header.Get("X-Forwarded-Uri"))
+			if got := q.Header.Get("X-Auth-Request-Redirect"); i > 0 && got != c.target {
+				t.Errorf("GET %s: a login at check %d returns to %q, want the client's URL", c.target, i, got)
+			}
+		}
+		if got := strings.Join(judged, " "); got != c.judged || v.reply != "" {
+			t.Errorf("GET %s: the service judged %q with the reply %q, want %q and none", c.target, got, v.reply, c.judged)
+			continue
+		}
+		if want := cmp.Or(c.forwarded, c.target); v.node.RequestURI != want {
+			t.Errorf("GET %s: the node got %s, want %s", c.target, v.node.RequestURI, want)
+		}
+		for _, denied := range judged {
+			s.respond = func(q sent) string {
+				if q.Header.Get("X-Forwarded-Uri") == denied {
+					return "403 Forbidden"
+				}
+				return "200 OK"
+			}
+			if got := s.get(0, c.target, "Host: h").reply; !strings.Contains(got, "403") {
+				t.Errorf("GET %s with %s denied: got %q, want the service's 403", c.target, denied, got)
+			}
+		}
+	}
+}
+
+func TestNodeGetsTheFieldsOfTheFirstReadingThatHasAny(t *testing.T) {
+	s := newSite(t, siteConfig)
+	s.respond = func(q sent) string {
+		if uri := q.Header.Get("X-Forwarded-Uri"); !strings.Contains(uri, ";") {
+			return "200 OK\r\nRemote-User: " + uri
+		}
+		return "200 OK"
+	}
+	v := s.get(0, "/admin/a;v/b", "Host: h")
+	if v.reply != "" {
+		t.Fatalf("got the reply %q, want none", v.reply)
+	}
+	if got, want := fmt.Sprint(v.node.Header["Remote-User"]), "[/admin/a/b]"; got != want {
+		t.Errorf("the node got Remote-User %s, want %s", got, want)
+	}
+}
+
+func TestChecksWithDifferentHostsBothApply(t *testing.T) {
+	s := newSite(t, `
+listeners: { web: { address: ":8080", request_headers: { Host: app.internal } } }
+routes:
+  - { match: { path: /admin/* }, auth: { pool: login, host: "admin.test:8443", path: / }, pool: app }
+  - { auth: { pool: login, host: app.test, path: / }, pool: app }
+pools:
+  app: { nodes: "10.0.0.1:80" }
+  login: { nodes: "10.0.0.3:443", tls: { server_name: login.example.com } }
+`)
+	for target, want := range map[string]string{"/x": "[app.test]", "/admin;v": "[app.test app.test admin.test:8443 admin.test:8443]"} {
+		var hosts []string
+		for _, q := range s.get(0, target, "Host: other.test").subrequests {
+			hosts = append(hosts, q.Host)
+		}
+		if got := fmt.Sprint(hosts); got != want {
+			t.Errorf("GET %s: the service got the hosts %s, want %s", target, got, want)
 		}
 	}
 }

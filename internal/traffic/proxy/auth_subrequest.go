@@ -65,7 +65,7 @@ func (x *Exchange) limitToSubrequest(timeout time.Duration, now int64) time.Dura
 func (x *Exchange) appendSubrequest(dst []byte) []byte {
 	h, t := x.head, x.text
 	dst = append(append(append(dst, "GET "...), x.NextAuth().Path...), " HTTP/1.1\r\n"...)
-	dst = h1.AppendField(dst, "Host", x.serviceHost())
+	dst = h1.AppendField(dst, "Host", cmp.Or(x.NextAuth().Host, x.serviceHost()))
 	start := len(dst)
 	lines := h1.Lines{Text: t}
 	const skip = hopByHop | 1<<h1.Host
@@ -85,7 +85,7 @@ func (x *Exchange) appendSubrequest(dst []byte) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// serviceHost returns the Host of a subrequest. The client's Host could select another site of the
+// serviceHost returns the default Host of a subrequest. The client's Host could select another site of the
 // service's web server.
 func (x *Exchange) serviceHost() string {
 	if tls := x.Pool.Settings.TLS; tls != nil && tls.ServerName != "" {
@@ -95,11 +95,15 @@ func (x *Exchange) serviceHost() string {
 }
 
 func (x *Exchange) appendDescription(dst []byte) []byte {
-	if x.auth.checks[x.auth.passed].subject != afterRewrite {
-		return forwardauth.AppendDescription(dst, &x.Request, x.scheme())
+	check, r := &x.auth.checks[x.auth.passed], x.Request
+	if check.subject == afterRewrite {
+		r = route.Rewritten(x.Record.Route, &x.Request)
 	}
-	rewritten := route.Rewritten(x.Record.Route, &x.Request)
-	dst = forwardauth.AppendDescription(dst, &rewritten, x.scheme())
+	check.next = check.reading.Next(r.Target)
+	dst = forwardauth.AppendDescription(dst, &r, check.reading, x.scheme())
+	if check.subject != afterRewrite && check.reading == route.AsWritten {
+		return dst
+	}
 	return h1.AppendField(dst, "X-Auth-Request-Redirect", x.Request.Target) // oauth2-proxy returns there after a login
 }
 
@@ -149,11 +153,13 @@ func (x *Exchange) DiscardAnswer(h *h1.Head, in []byte) (complete, wait bool) {
 // TakeGrant takes the fields and cookies of a granting response. The engine then ends the attempt, and
 // calls SubrequestPassed.
 func (x *Exchange) TakeGrant(h *h1.Head, text string) {
-	names := x.NextAuth().Copy
-	if x.auth.checks[x.auth.passed].subject == beforeRewrite {
-		names = nil // the node gets the fields for its own path
+	check, grant := &x.auth.checks[x.auth.passed], &x.auth.grant
+	names, before := check.Copy, len(grant.Fields)
+	if check.subject == beforeRewrite || check.copied {
+		names = nil // the node gets the fields for its own path, from the first reading that has any
 	}
-	x.auth.grant.Add(names, h, text)
+	grant.Add(names, h, text)
+	check.copied = check.copied || len(grant.Fields) > before
 	x.flags.granted = true
 }
 
@@ -166,9 +172,13 @@ func (x *Exchange) SubrequestPassed() bool {
 	x.flags.granted = false
 	x.Record.Cause = "" // of an attempt that was retried
 	x.endSubrequest()
-	if check := &x.auth.checks[x.auth.passed]; check.subject == beforeRewrite {
+	check := &x.auth.checks[x.auth.passed]
+	check.reading = check.next
+	switch {
+	case check.reading != route.AsWritten: // the same subject needs another subrequest
+	case check.subject == beforeRewrite:
 		check.subject = afterRewrite
-	} else {
+	default:
 		x.auth.passed++
 	}
 	return true

@@ -30,12 +30,12 @@ func (s *matcher) redirectsForAuth(rt *core.Route) bool {
 	return s.beforeRedirect && rt.Auth != nil && !rt.NamesListener
 }
 
-// IsAmbiguous reports whether the authentication service of guard could read another path in r than a
-// node does. guard is own, the route of r, or a route that covers r.
+// IsAmbiguous reports whether a node could read a path in r that is not among the Readings for the
+// authentication service of guard. guard is own, the route of r, or a route that covers r.
 //
 // An escaped slash is common in names, so it is accepted unless it hides a dot segment or a pattern of guard.
 func IsAmbiguous(own, guard *core.Route, r *core.Request) bool {
-	if !IsPlainPath(r) && (strings.ContainsAny(r.Path, `\;#`) || strings.Contains(r.Path, "//") || strings.Contains(r.Path, "%00") || hasDots(r.Path)) {
+	if !IsPlainPath(r) && (strings.ContainsAny(r.Path, `\#`) || strings.Contains(r.Path, "%00") || hasDots(r.Path)) {
 		return true
 	}
 	if guard == own {
@@ -51,8 +51,13 @@ func IsAmbiguous(own, guard *core.Route, r *core.Request) bool {
 	return onlyResembles(&guard.Match, r.Path)
 }
 
-// onlyResembles reports whether path resembles a pattern of m, but matches none. It ignores a final slash.
-func onlyResembles(m *core.Match, path string) bool {
+// onlyResembles reports whether path resembles a pattern of m, but matches none. It ignores a final slash,
+// repeated slashes, and parameters without escapes. An escaped slash ends a parameter only on some nodes.
+func onlyResembles(m *core.Match, written string) bool {
+	path := written
+	if _, suffix, _ := strings.Cut(path, ";"); AsWritten.Next(path) == cleaned && !strings.Contains(suffix, "%") {
+		path = string(cleaned.Append(nil, path))
+	}
 	var captures [core.MaxCaptures]string
 	for i := range m.Paths {
 		p := &m.Paths[i]
@@ -61,20 +66,25 @@ func onlyResembles(m *core.Match, path string) bool {
 			return false
 		}
 	}
-	return resemblesAny(m.Paths, path, classify(path))
+	return resemblesAny(m.Paths, written, classify(written))
 }
 
 // GuardsRewritten reports whether a service must also admit the path to which own rewrites r. That is so
 // if the service guards this path of the pool on a route without a rewrite. Otherwise the path is not a
 // URL of the application, and the service's rules for it are meant for another one.
-func GuardsRewritten(lv *core.ListenerView, service core.PoolID, own *core.Route, r *core.Request) bool {
+//
+// ok is false if the service would not see that the rewrite changes the text after a semicolon, which a
+// node may drop: /img/a.db; yields /data/a.db if /img/{name} is rewritten to /data/{name}.png.
+func GuardsRewritten(lv *core.ListenerView, service core.PoolID, own *core.Route, r *core.Request) (guards, ok bool) {
 	rewritten := Rewritten(own, r)
 	splitTarget(&rewritten)
 	var s matcher
 	for rt := range s.candidates(lv, &rewritten, 0) {
 		if rt.Auth != nil && rt.Auth.PoolID == service && rt.Rewrite == nil && rt.PoolID == own.PoolID && Resembles(&rt.Match, rewritten.Path) {
-			return true
+			return true, true
 		}
 	}
-	return false
+	_, before, had := strings.Cut(r.Path, ";")
+	_, after, has := strings.Cut(rewritten.Path, ";")
+	return false, !had || !has || after == before
 }

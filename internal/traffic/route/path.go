@@ -39,12 +39,6 @@ func normalize(path string) string {
 	return b.String()
 }
 
-// AppendNormalTarget appends a request target with its path in normal form.
-func AppendNormalTarget(dst []byte, target string) []byte {
-	path, _, _ := strings.Cut(target, "?")
-	return append(append(dst, normalize(path)...), target[len(path):]...)
-}
-
 const upperHex = "0123456789ABCDEF"
 
 // firstAbnormal returns the index of the first percent sign at which path differs from its normal
