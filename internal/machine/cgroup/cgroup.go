@@ -26,14 +26,22 @@ func Memory(root fs.FS) int64 {
 		}
 	}
 	for _, dir := range groups(root, "memory") {
-		for _, name := range []string{"memory.max", "memory.limit_in_bytes"} {
-			if limit, ok := number(root, dir, name); ok && limit > 0 {
-				least = min(least, limit)
-			}
-		}
+		least = min(least, memoryLimit(root, dir))
 	}
 	if least == math.MaxInt64 {
 		return 0
+	}
+	return least
+}
+
+// memoryLimit returns the lowest limit of the cgroup in dir, or math.MaxInt64. That includes
+// memory.high, above which the kernel throttles the processes instead of killing them.
+func memoryLimit(root fs.FS, dir string) int64 {
+	least := int64(math.MaxInt64)
+	for _, name := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
+		if limit, ok := number(root, dir, name); ok && limit > 0 {
+			least = min(least, limit)
+		}
 	}
 	return least
 }

@@ -2,6 +2,7 @@ package cgroup
 
 import (
 	"io/fs"
+	"math"
 	"path"
 	"strconv"
 	"strings"
@@ -36,8 +37,8 @@ func fullest(root fs.FS, dirs []string) (used float64, ok bool) {
 		used, ok = 1-float64(available)/float64(machine["MemTotal:"]), true
 	}
 	for _, dir := range dirs {
-		limit, limited := firstNumber(root, dir, "memory.max", "memory.limit_in_bytes")
-		if !limited || limit <= 0 {
+		limit := memoryLimit(root, dir)
+		if limit == math.MaxInt64 {
 			continue
 		}
 		bytes, known := firstNumber(root, dir, "memory.current", "memory.usage_in_bytes")

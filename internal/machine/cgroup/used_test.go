@@ -13,6 +13,7 @@ func TestMemoryUseIsOfFullestCgroupExcludingCache(t *testing.T) {
 		"roomy":       {"10000", "900", "anon 900"},
 		"cached":      {"1000", "1000", "file 600\nshmem 200\nactive_file 100\ninactive_file 300\nslab_reclaimable 100"},
 		"cached/unit": {"max", "10", "anon 10"},
+		"throttled":   {"10000", "900", "anon 900"},
 		"over":        {"1000", "1100", "anon 1100"},
 	} {
 		for i, name := range []string{"max", "current", "stat"} {
@@ -22,7 +23,8 @@ func TestMemoryUseIsOfFullestCgroupExcludingCache(t *testing.T) {
 	for name, text := range map[string]string{"limit_in_bytes": "1000", "usage_in_bytes": "950", "stat": "inactive_file 1\ntotal_inactive_file 150\ntotal_active_file 50"} {
 		files["sys/fs/cgroup/memory/old/memory."+name] = text
 	}
-	for dir, want := range map[string]float64{"free": 0.25, "roomy": 0.25, "cached": 0.5, "cached/unit": 0.5, "over": 1, "memory/old": 0.75} {
+	files["sys/fs/cgroup/throttled/memory.high"] = "1800\n"
+	for dir, want := range map[string]float64{"throttled": 0.5, "free": 0.25, "roomy": 0.25, "cached": 0.5, "cached/unit": 0.5, "over": 1, "memory/old": 0.75} {
 		if got, ok := cgroup.MemoryUsedBy(tree(files), "sys/fs/cgroup/"+dir); !ok || got != want {
 			t.Errorf("MemoryUsedBy(%s) = %v, %v; want %v, true", dir, got, ok, want)
 		}
