@@ -217,6 +217,57 @@ func TestIdleBudgetClosesOnlyUnusedConnections(t *testing.T) {
 	}
 }
 
+func TestIdleBudgetGrowsWithTheNodesInUse(t *testing.T) {
+	const loops, each = 16, 100
+	var nodes []string
+	for i := range each {
+		nodes = append(nodes, fmt.Sprintf("192.0.2.11:%d", 1000+i))
+	}
+	s := newTestLoops(t, loops, func(set *setup) {
+		set.pool.IdleConns = 2000
+		set.pool.IdleTimeout = time.Hour
+	}, nodes...)
+	rows := &s.snap.Load().Pools[0].Table.Pages[0].Rows
+	for slot := range rows {
+		rows[slot][0] = core.NodeRef(slot % each)
+	}
+	sweep := func() int {
+		s.kernel.now = s.kernel.now.Add(sweepEvery)
+		s.settle()
+		return s.openToNodes()
+	}
+	for key := range 2 * each {
+		for i := range loops {
+			s.getOn(i, fmt.Sprint("/", key))
+		}
+		s.respondToAll()
+		s.settle()
+	}
+	used := slices.Clone(s.dialled)
+	if n := sweep(); n != len(used) || n <= idleBudget {
+		t.Fatalf("%d of %d connections are open after a sweep, want all, and more than %d", n, len(used), idleBudget)
+	}
+
+	for range 1200 {
+		s.getOn(0, "/0")
+	}
+	s.respondToAll()
+	s.settle()
+	before := s.openToNodes()
+	after := sweep()
+	closed := len(slices.DeleteFunc(used, func(f *fakeFD) bool { return !f.closed }))
+	if after >= before || closed > 1 {
+		t.Errorf("after a burst to one node, a sweep kept %d of %d connections and closed %d older ones; want it to close only that node's", after, before, closed)
+	}
+
+	s.loop.engine.descriptors.open.Add(s.loop.engine.descriptors.usable / 2)
+	n := sweep()
+	s.loop.engine.descriptors.open.Add(-s.loop.engine.descriptors.usable / 2)
+	if n > idleBudget {
+		t.Errorf("%d connections are open with half of the descriptors in use, want at most %d", n, idleBudget)
+	}
+}
+
 func TestSixteenConnectionsUseSixteenLoops(t *testing.T) {
 	s := newTestLoops(t, 16, nil, oneNode)
 	clients := s.clients(16, "")

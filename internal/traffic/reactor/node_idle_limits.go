@@ -11,7 +11,8 @@ import (
 // of another, so a busy balancer with many loops and nodes would otherwise dial for most requests.
 
 const (
-	// idleBudget is the number of idle connections above which those unused for idleBudgetGrace are closed.
+	// idleBudget is the number of idle connections, besides one per loop and node in use, above which
+	// those unused for idleBudgetGrace are closed.
 	idleBudget      = 1024
 	idleBudgetGrace = 2 * time.Second
 	// reclaimAfter is the idle time after which a connection yields its place to another loop. It is
@@ -54,26 +55,41 @@ func (l *loop) reclaimIdle() {
 	}
 }
 
-// trimIdle closes the loop's oldest idle connections while the process is over its budget. Loops may do
-// so at the same time, so none goes below an equal share.
+// trimIdle enforces the budget of the process, assuming that all loops use as many nodes as this one.
+// The last connection to a node is closed only for lack of descriptors or memory.
 func (l *loop) trimIdle() {
-	budget := min(idleBudget, l.engine.descriptors.usable/2)
-	excess := l.idleCount - budget
-	for _, o := range l.engine.loops {
+	e := l.engine
+	var elsewhere int64
+	for _, o := range e.loops {
 		if o != l {
-			excess += o.stats.idleNodeConns.Load()
+			elsewhere += o.stats.idleNodeConns.Load()
 		}
 	}
-	excess = min(excess, l.idleCount-budget/int64(len(l.engine.loops)))
+	// Growth leaves half of the descriptors free, because a loop cannot close another's connections.
+	half := e.descriptors.usable / 2
+	room := min(half-e.descriptors.open.Load()+elsewhere+l.idleCount, cmp.Or(e.opts.Memory, 1<<30)/2/connectionMemory)
+	affordable := min(half, max(idleBudget, room))
+	budget := int64(idleBudget)
+	for conns := range l.allIdle {
+		budget += int64(min(len(conns.list), 1) * len(e.loops))
+	}
+	l.trimIdleTo(min(budget, affordable), elsewhere, 1)
+	l.trimIdleTo(affordable, elsewhere, 0)
+}
+
+// trimIdleTo closes the loop's oldest idle connections while the process is over budget, but spares the
+// newest keep of each node. Loops may do so at the same time, so none goes below an equal share.
+func (l *loop) trimIdleTo(budget, elsewhere int64, keep int) {
+	excess := min(elsewhere+l.idleCount-budget, l.idleCount-budget/int64(len(l.engine.loops)))
 	if excess <= 0 {
 		return
 	}
 	all := make([]*conn, 0, l.idleCount)
 	for conns := range l.allIdle {
-		all = append(all, conns.list...)
+		all = append(all, conns.list[:max(len(conns.list)-keep, 0)]...)
 	}
 	slices.SortFunc(all, func(a, b *conn) int { return cmp.Compare(a.idleSince, b.idleSince) })
-	for _, node := range all[:excess] {
+	for _, node := range all[:min(int(excess), len(all))] {
 		if l.idleTime(node) >= idleBudgetGrace {
 			l.close(node)
 		}
