@@ -1,4 +1,5 @@
-// Package memory returns unused memory to the operating system while the process is mostly idle.
+// Package memory measures the memory in use, and returns unused memory to the operating system while
+// the process is mostly idle.
 package memory
 
 import (
@@ -10,6 +11,15 @@ import (
 
 	"roost/internal/machine/idle"
 )
+
+// InUse returns the bytes that the Go runtime holds, without garbage and free pages. The figure for
+// heap objects dates from the last collection; the rest, including stacks, is current.
+func InUse() int64 {
+	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(m)
+	return int64(m[0].Value.Uint64() + m[1].Value.Uint64() - m[2].Value.Uint64() - m[3].Value.Uint64() - m[4].Value.Uint64())
+}
 
 // collector decides when to release memory. Go collects garbage when the heap has doubled, and
 // keeps freed memory for reuse. After a burst of TLS handshakes, the heap is several times larger

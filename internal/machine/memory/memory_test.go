@@ -1,6 +1,23 @@
 package memory
 
-import "testing"
+import (
+	"runtime"
+	"testing"
+)
+
+func TestInUseCountsLiveObjectsButNotGarbage(t *testing.T) {
+	const size = 32 << 20
+	runtime.GC()
+	before := InUse()
+	held := make([]byte, size)
+	runtime.GC()
+	during := InUse()
+	runtime.KeepAlive(held)
+	runtime.GC()
+	if after := InUse(); before <= 0 || during-before < size*3/4 || after-before > size/4 {
+		t.Errorf("InUse = %d, %d and %d before, during and after the life of %d bytes; want only the second to include them", before, during, after, size)
+	}
+}
 
 func TestMemoryIsReleasedOnceWhenIdle(t *testing.T) {
 	const live = 80 << 20

@@ -313,7 +313,7 @@ func TestAHandshakeWithANodeDoesNotWaitForThoseOfClients(t *testing.T) {
 	defer node.Close()
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw})
 	r := startProxy(t, func(s *setup) { s.pool.TLS = &core.NodeTLS{CA: ca} }, node.Listener.Addr().String())
-	setHandshakeLimits(r.engine, func(s *handshakeScheduler) { s.maxStarted = 0 })
+	setHandshakeLimits(r.engine, func(s *handshakeScheduler) { s.assured = 0 })
 	if r.dial(getRequest); r.wait(1).Status != 404 {
 		t.Errorf("record without room for clients' handshakes = %+v, want the node's status 404", r.wait(1))
 	}

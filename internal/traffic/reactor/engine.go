@@ -61,6 +61,8 @@ type Options struct {
 	Descriptors int
 	// Memory is the process's memory limit in bytes. Zero means no limit.
 	Memory int64
+	// MemoryInUse, if not nil, measures the bytes that count against Memory (tls_schedule.go).
+	MemoryInUse func() int64
 	// StreamMemory limits the bytes that the streams of HTTP/2 clients may hold (h2_memory.go).
 	// Zero means no limit.
 	StreamMemory int64

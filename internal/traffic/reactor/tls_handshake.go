@@ -166,12 +166,15 @@ func (l *loop) newHandshake(c *conn) *handshake {
 // scheduleHandshake passes h to the workers for its next step.
 func (l *loop) scheduleHandshake(h *handshake) {
 	h.waiting = false
-	s := &l.engine.handshakes
-	startWorker, dropped := s.add(h)
-	for _, old := range dropped {
+	for _, old := range l.engine.handshakes.add(h) {
 		old.conn.socket.loop.post(func(l *loop) { l.handshakeEnded(old, errTooManyHandshakes) })
 	}
-	if startWorker {
+	l.startHandshakeWorker()
+}
+
+// startHandshakeWorker starts a worker if handshakes are queued and a CPU is free.
+func (l *loop) startHandshakeWorker() {
+	if s := &l.engine.handshakes; s.addWorker() {
 		l.engine.background.Go(func() {
 			for h := s.next(); h != nil; h = s.next() {
 				h.advance()
@@ -260,6 +263,10 @@ func (l *loop) handshakeWaits(h *handshake) {
 	defer l.recoverPanic(c)
 	if errno := h.sendOutput(l, c); errno != 0 {
 		l.handshakeBroke(c, errno)
+		return
+	}
+	if h.answered && !c.toNode && l.engine.handshakes.shouldEvict(0) { // its input may be piling up
+		l.close(c)
 		return
 	}
 	if !h.answered && h.timeLeft != 0 {
@@ -420,6 +427,7 @@ func (l *loop) handshakeTimeout(c *conn) {
 	}
 	if h := c.tls.socket.handshake; h != nil && l.mono < h.deadline && !(h.waiting && l.engine.handshakes.shouldEvict(h.age(l.mono))) {
 		l.armHandshake(c, h)
+		l.startHandshakeWorker() // memory may have become free
 		return
 	}
 	l.close(c) // abandon has the failure counted

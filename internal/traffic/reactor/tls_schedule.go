@@ -25,8 +25,11 @@ const (
 // handshakeScheduler orders the TLS handshakes of all loops, and limits their CPU and memory. A
 // handshake occupies a worker only while it computes, and not while it waits for its peer.
 type handshakeScheduler struct {
-	maxWorkers, maxStarted, maxQueuedBytes int
-	clock                                  func() int64
+	maxWorkers, maxQueuedBytes int
+	assured                    int // handshakes with clients that may start however full the memory is
+	memory                     int64
+	memoryInUse                func() int64 // may be nil
+	clock                      func() int64
 
 	mu      sync.Mutex
 	workers int
@@ -35,8 +38,8 @@ type handshakeScheduler struct {
 	resumed, nodes, clients list.List
 	queuedBytes             int // of clients
 	started                 int // handshakes with clients
-	// protected counts the started handshakes that are not evictable. They get half of the memory,
-	// so that a storm of slow devices makes progress too.
+	// protected counts the started handshakes that are not evictable. They get half of the assured
+	// places, so that a storm of slow devices makes progress too. With more, eviction might free no place.
 	protected int
 	usualTime int64 // moving average of the time that clients take to complete a handshake
 }
@@ -45,14 +48,24 @@ func (e *Engine) initHandshakes() {
 	memory := cmp.Or(e.opts.Memory, 1<<30)
 	s := &e.handshakes
 	s.maxWorkers = max(cap(e.opts.Permits), 1)
-	s.maxStarted = max(int(memory/6/startedHandshakeMemory), 2)
+	s.assured = max(int(memory/6/startedHandshakeMemory), 2)
+	s.memory = memory
+	s.memoryInUse = e.opts.MemoryInUse
 	s.maxQueuedBytes = int(min(memory/8, 1<<30))
 	s.clock = func() int64 { return int64(e.opts.Now().Sub(e.started)) }
 }
 
-// add queues the next step of h. It reports whether the caller must start a worker, and returns the
-// oldest clients if they had to make room.
-func (s *handshakeScheduler) add(h *handshake) (startWorker bool, dropped []*handshake) {
+// capacity returns how many handshakes with clients may be started in all. Beyond the assured number,
+// they may fill two thirds of the memory; the rest is for requests and garbage.
+func (s *handshakeScheduler) capacity() int {
+	if s.memoryInUse == nil || s.started < s.assured/2 { // ordinary traffic needs no measurement
+		return s.assured
+	}
+	return max(s.assured, s.started+int((s.memory/3*2-s.memoryInUse())/startedHandshakeMemory))
+}
+
+// add queues the next step of h, and returns the oldest clients if they had to make room.
+func (s *handshakeScheduler) add(h *handshake) (dropped []*handshake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -67,11 +80,18 @@ func (s *handshakeScheduler) add(h *handshake) (startWorker bool, dropped []*han
 			dropped = append(dropped, s.unqueue(s.clients.Front()))
 		}
 	}
-	if s.workers == s.maxWorkers {
-		return false, dropped
+	return dropped
+}
+
+// addWorker reports whether the caller must start a worker.
+func (s *handshakeScheduler) addWorker() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.workers == s.maxWorkers || s.resumed.Len()+s.nodes.Len()+s.clients.Len() == 0 {
+		return false
 	}
 	s.workers++
-	return true, dropped
+	return true
 }
 
 func (h *handshake) queuedSize() int { return queuedHandshakeMemory + cap(h.conn.socket.input) }
@@ -108,7 +128,7 @@ func (s *handshakeScheduler) next() *handshake {
 		return s.resumed.Remove(s.resumed.Front()).(*handshake)
 	case s.nodes.Len() > 0:
 		return s.unqueue(s.nodes.Front())
-	case s.clients.Len() == 0 || s.started >= s.maxStarted:
+	case s.clients.Len() == 0 || s.started >= s.capacity():
 		s.workers--
 		return nil
 	}
@@ -118,7 +138,7 @@ func (s *handshakeScheduler) next() *handshake {
 	}
 	h := s.unqueue(e)
 	s.started++
-	h.evictable = s.protected >= s.maxStarted/2
+	h.evictable = s.protected >= s.assured/2
 	if !h.evictable {
 		s.protected++
 	}
@@ -144,9 +164,12 @@ func (s *handshakeScheduler) noteSuccess(took int64) {
 
 // shouldEvict reports whether a handshake of the given age must yield its memory to a queued client.
 // It must be much slower than those that succeed: if all clients are slow, as on a congested link,
-// replacing them only adds load. The margin below maxStarted covers memory that was just released.
+// replacing them only adds load. The margin below the capacity covers memory that was just released.
 func (s *handshakeScheduler) shouldEvict(age int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return age > 4*s.usualTime && s.maxStarted-s.started < min(s.clients.Len(), s.maxStarted/8+1)
+	if s.started > s.assured && s.memoryInUse != nil && s.memoryInUse() > s.memory/8*7 {
+		return true // requests or large handshake messages have used up the rest, so age does not matter
+	}
+	return age > 4*s.usualTime && s.clients.Len() > 0 && s.capacity()-s.started < min(s.clients.Len(), s.assured/8+1)
 }

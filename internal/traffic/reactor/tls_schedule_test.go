@@ -84,19 +84,83 @@ func openSmallTLS(t *testing.T) *tlsProxy {
 		d.set.HeadTimeout = 10 * time.Second
 	})
 	t.Cleanup(d.clock.stop())
-	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.maxStarted = 2 })
+	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.assured = 2 })
 	return d
+}
+
+// measureMemory gives the handshakes 48 MiB, and returns the bytes that count as used.
+func (d *tlsProxy) measureMemory() *atomic.Int64 {
+	var used atomic.Int64
+	setHandshakeLimits(d.e, func(s *handshakeScheduler) {
+		s.memory = 48 << 20
+		s.memoryInUse = used.Load
+	})
+	return &used
+}
+
+func TestSlowHandshakesAreAdmittedAndKeptWhileMemoryIsFree(t *testing.T) {
+	d := openSmallTLS(t)
+	used := d.measureMemory()
+	used.Store(32<<20 - startedHandshakeMemory) // there is always room for one more
+	var clients []*pausedClient
+	for range 6 {
+		clients = append(clients, d.stalledClient())
+	}
+	used.Store(33 << 20)
+	d.clock.advance(d.e, handshakeGrace+time.Second) // memory is short, but no client is queued
+	clients = append(clients, d.pausedClient())
+	d.awaitHandshakes(6, 1)
+	waittest.For(t, "the workers have exited", func() (exited bool) {
+		setHandshakeLimits(d.e, func(s *handshakeScheduler) { exited = s.workers == 0 })
+		return exited
+	})
+	used.Store(30 << 20)
+	d.clock.advance(d.e, handshakeGrace+time.Second)
+	d.awaitHandshakes(7, 0)
+	for i, c := range clients {
+		if err := c.finish(); err != nil {
+			t.Errorf("client %d: %v, want a response", i, err)
+		}
+	}
+}
+
+func TestEvictionFreesAPlaceAfterMemoryHasBecomeShort(t *testing.T) {
+	d := openSmallTLS(t)
+	used := d.measureMemory()
+	for range 6 {
+		d.stalledClient()
+	}
+	used.Store(33 << 20)
+	queued := d.pausedClient()
+	d.awaitHandshakes(6, 1)
+	d.clock.advance(d.e, handshakeGrace+time.Second)
+	if err := queued.finish(); err != nil {
+		t.Errorf("queued client: %v, want a response", err)
+	}
+}
+
+func TestGrowingHandshakeIsClosedWhenMemoryIsOverdrawn(t *testing.T) {
+	d := openSmallTLS(t)
+	used := d.measureMemory()
+	first, second, growing := d.stalledClient(), d.stalledClient(), d.stalledClient()
+	used.Store(43 << 20)
+	send(t, growing.Conn, "\x14\x03\x03\x00\x01\x01") // ChangeCipherSpec does not end the handshake
+	d.awaitHandshakes(2, 0)
+	if f, s, g := first.finish(), second.finish(), growing.finish(); f != nil || s != nil || g == nil {
+		t.Errorf("errors of the two assured clients and the third: %v, %v, %v; want only the last", f, s, g)
+	}
 }
 
 func TestHandshakeOrder(t *testing.T) {
 	const older, newer, node, resumed = 0, 1, 2, 3
 	for delay, want := range map[time.Duration][]int{0: {resumed, node, older, newer}, 2 * newestFirstAfter: {resumed, node, newer, older}} {
-		s := handshakeScheduler{maxWorkers: 2, maxStarted: 8, maxQueuedBytes: 1 << 20, clock: func() int64 { return int64(delay) }}
+		s := handshakeScheduler{maxWorkers: 2, assured: 8, maxQueuedBytes: 1 << 20, clock: func() int64 { return int64(delay) }}
 		all := []*handshake{older: {conn: &tlsConn{}}, newer: {conn: &tlsConn{}},
 			node:    {nodeConfig: func() (*tls.Config, error) { return nil, nil }},
 			resumed: {step: func() (struct{}, bool) { return struct{}{}, false }}}
 		for i, h := range all {
-			if start, _ := s.add(h); start != (i < 2) {
+			s.add(h)
+			if start := s.addWorker(); start != (i < 2) {
 				t.Errorf("add %d starts a worker: %v, want two workers", i, start)
 			}
 		}
@@ -114,7 +178,7 @@ func TestHandshakeLimitsFollowMemory(t *testing.T) {
 	for _, memory := range []int{96 << 20, 1 << 30} {
 		e := &Engine{opts: Options{Memory: int64(memory), Loops: 64}}
 		e.initHandshakes()
-		if got := e.handshakes.maxStarted*startedHandshakeMemory + e.handshakes.maxQueuedBytes; got < memory/4 || got > memory/3 {
+		if got := e.handshakes.assured*startedHandshakeMemory + e.handshakes.maxQueuedBytes; got < memory/4 || got > memory/3 {
 			t.Errorf("handshakes may use %d of %d bytes, want a quarter to a third", got, memory)
 		}
 	}
@@ -152,6 +216,7 @@ func TestHandshakesUseAllWorkersAndSkipClientsThatLeft(t *testing.T) {
 
 func TestStalledHandshakeIsEvictedOnlyForQueuedClients(t *testing.T) {
 	d := openSmallTLS(t)
+	d.measureMemory().Store(33 << 20)
 	protected, slow := d.stalledClient(), d.stalledClient()
 	d.clock.advance(d.e, handshakeGrace+time.Second)
 	if err := slow.finish(); err != nil {
@@ -180,11 +245,11 @@ func TestHandshakeIsNotEvictedIfAllClientsAreSlow(t *testing.T) {
 
 func TestQueueTimeDoesNotShortenAHandshake(t *testing.T) {
 	d := openSmallTLS(t)
-	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.maxStarted = 0 })
+	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.assured = 0 })
 	late := d.pausedClient()
 	d.awaitHandshakes(0, 1)
 	d.clock.advance(d.e, 30*time.Second)
-	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.maxStarted = 1 })
+	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.assured = 1 })
 	d.stalledClient().Close() // starts a worker
 	late.reader.Peek(1)
 	d.clock.advance(d.e, 9*time.Second)
