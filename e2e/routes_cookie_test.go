@@ -86,6 +86,33 @@ admin: { listen: "ADMIN" }`, newNode(t, inspect("n1")), newNode(t, inspect("n2")
 	}
 }
 
+// Two balancers without a cluster serve two applications, each on its own listener, with one cookie name.
+func TestSharedCookieNameSurvivesAFailoverWithoutACluster(t *testing.T) {
+	t.Parallel()
+	nodes := echoes(t, 3)
+	config := fmt.Sprintf(`
+listeners: { web: { address: "127.0.0.1:0" }, wiki: { address: "127.0.0.2:0" } }
+routes:
+  - { match: { listener: web }, key: "cookie:lb", on_missing_key: set_cookie, pool: app }
+  - { match: { listener: wiki }, key: "cookie:lb", on_missing_key: set_cookie, pool: wiki }
+pools: { app: { nodes: [ "n1=%s", "n2=%s" ] }, wiki: { nodes: [ "n3=%s" ] } }
+admin: { listen: "ADMIN" }`, nodes[0], nodes[1], nodes[2])
+	first, second := serveConfig(t, 2, config), serveConfig(t, 2, config)
+	client := newClient(t, false)
+	client.Jar, _ = cookiejar.New(nil) // cookies ignore ports, so the balancers count as one site
+	visit := func(b *balancer) string { return responseVia(t, client, "http://"+b.addrs["web"]).Header.Get("Node") }
+
+	before := visit(first)
+	if got := visit(second); got != before {
+		t.Fatalf("the second balancer chose %s, want %s", got, before)
+	}
+	first.must(t, "nodes", "down", before, "--pool", "app")
+	after := visit(first)
+	if got := visit(second); after == before || got != after {
+		t.Errorf("the session moved from %s to %s, and the second balancer chose %s; want both to use the new node", before, after, got)
+	}
+}
+
 // A private tab blocks third-party cookies. The application's unpartitioned cookie is the control: it must not come back.
 func TestStickyCookieWorksInAFrameOfAnotherSite(t *testing.T) {
 	t.Parallel()

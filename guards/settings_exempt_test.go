@@ -99,7 +99,7 @@ func notInNginx() []exemption {
 		{reason: "nginx keeps its own defaults", paths: under("Listeners.Settings", "MaxConns HeadTimeout IdleTimeout BodyTimeout")},
 		{reason: "a note declines the whole match on headers or the query", paths: under("Routes.Match.Fields Routes.Match.Query", "Name Exact Absent")},
 		{reason: "a note declines the whole pool, by Insecure", paths: "Pools.Settings.TLS.CA"},
-		{reason: "a note declines the whole cookie", paths: "Routes.Cookie.* Pools.Settings.SharesCookie"},
+		{reason: "a note declines the whole cookie", paths: "Routes.Cookie.* Pools.Settings.PoolCookie"},
 		{reason: "a note declines keeps: sessions", paths: "Routes.Learns Routes.Learns.*"},
 		{reason: "upstream servers have no names", paths: "Pools.Intent.Nodes.ID"},
 		{reason: "nginx has no active health checks", paths: under("Pools.Health", "Host Expect MinVersion Interval Timeout Rise SlowStart Port")},

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 
@@ -11,7 +13,7 @@ import (
 // cookieScope identifies a cookie in a browser. host is as in match.host, or "" for any.
 type cookieScope struct{ name, domain, path, host string }
 
-// findSharedCookies sets SharesCookie in the pools that would overwrite each other's cookie. Pools
+// findSharedCookies sets PoolCookie in the pools that would overwrite each other's cookie. Pools
 // with the same nodes are one application, for which the cookie can name a single node.
 func (f *configDraft) findSharedCookies() {
 	pools := map[cookieScope][]*core.Pool{}
@@ -39,7 +41,7 @@ func (f *configDraft) findSharedCookies() {
 		}
 		if slices.ContainsFunc(sharing, func(p *core.Pool) bool { return !haveSameNodes(p, sharing[0]) }) {
 			for _, p := range sharing {
-				p.Settings.SharesCookie = true
+				p.Settings.PoolCookie = fmt.Sprintf("roost-%08x", crc32.ChecksumIEEE([]byte(p.ID)))
 			}
 		}
 	}

@@ -326,8 +326,8 @@ type PoolSettings struct {
 	NoSpread bool `setting:"spread,words=true|false"`
 	// KeepsClients keeps an HTTP request whose key is the client's address on one node, whatever the load.
 	KeepsClients bool `setting:"-"`
-	// SharesCookie is set if another pool sets a cookie with the same name and scope as this one.
-	SharesCookie bool `setting:"-"`
+	// PoolCookie names a cookie of this pool alone, if another pool sets its routes' cookie too.
+	PoolCookie string `setting:"-"`
 
 	TLS      *NodeTLS      `setting:"tls,custom"` // nil for cleartext
 	Moves    MoveSettings  `setting:"moves,custom"`

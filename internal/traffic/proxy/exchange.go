@@ -112,6 +112,7 @@ type flags struct {
 	probed         bool // see AppendProbe
 	sentAhead      bool // the first byte of the next status line was already sent to the client
 	challenge      bool // the local reply answers an ACME challenge
+	sharedCookie   bool // the route's key is a cookie of Roost's that another pool also sets
 	setsCookie     bool // the response gets Roost's own cookie, whose value is Record.Key
 	keyGenerated   bool // the request came without a key, and is to get one
 	routeReplies   bool // the local reply is the route's own Reply

@@ -1,11 +1,15 @@
 package proxy
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/sticky"
 )
 
 func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
@@ -24,7 +28,7 @@ func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
 func TestSharedCookieKeepsItsValue(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		s := newSite(t, core.MissingSetCookie)
-		s.pool.Settings.SharesCookie = true
+		s.pool.Settings.PoolCookie = "own"
 		s.route().Cookie.MaxAge = time.Hour
 		_, cookie := s.visit("")
 		if foreign {
@@ -33,8 +37,8 @@ func TestSharedCookieKeepsItsValue(t *testing.T) {
 		node, first := s.visit(cookie)
 		s.setNode(node, core.AdminUp, core.Unhealthy)
 		moved, second := s.visit(cookie)
-		if moved == node || first+second != "" {
-			t.Fatalf("foreign %t: nodes %d and %d set the cookies %q and %q, want two nodes and no cookie", foreign, node, moved, first, second)
+		if moved == node || first != "" && first != cookie || second != cookie {
+			t.Fatalf("foreign %t: nodes %d and %d set the cookies %q and %q, want two nodes and no new value", foreign, node, moved, first, second)
 		}
 		s.setNode(node, core.AdminUp, core.Healthy)
 		for range 3 {
@@ -68,8 +72,74 @@ func TestCookieForFramesIsSetPartitionedAndPlain(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
 	s.route().Cookie.SameSite = core.SameSiteNone
 	_, cookie := s.visit("")
-	line := "Set-Cookie: s=" + cookie + "; Path=/; HttpOnly; SameSite=None; Secure"
-	if got, want := string(s.x.appendCookie(nil, 0)), line+"; Partitioned\r\n"+line+"\r\n"; !strings.HasSuffix(got, want) {
+	const attributes = "; Path=/; HttpOnly; SameSite=None; Secure"
+	want := `Set-Cookie: s="` + cookie + `"` + attributes + "; Partitioned\r\nSet-Cookie: s=" + cookie + attributes + "\r\n"
+	if got := string(s.x.appendCookie(nil, 0)); !strings.HasSuffix(got, want) {
 		t.Errorf("appendCookie = %q, want it to end in %q", got, want)
+	}
+}
+
+func TestPlainCookiePrecedesItsPartitionedCopy(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	a := string(sticky.AppendValue(nil, s.pool, 0, 1, s.now))
+	b := string(sticky.AppendValue(nil, s.pool, 1, 1, s.now))
+	for format, want := range map[string]core.NodeRef{
+		`"%s"; s=%s`:   1,
+		`%s; s="%s"`:   0,
+		`"%s"; t=%s`:   0,
+		`"%s"; s="%s"`: 0, // browsers send the cookie with the longest path first
+		`%s; s=%s`:     0,
+	} {
+		s.wantVisit(fmt.Sprintf(format, a, b), want)
+	}
+}
+
+// visitWithPoolCookie is like visit, but sends and returns the value of the pool's cookie.
+func (s *site) visitWithPoolCookie(shared, own string) (node core.NodeRef, newOwn string) {
+	s.t.Helper()
+	node, set := s.visit(shared + "; own=" + own)
+	if set == "" {
+		return node, ""
+	}
+	m := regexp.MustCompile(`Set-Cookie: own=([^;]*)`).FindSubmatch(s.x.appendCookie(nil, 0))
+	if set != shared || m == nil {
+		s.t.Fatalf("the response set %q and %q, want the unchanged value %q and the pool's cookie", set, m, shared)
+	}
+	return node, string(m[1])
+}
+
+func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
+	balancer := func() *site {
+		s := newSite(t, core.MissingSetCookie)
+		s.pool.Settings.PoolCookie = "own"
+		return s
+	}
+	first, second, third := balancer(), balancer(), balancer()
+	failed, shared := first.visit("")
+	second.wantVisit(shared, failed)
+	first.setNode(failed, core.AdminUp, core.Unhealthy)
+	first.now += int64(time.Minute)
+	moved, own := first.visitWithPoolCookie(shared, "")
+	first.setNode(failed, core.AdminUp, core.Healthy)
+	third.route().OnMissing = core.MissingBalance // as in a route that inherits the key
+	for i, s := range []*site{first, second, third} {
+		for _, minute := range []time.Duration{2, 3} {
+			s.now = noon + int64(minute*time.Minute)
+			if node, set := s.visitWithPoolCookie(shared, own); node != moved || set != "" {
+				t.Errorf("balancer %d chose node %d and set %q, want node %d and no cookie", i, node, set, moved)
+			}
+		}
+		s.wantVisit(shared, moved) // a client or a CDN may drop the pool's cookie
+	}
+
+	// A peer of an earlier release moves the session back, and updates only the memory.
+	pick.Bind(first.pool, first.pool.Table.Hash.Sum([]byte(shared)), failed, first.now)
+	if node, set := first.visitWithPoolCookie(shared, own); node != failed || set == "" {
+		t.Errorf("after a later move: node %d and the cookie %q, want node %d and a new cookie", node, set, failed)
+	}
+
+	later := string(sticky.AppendValue(nil, second.pool, failed, 1, second.now))
+	if node, _ := second.visitWithPoolCookie(later, own); node != failed {
+		t.Errorf("a new session with the pool's cookie of an earlier one reached node %d, want %d", node, failed)
 	}
 }

@@ -2,30 +2,47 @@ package proxy
 
 import (
 	"slices"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/traffic/route"
 	"roost/internal/traffic/sticky"
 )
 
 // useSharedCookie handles a cookie of Roost's that is also the key of another pool. A new value would
 // end the session there, so the value never changes, and each pool remembers its own node for it. The
 // node in the value counts only if the pool has that node and remembers none.
+//
+// A node that the value does not name is also written to the pool's own cookie, for balancers that do
+// not share this memory. Earlier releases update only the memory, so the more recent of the two counts.
 func (x *Exchange) useSharedCookie() {
 	tag, named := sticky.Node(x.Key.Bytes)
 	if !named {
 		return
 	}
 	p, now := x.Pool, x.Record.Start
-	var last choices.Choice
+	last := choices.Choice{Node: core.NoNode}
 	if m, ok := choices.Of(p); ok {
 		last = m.Get(p.Table.Hash.Sum(x.Key.Bytes), now)
 	}
-	x.Key.Cookie = !last.Found && slices.ContainsFunc(p.Nodes, func(n core.NodeView) bool { return n.Tag == tag })
+	x.flags.sharedCookie = true
+	x.Key.Cookie = x.Key.Cookie && !last.Found && slices.ContainsFunc(p.Nodes, func(n core.NodeView) bool { return n.Tag == tag })
 
 	// The value cannot record a renewal, so the first request in each half of its lifetime renews it.
-	if half := x.Record.Route.Cookie.MaxAge / 2; half > 0 && !x.Switched {
-		age := sticky.Age(x.Key.Bytes, now)
+	rt, age := x.Record.Route, sticky.Age(x.Key.Bytes, now)
+	if half := rt.Cookie.MaxAge / 2; half > 0 && !x.Switched {
 		x.flags.setsCookie = age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, now-int64(last.Age))/half)
+	}
+
+	text := route.CookieBeside(&rt.Keys[x.program-1], &x.Request, p.Settings.PoolCookie)
+	own := append(x.scratch[x.valueLen:x.valueLen], text[:min(len(text), sticky.Len)]...)
+	switch tag, named = sticky.Node(own); {
+	case !named || sticky.Age(own, now) > age: // absent, or left from an earlier session
+	case last.Node != core.NoNode && p.Nodes[last.Node].Tag == tag:
+	case last.Found && last.Age+time.Second < sticky.Age(own, now):
+		x.flags.setsCookie = rt.OnMissing == core.MissingSetCookie && !x.Switched
+	default:
+		x.Key = core.Key{Bytes: own, Cookie: true, AwaitNode: true}
 	}
 }

@@ -2,6 +2,7 @@ package route
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -9,6 +10,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/jwt"
+	"roost/internal/traffic/sticky"
 )
 
 // ExtractValue returns the value of the first of rt.Keys that yields one, before any lookup, and that
@@ -321,7 +323,10 @@ func decodeOctet(raw string) (c byte, rest string) {
 
 // cookie returns the value of the first cookie with the given name. It is as lenient as servers are
 // (RFC 6265, 4.2 and 5.4): it ignores spaces around names and values, and quotes around a value.
-func cookie(raw, name string) string {
+//
+// A value of Roost's in quotes is a partitioned copy. A failover in another partition leaves that copy
+// stale, so the plain cookie takes precedence.
+func cookie(raw, name string) (partitioned string) {
 	for raw != "" {
 		var pair string
 		pair, raw, _ = strings.Cut(raw, ";")
@@ -330,12 +335,21 @@ func cookie(raw, name string) string {
 			continue
 		}
 		value = strings.Trim(value, " \t")
-		if len(value) >= 2 && value[0] == '"' && value[len(value)-1] == '"' {
-			return value[1 : len(value)-1]
+		if len(value) < 2 || value[0] != '"' || value[len(value)-1] != '"' {
+			return value
 		}
-		return value
+		value = value[1 : len(value)-1]
+		if _, named := sticky.Node([]byte(value)); !named {
+			return value
+		}
+		partitioned = cmp.Or(partitioned, value)
 	}
-	return ""
+	return partitioned
+}
+
+// CookieBeside returns the value of another cookie in a request whose key p is a cookie.
+func CookieBeside(p *core.KeyProgram, r *core.Request, name string) string {
+	return cookie(field(r, p.Ops[0].Index), name)
 }
 
 // token returns the request's JWT. A JWT has only unreserved characters, so a query parameter needs

@@ -77,6 +77,20 @@ func parseHex(digits []byte) (n uint64, ok bool) {
 	return n, all < 16
 }
 
+// AppendFields appends the Set-Cookie lines for a value.
+//
+// A frame may be allowed only a partitioned cookie. Where the plain one is allowed too, it keeps the
+// frame and a login window on one node. Quotes mark the copy, because earlier releases ignore them
+// but would not read another name.
+func AppendFields(dst []byte, name string, value []byte, c *core.Cookie, https bool) []byte {
+	if c.SameSite == core.SameSiteNone {
+		dst = append(append(append(append(dst, "Set-Cookie: "...), name...), `="`...), value...)
+		dst = append(AppendAttributes(append(dst, '"'), c, https), "; Partitioned\r\n"...)
+	}
+	dst = append(append(append(append(dst, "Set-Cookie: "...), name...), '='), value...)
+	return append(AppendAttributes(dst, c, https), "\r\n"...)
+}
+
 // AppendAttributes appends the attributes of a Set-Cookie field.
 func AppendAttributes(dst []byte, c *core.Cookie, https bool) []byte {
 	if c.Domain != "" {
