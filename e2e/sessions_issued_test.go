@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/rand"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"regexp"
@@ -16,6 +18,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v4"
 )
 
 // recipeUnder returns the first configuration after a heading of a page in docs/uses.
@@ -125,7 +130,7 @@ func storeResponses() http.HandlerFunc {
 		var request map[string]string
 		json.NewDecoder(r.Body).Decode(&request)
 		wanted, inPath := strings.CutPrefix(r.URL.Path, "/v1/responses/")
-		if !inPath {
+		if !inPath || wanted == "compact" || wanted == "input_tokens" {
 			wanted = request["previous_response_id"]
 		}
 		if _, ok := stored.Load(wanted); !ok && wanted != "" {
@@ -150,15 +155,132 @@ func storeResponses() http.HandlerFunc {
 func TestIssuedIDsOfStoredResponses(t *testing.T) {
 	t.Parallel()
 	recipe := strings.ReplaceAll(recipeUnder(t, "language-models.md", "Stored responses"),
-		"pool: responses", "pool: responses, request_headers: { Accept-Encoding: identity }, compress: true")
+		"pool: responses\n", "pool: responses\n    request_headers: { Accept-Encoding: identity }\n    compress: true\n")
 	balancers := clusterFromRecipe(t, recipe, []string{newNode(t, storeResponses()), newNode(t, storeResponses()), newNode(t, storeResponses())})
 	for range 10 {
-		request := map[string]any{"input": "hello"}
+		request := map[string]any{"input": rand.Text()}
 		var response struct{ ID string }
 		for _, via := range balancers {
 			callJSON(t, "POST", "http://"+via+"/v1/responses", request, &response)
 			request["previous_response_id"] = response.ID
 		}
+		for _, action := range []string{"compact", "input_tokens"} {
+			callJSON(t, "POST", "http://"+balancers[1]+"/v1/responses/"+action, request, new(any))
+		}
 		callJSON(t, "GET", "http://"+balancers[0]+"/v1/responses/"+response.ID, nil, &response)
+	}
+}
+
+// balancerFromRecipe runs a recipe on one balancer, with three nodes that handler creates.
+func balancerFromRecipe(t *testing.T, recipe string, handler func(name string) http.HandlerFunc) *balancer {
+	t.Helper()
+	nodes := nodeList(newNode(t, handler("n1")), newNode(t, handler("n2")), newNode(t, handler("n3")))
+	return serveConfig(t, 1, "listeners: { web: { address: '127.0.0.1:0' } }\nadmin: { listen: ADMIN }\n"+
+		regexp.MustCompile(`nodes: \[.*?\]`).ReplaceAllString(recipe, fmt.Sprintf("nodes: %q", nodes)))
+}
+
+func TestStoredResponsesRecipeKeepsClientsThatResendTheirHistory(t *testing.T) {
+	t.Parallel()
+	b := balancerFromRecipe(t, recipeUnder(t, "language-models.md", "Stored responses"), func(name string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintf(w, `{"id": "resp_%s", "node": %q}`, rand.Text(), name)
+		}
+	})
+	for _, withCacheKey := range []bool{false, true} {
+		used := map[string]bool{}
+		for user := range 20 {
+			request := map[string]any{"store": false, "previous_response_id": nil}
+			message := map[string]string{"role": "user", "content": fmt.Sprint("question ", user)}
+			if withCacheKey {
+				request["prompt_cache_key"] = fmt.Sprint("thread-", user)
+				message["content"] = "hi"
+			}
+			var nodes []string
+			for turn, path := range []string{"", "", "/input_tokens", "/compact"} {
+				request["input"] = slices.Repeat([]any{message}, turn+1)
+				var response struct{ Node string }
+				callJSON(t, "POST", b.url("/v1/responses"+path), request, &response)
+				nodes = append(nodes, response.Node)
+			}
+			if slices.Min(nodes) != slices.Max(nodes) {
+				t.Fatalf("the turns of %v reached %v, want one node", request, nodes)
+			}
+			used[nodes[0]] = true
+		}
+		if len(used) < 2 {
+			t.Errorf("prompt_cache_key %t: 20 conversations used %v, want several nodes", withCacheKey, used)
+		}
+	}
+}
+
+// issueID returns nodes that respond with their name and a new ID, and with a URL that has the ID in the parameter param.
+func issueID(param string) func(name string) http.HandlerFunc {
+	return func(name string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			id := rand.Text() + "=="
+			if param == "" {
+				fmt.Fprintf(w, `{"jsonrpc": "2.0", "id": 1, "result": {"taskId": %q, "node": %q}}`, id, name)
+			} else {
+				fmt.Fprintf(w, `{"result": {"url": "/messages?%s=%s", "node": %q}}`, param, url.QueryEscape(id), name)
+			}
+		}
+	}
+}
+
+type issuedID struct {
+	Result struct{ TaskID, URL, Node string }
+}
+
+func TestMCPRecipeFollowsTasksAndEverySpellingOfTheSession(t *testing.T) {
+	t.Parallel()
+	for _, param := range []string{"", "sessionId", "session_id", "sessionid"} {
+		b := balancerFromRecipe(t, recipeUnder(t, "jobs.md", "An ID in a header"), issueID(param))
+		for range 20 {
+			var created, polled issuedID
+			callJSON(t, "POST", b.url("/mcp"), map[string]any{"method": "tools/call", "params": map[string]any{"name": "report"}}, &created)
+			poll := map[string]any{"method": "tasks/get", "params": map[string]any{"taskId": created.Result.TaskID}}
+			callJSON(t, "POST", b.url(cmp.Or(created.Result.URL, "/mcp")), poll, &polled)
+			if polled.Result.Node != created.Result.Node {
+				t.Errorf("the request for %+v reached %s", created.Result, polled.Result.Node)
+				break
+			}
+		}
+	}
+}
+
+// The TypeScript server sends no heartbeat on the stream of a session.
+func TestMCPRecipeLetsAStreamBeQuietForHours(t *testing.T) {
+	t.Parallel()
+	file := files(t.TempDir()).write(t, "roost.yaml", []byte(recipeUnder(t, "jobs.md", "An ID in a header")))
+	var effective struct {
+		Pools map[string]struct {
+			Limits struct {
+				BodyTimeout time.Duration `yaml:"body_timeout"`
+			}
+		}
+	}
+	if err := yaml.Unmarshal([]byte(mustRun(t, "", roostBinary(t), "check", "--effective", file)), &effective); err != nil {
+		t.Fatal(err)
+	}
+	if got := effective.Pools["mcp"].Limits.BodyTimeout; got < 12*time.Hour {
+		t.Errorf("the recipe's body_timeout = %v, want at least 12h", got)
+	}
+}
+
+func TestIssuedIDsThatClientsEscapeNeedDecode(t *testing.T) {
+	t.Parallel()
+	advice := regexp.MustCompile("`(key: {.*decode: true })`").FindStringSubmatch(readText(t, "../docs/uses/jobs.md"))
+	if advice == nil {
+		t.Fatal("docs/uses/jobs.md has no key with decode")
+	}
+	recipe := strings.Replace(recipeUnder(t, "jobs.md", "An ID in the body"), `key: "{sessionId}"`, advice[1], 1)
+	b := balancerFromRecipe(t, strings.ReplaceAll(recipe, "sessionId", "taskId"), issueID(""))
+	for range 20 {
+		var created, polled issuedID
+		callJSON(t, "POST", b.url("/session"), map[string]any{}, &created)
+		callJSON(t, "GET", b.url("/session/"+url.QueryEscape(created.Result.TaskID)), nil, &polled)
+		if polled.Result.Node != created.Result.Node {
+			t.Fatalf("the request for %+v reached %s", created.Result, polled.Result.Node)
+		}
 	}
 }

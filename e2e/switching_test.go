@@ -121,6 +121,7 @@ func TestSwitchingWithPinsKeepsSessions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, program, directive, option string }{
 		{"haproxy", "haproxy", "balance roundrobin\ncookie SRV insert indirect nocache", " cookie "},
+		{"haproxy with dates", "haproxy", "balance roundrobin\ncookie SRV insert indirect nocache maxidle 30m maxlife 8h", " cookie "},
 		{"nginx with routes", "nginx-mainline", "sticky cookie SRV", " route="},
 		{"nginx with hashes", "nginx-mainline", "sticky cookie SRV", ""},
 	} {
@@ -153,7 +154,7 @@ func TestSwitchingWithPinsKeepsSessions(t *testing.T) {
 			for range 10 {
 				for _, issuer := range []string{old, b.addr} {
 					want, cookie := visit(issuer)
-					if issuer == old && !regexp.MustCompile("^SRV=("+strings.Join(values, "|")+")$").MatchString(cookie) {
+					if issuer == old && !regexp.MustCompile("^SRV=("+strings.Join(values, "|")+`)(\|.+)?$`).MatchString(cookie) {
 						t.Fatalf("the old proxy set the cookie %q, want one of the pinned values %q", cookie, values)
 					}
 					if got := nodeOf(b.addr, cookie); got != want {
