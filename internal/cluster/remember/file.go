@@ -12,6 +12,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -168,33 +169,65 @@ func writeAll(to io.Writer, memories []choices.Memory) error {
 	return w.Flush()
 }
 
-// load restores the keys of both files. It skips the journal's damaged lines, and logs the first.
+// load restores the keys of both files. It holds one batch or one line at a time, because the files may
+// be larger than the memory. It skips the journal's damaged lines, and logs the first.
 func (k *Keys) load() {
-	k.files.full.Load(k.restore)
-	k.files.journal.Load(func(text []byte) (err error) {
-		for line := range bytes.FieldsSeq(text) {
-			err = cmp.Or(err, k.restore(line))
+	k.files.full.Stream(k.restore)
+	k.files.journal.Stream(func(r io.Reader) (first error) {
+		lines := bufio.NewScanner(r)
+		lines.Buffer(nil, math.MaxInt)
+		for lines.Scan() {
+			if line := bytes.TrimSpace(lines.Bytes()); len(line) > 0 {
+				first = cmp.Or(first, k.restore(bytes.NewReader(line)))
+			}
 		}
-		return err
+		return cmp.Or(first, lines.Err())
 	})
 }
 
-// restore merges a savedChoices into the pools of the current snapshot.
-func (k *Keys) restore(text []byte) error {
-	var saved savedChoices
-	if err := json.Unmarshal(text, &saved); err != nil {
+// restore merges a savedChoices into the pools of the current snapshot. All releases write the time
+// before the pools.
+func (k *Keys) restore(r io.Reader) error {
+	d := json.NewDecoder(r)
+	var saved time.Time
+	_, err := d.Token() // the opening brace
+	for err == nil && d.More() {
+		var name json.Token
+		switch name, err = d.Token(); {
+		case err != nil:
+		case name == "saved":
+			err = d.Decode(&saved)
+		case name == "pools":
+			err = k.restorePools(d, saved)
+		default:
+			err = d.Decode(new(json.RawMessage))
+		}
+	}
+	if err == nil {
+		_, err = d.Token() // fails if the file is cut off
+	}
+	return err
+}
+
+func (k *Keys) restorePools(d *json.Decoder, saved time.Time) error {
+	if open, err := d.Token(); err != nil || open == nil {
 		return err
 	}
-	for _, encoded := range saved.Pools {
+	for d.More() {
+		var encoded []byte
+		if err := d.Decode(&encoded); err != nil {
+			return err
+		}
 		batch, err := choices.Decode(encoded)
 		if err != nil {
 			return err
 		}
 		k.withSharer(func(s *choices.Sharer, now int64) {
 			if m, ok := s.Memory(batch.Pool); ok {
-				m.Merge(batch, time.Unix(0, now).Sub(saved.Saved), now)
+				m.Merge(batch, time.Unix(0, now).Sub(saved), now)
 			}
 		})
 	}
-	return nil
+	_, err := d.Token()
+	return err
 }

@@ -1,8 +1,10 @@
 package remember
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -128,4 +130,21 @@ func TestFileInTheReleasedFormatOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantSaved(t, state, []core.KeyHash{firstKey, 1<<64 - 1})
+}
+
+// The file may be larger than the memory, so each batch must be merged before the rest is read.
+func TestSavedKeysAreLoadedInBatches(t *testing.T) {
+	_, saved := sessionOptions(t, "")
+	keys := learn(saved, 50_000)
+	var file bytes.Buffer
+	if err := writeAll(&file, []choices.Memory{saved}); err != nil {
+		t.Fatal(err)
+	}
+	k, m := startIn(t, "")
+	if err := k.restore(io.LimitReader(&file, int64(file.Len())/2)); err == nil {
+		t.Error("restore of half a file succeeded, want an error")
+	}
+	if found := m.Select(keys, time.Now().UnixNano()).Len(); found < len(keys)/4 {
+		t.Errorf("half of the file restored %d of %d sessions, want at least a quarter", found, len(keys))
+	}
 }

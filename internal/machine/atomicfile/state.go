@@ -3,6 +3,7 @@ package atomicfile
 import (
 	"encoding/json"
 	"errors"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -34,10 +35,27 @@ func (s *State) Load(decode func([]byte) error) bool {
 	}
 	file := filepath.Join(s.Dir, s.Name)
 	ok, err := Read(file, decode)
-	if err != nil && s.LoadFailed != "" {
+	s.reportLoad(file, err)
+	return ok
+}
+
+// Stream is like Load for contents that are too large to hold in memory.
+func (s *State) Stream(decode func(io.Reader) error) {
+	if s.Dir == "" {
+		return
+	}
+	file := filepath.Join(s.Dir, s.Name)
+	f, err := os.Open(file)
+	if err == nil {
+		err = errors.Join(decode(f), f.Close())
+	}
+	s.reportLoad(file, err)
+}
+
+func (s *State) reportLoad(file string, err error) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.LoadFailed != "" {
 		s.Log.Warn(s.LoadFailed, "file", file, "error", err)
 	}
-	return ok
 }
 
 // LoadJSON returns the value in a file of JSON. If there is no usable file, it returns the zero
