@@ -313,16 +313,38 @@ func (c *Cluster) receiveLeave(b []byte) {
 	defer c.mu.Unlock()
 	if p := c.peers[incarnation]; p != nil && !p.left {
 		p.left = true
+		if len(r.rest) == 0 && p.member.Roles&core.Balancer != 0 {
+			c.handoverAt = time.Now()
+		}
 		c.noteDeparture(p, time.Now())
 		wake(c.wakeNotifier)
 	}
 }
 
-// announceLeave notifies all peers that this process is leaving. From now on every packet carries the
+// leaveMessage returns the message that this process is leaving. A final byte means that no new process
+// takes over. Releases up to 469a57ea neither send nor read that byte.
+func (c *Cluster) leaveMessage() []byte {
+	message := append([]byte{kindLeave}, c.self.member.Incarnation[:]...)
+	select {
+	case <-c.opts.Replaced:
+		return message
+	default:
+		return append(message, 1)
+	}
+}
+
+// LastHandover returns when a balancer last left in what may be an upgrade, so that its new process is
+// about to join. A balancer that stops or crashes does not count.
+func (c *Cluster) LastHandover() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.handoverAt
+}
+
+// announceLeave notifies all peers that this process is leaving. By now every packet carries the
 // leave message, so it pings each peer until the peer responds. It returns false if no peer
 // responded within leaveTimeout.
 func (c *Cluster) announceLeave(list *memberlist.Memberlist) bool {
-	c.leaving.Store(true)
 	c.mu.Lock()
 	var to []*peer
 	for _, p := range c.peers {

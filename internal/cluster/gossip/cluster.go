@@ -82,6 +82,8 @@ type Options struct {
 	Rekeyed func(keys [][]byte)
 	// AddressDropped is called after Known has lost the address of a member that will not return.
 	AddressDropped func()
+	// Replaced is closed before Run ends if a new process takes over this member's name and port.
+	Replaced <-chan struct{}
 
 	Log     *slog.Logger // nil discards the log
 	Network Network      // the zero value uses the real network
@@ -119,6 +121,7 @@ type Cluster struct {
 	mu             sync.Mutex
 	list           *memberlist.Memberlist // nil unless Run is running
 	peers          map[core.Incarnation]*peer
+	handoverAt     time.Time // see LastHandover
 	topics         topicStore
 	unreported     map[key]struct{}    // topics not yet passed to OnTopic
 	unsent         map[string]struct{} // own topics that changed and were not yet sent
@@ -248,6 +251,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 
 	// Do not let Leave wait for several gossip rounds, which take seconds on an agent. announceLeave
 	// delivers the same news.
+	c.leaving.Store(true)
 	list.Leave(time.Nanosecond)
 	if !c.announceLeave(list) {
 		c.log.Info("no peer acknowledged the leave message")

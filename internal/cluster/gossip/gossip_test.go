@@ -436,3 +436,26 @@ func TestBalancerWinsNameConflictWithAgent(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAReplacedBalancerCountsAsAHandover(t *testing.T) {
+	for _, how := range []string{"replaced", "stopped", "crashed"} {
+		bubble(t, func(t *testing.T) {
+			n := gossiptest.New(20, lan)
+			replaced := make(chan struct{})
+			a := start(t, n, "a", "10.0.0.1", seeds("10.0.0.2:7946"))
+			b := start(t, n, "b", "10.0.0.2", func(o *gossip.Options) { o.Replaced = replaced })
+			timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
+			switch how {
+			case "replaced":
+				close(replaced)
+			case "crashed":
+				n.Split([]string{a.ip}, []string{b.ip})
+			}
+			b.stop()
+			timeUntil(t, 10*time.Second, "b is gone", func() bool { return a.names() == "a" })
+			if got := !a.LastHandover().IsZero(); got != (how == "replaced") {
+				t.Errorf("after a peer was %s: handover = %t", how, got)
+			}
+		})
+	}
+}

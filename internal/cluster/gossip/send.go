@@ -66,7 +66,7 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	if !d.c.leaving.Load() {
 		return d.c.rumors.GetBroadcasts(overhead, limit)
 	}
-	leave := append([]byte{kindLeave}, d.c.self.member.Incarnation[:]...)
+	leave := d.c.leaveMessage()
 	return append(d.c.rumors.GetBroadcasts(overhead, limit-overhead-len(leave)), leave)
 }
 

@@ -123,6 +123,7 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 		Datagram: func(from core.Incarnation, topic string, body []byte) { p.receiveDatagram(ctx, from, topic, body) },
 		Answer:   p.answer,
 		Stream:   p.o.Stream,
+		Replaced: p.o.Replaced,
 		Rekeyed: func(keys [][]byte) {
 			if err := file.write(keys); err != nil {
 				p.o.Log.Warn("failed to save the gossip keys: put the new keys into the configuration", "error", err)

@@ -21,7 +21,6 @@ func TestRecallIsIncompleteUntilAReturnedPeerIsListed(t *testing.T) {
 	o.ReachesAll = reachesAll.Load
 	k := New(o)
 	k.setBalancers(nil, true)
-	k.membersAt = time.Now().Add(time.Hour) // the peer stays expected, however slow the test is
 	reachesAll.Store(true)
 	if _, complete := k.reachablePeers(); complete || !k.HasOthers() {
 		t.Errorf("before the peer is listed: complete = %t, HasOthers = %t; want false and true", complete, k.HasOthers())
@@ -49,19 +48,42 @@ func TestProcessThatIsBeingReplacedMakesPeersRetry(t *testing.T) {
 }
 
 func TestRecallWaitsLongerOnlyDuringAnUpgrade(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
-		o, m := newOptions(t, "")
-		k := New(o)
-		k.setBalancers([]core.Member{{ID: "silent"}}, true)
-		time.AfterFunc(1500*time.Millisecond, func() { m.Put(firstKey, 1, 0, time.Now().UnixNano()) })
-		k.recallRound(t.Context(), []recall{{m.Pool(), firstKey, func() {}}}, true)
-		if nodeOf(m, firstKey) != 1 {
-			t.Error("the recall ended before the key arrived, 1.5 s after the members changed")
-		}
-		began := time.Now()
-		k.recallRound(t.Context(), []recall{{m.Pool(), secondKey, func() {}}}, true)
-		if took := time.Since(began); took != recallTimeout {
-			t.Errorf("a later recall took %v, want %v", took, recallTimeout)
-		}
-	})
+	const timeout = 200 * time.Millisecond
+	for name, c := range map[string]struct {
+		peers     []core.Member
+		upgrading bool
+		want      time.Duration
+	}{
+		"silent peer":               {[]core.Member{{ID: "silent"}}, false, timeout},
+		"missing peer":              {nil, false, 0},
+		"silent peer in an upgrade": {[]core.Member{{ID: "silent"}}, true, returnsWithin},
+		"missing peer at the start": {nil, true, returnsWithin},
+	} {
+		clocktest.Run(t, func(t *testing.T) {
+			o, m := newOptions(t, "")
+			o.ReachesAll = func() bool { return c.peers != nil }
+			k := New(o)
+			if !c.upgrading {
+				time.Sleep(returnsWithin)
+			}
+			k.setBalancers(c.peers, true)
+			go k.Run(t.Context())
+			began := time.Now()
+			ended := make(chan time.Duration, 3)
+			for i := range 3 { // each arrives during the round of the last
+				time.AfterFunc(time.Duration(i)*2*askAgainAfter, func() {
+					k.Recall(m.Pool(), firstKey, timeout, func() { ended <- time.Since(began) })
+				})
+			}
+			for i := range 3 {
+				want := c.want
+				if !c.upgrading {
+					want += time.Duration(i) * 2 * askAgainAfter
+				}
+				if took := <-ended; took != want {
+					t.Errorf("%s: recall %d ended after %v, want %v", name, i, took, want)
+				}
+			}
+		})
+	}
 }

@@ -19,10 +19,12 @@ import (
 // learned the session did so before it sent the response, and thus before it is asked.
 
 const (
-	// maxRecalls limits the waiting requests. Further ones go by the table at once.
+	// maxRecalls limits the requests that wait for a round. Further ones go by the table at once.
 	maxRecalls = 4096
-	// recallTimeout limits one question to a peer, and normally a whole round.
-	recallTimeout = time.Second
+	// maxRounds limits the concurrent rounds. Beyond it, rounds begin later and have more keys.
+	maxRounds = 32
+	// callTimeout limits one question to a peer.
+	callTimeout = time.Second
 	// upgradeTimeout limits a round during an upgrade. A balancer then has no gossip for up to 0.4 s, or
 	// for over a second on an overloaded machine.
 	upgradeTimeout = 3 * time.Second
@@ -31,15 +33,16 @@ const (
 	recallEvery = 10 * time.Millisecond
 	// askAgainAfter is the pause after a balancer was unreachable.
 	askAgainAfter = 25 * time.Millisecond
-	// returnsWithin is how long a missing balancer is expected back, as after an upgrade.
+	// returnsWithin is how long an upgrade is assumed to last.
 	returnsWithin = 2 * time.Second
 )
 
 // recall is a request that waits for the node of its key.
 type recall struct {
-	pool core.PoolID
-	key  core.KeyHash
-	done func()
+	pool     core.PoolID
+	key      core.KeyHash
+	deadline time.Time // unless a balancer is being upgraded
+	done     func()
 }
 
 // HasOthers reports whether other balancers or processes may know sessions. It takes no lock.
@@ -48,10 +51,11 @@ func (k *Keys) HasOthers() bool {
 }
 
 // Recall asks the others for a key. It calls done when one of them has the key, all have responded,
-// or the time is up. If too many keys are waiting, it returns false instead. It does not block.
-func (k *Keys) Recall(pool core.PoolID, key core.KeyHash, done func()) bool {
+// or the timeout has passed. An upgrade extends the timeout. If too many keys are waiting, it returns
+// false instead. It does not block.
+func (k *Keys) Recall(pool core.PoolID, key core.KeyHash, timeout time.Duration, done func()) bool {
 	select {
-	case k.recalls <- recall{pool, key, done}:
+	case k.recalls <- recall{pool, key, time.Now().Add(timeout), done}:
 		return true
 	default:
 		return false
@@ -59,9 +63,14 @@ func (k *Keys) Recall(pool core.PoolID, key core.KeyHash, done func()) bool {
 }
 
 // runRecalls handles the waiting requests in rounds until ctx is done. A request cannot join a round
-// that has begun, because its session may be newer than the responses.
+// that has begun, because its session may be newer than the responses. Rounds overlap, so that a silent
+// peer does not delay the questions to the others.
 func (k *Keys) runRecalls(ctx context.Context) {
+	var rounds sync.WaitGroup
+	defer rounds.Wait()
+	slots := make(chan struct{}, maxRounds)
 	for {
+		slots <- struct{}{} // rounds end with ctx
 		var round []recall
 		select {
 		case <-ctx.Done():
@@ -73,7 +82,10 @@ func (k *Keys) runRecalls(ctx context.Context) {
 		for len(k.recalls) > 0 && len(round) < maxRecalls {
 			round = append(round, <-k.recalls)
 		}
-		k.recallRound(ctx, round, true)
+		rounds.Go(func() {
+			k.recallRound(ctx, round, true)
+			<-slots
+		})
 		select {
 		case <-ctx.Done():
 		case <-next.C:
@@ -84,11 +96,10 @@ func (k *Keys) runRecalls(ctx context.Context) {
 // recallRound asks for the keys of a round, and calls each done. Linked processes are asked only if
 // linked is set.
 func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
-	began := time.Now()
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithTimeout(ctx, upgradeTimeout)
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	defer cancel(nil)
+	defer cancel()
 	var question recallQuestion
 	for _, r := range round {
 		question.add(r.pool, r.key)
@@ -111,6 +122,7 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 	for len(round) > 0 && ctx.Err() == nil {
 		awaitsSuccessor := linked && k.awaitsSuccessor()
 		peers, complete := k.reachablePeers()
+		upgrading := k.upgrading()
 		for _, l := range k.links() {
 			if linked && !called[l] {
 				called[l] = true
@@ -123,7 +135,7 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 				ask(func() [][]byte { return k.askPeer(ctx, m.ID, question) })
 			}
 		}
-		if pending == 0 && complete && !awaitsSuccessor {
+		if pending == 0 && (complete || !upgrading) && !awaitsSuccessor {
 			break
 		}
 		select {
@@ -133,46 +145,47 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 		case <-tick.C:
 		case <-ctx.Done():
 		}
-		round = slices.DeleteFunc(round, k.finishIfKnown) // an update may also have brought a key
-		if time.Since(began) >= k.roundTimeout() {
-			cancel(context.DeadlineExceeded)
-		}
+		round = slices.DeleteFunc(round, func(r recall) bool {
+			// An update may also have brought the key.
+			ended := k.knows(r) || !time.Now().Before(r.deadline) && !k.upgrading()
+			if ended {
+				r.done()
+			}
+			return ended
+		})
 	}
 	for _, r := range round {
 		r.done()
 	}
 }
 
-// roundTimeout returns the current limit of a round. A peer that has just left or joined may be in an
-// upgrade.
-func (k *Keys) roundTimeout() time.Duration {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.awaitsSuccessor() || k.successor.Load() != nil || time.Since(k.membersAt) < returnsWithin {
-		return upgradeTimeout
+// upgrading reports whether a process is about to become reachable that may know sessions: in an upgrade
+// of this or another balancer, or just after this one's start.
+func (k *Keys) upgrading() bool {
+	if k.awaitsSuccessor() || k.successor.Load() != nil || time.Since(*k.upgradeAt.Load()) < returnsWithin {
+		return true
 	}
-	return recallTimeout
+	cluster := k.o.Peers.Cluster()
+	return cluster != nil && time.Since(cluster.LastHandover()) < returnsWithin
 }
 
-func (k *Keys) finishIfKnown(r recall) (known bool) {
+// knows reports whether the key of r needs no further question.
+func (k *Keys) knows(r recall) (known bool) {
 	k.withSharer(func(s *choices.Sharer, now int64) {
 		m, ok := s.Memory(r.pool)
 		known = !ok || m.Get(r.key, now).Found
 	})
-	if known {
-		r.done()
-	}
 	return known
 }
 
-// reachablePeers returns the balancers to ask. complete is false while another is expected back.
+// reachablePeers returns the balancers to ask. complete is false while another is missing.
 func (k *Keys) reachablePeers() (_ []core.Member, complete bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.successor.Load() != nil {
 		return nil, true // the successor has the gossip port, and asks them
 	}
-	return k.balancers, !k.missesPeer && k.o.ReachesAll() || time.Since(k.membersAt) > returnsWithin
+	return k.balancers, !k.missesPeer && k.o.ReachesAll()
 }
 
 // recallQuestion lists keys by pool.
@@ -189,7 +202,7 @@ func (q *recallQuestion) add(pool core.PoolID, key core.KeyHash) {
 func (k *Keys) askPeer(ctx context.Context, peer core.MemberID, question recallQuestion) (batches [][]byte) {
 	for pool, keys := range question {
 		for {
-			attempt, cancel := context.WithTimeout(ctx, recallTimeout) // a replaced process may never respond
+			attempt, cancel := context.WithTimeout(ctx, callTimeout) // a replaced process may never respond
 			body, err := k.sender.Call(attempt, peer, choices.Request{Pool: pool, Keys: keys})
 			cancel()
 			if err == nil {
@@ -197,6 +210,9 @@ func (k *Keys) askPeer(ctx context.Context, peer core.MemberID, question recallQ
 			}
 			if err == nil || isFinal(err) {
 				break
+			}
+			if errors.Is(err, gossip.ErrRefused) { // the peer is being replaced
+				k.upgradeAt.Store(new(time.Now()))
 			}
 			select {
 			case <-ctx.Done():

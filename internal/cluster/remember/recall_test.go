@@ -30,7 +30,7 @@ func startRecalling(t *testing.T, id byte) (p *peers.Peers, k *Keys, m choices.M
 func recallAndWait(t *testing.T, k *Keys, m choices.Memory, key core.KeyHash) core.NodeRef {
 	t.Helper()
 	found := make(chan core.NodeRef, 1)
-	if !k.Recall(m.Pool(), key, func() { found <- nodeOf(m, key) }) {
+	if !k.Recall(m.Pool(), key, time.Minute, func() { found <- nodeOf(m, key) }) {
 		t.Fatal("the recall was refused")
 	}
 	var node core.NodeRef
@@ -68,7 +68,7 @@ func TestWaitingRecallsAreLimited(t *testing.T) {
 	k := New(o)
 	accepted := 0
 	for range maxRecalls + 10 {
-		if k.Recall(m.Pool(), firstKey, func() {}) {
+		if k.Recall(m.Pool(), firstKey, time.Second, func() {}) {
 			accepted++
 		}
 	}

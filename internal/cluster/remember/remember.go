@@ -38,6 +38,7 @@ type Keys struct {
 	changed     chan struct{} // signaled when pools, members or their announcements have changed
 	recalls     chan recall
 	hasPeers    atomic.Bool                  // a peer is reachable, or missesPeer is set
+	upgradeAt   atomic.Pointer[time.Time]    // when this process started, or a peer last reported that it is being replaced
 	replacingAt atomic.Pointer[time.Time]    // when a new process was last allowed to serve
 	successor   atomic.Pointer[upgrade.Link] // nil until this process is replaced
 	replaced    chan struct{}                // closed when successor is set
@@ -54,14 +55,14 @@ type Keys struct {
 	// missesPeer is !ReachesAll as of balancers. ReachesAll itself changes a moment before balancers
 	// has a peer that has returned.
 	missesPeer bool
-	membersAt  time.Time // when balancers last changed, or else the start
 	savedAt    time.Time
 }
 
 // New registers a topic with o.Peers, which runs the exchange.
 func New(o Options) *Keys {
 	k := &Keys{o: o, files: newFiles(o.State, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
-		replaced: make(chan struct{}), membersAt: time.Now()}
+		replaced: make(chan struct{})}
+	k.upgradeAt.Store(new(time.Now()))
 	k.sender = o.Peers.Register(peers.Topic{Name: choices.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
 		Members: k.setBalancers, Answer: peers.Answerer(k.answer), FrequentCalls: true, Run: k.share})
 	o.Peers.Replicate(catchup.Keys, k.fetch)
@@ -72,8 +73,8 @@ func New(o Options) *Keys {
 // after the first snapshot, and before serving requests.
 func (k *Keys) Start(context.Context) {
 	k.load()
+	k.upgradeAt.Store(new(time.Now()))
 	k.mu.Lock()
-	k.membersAt = time.Now()
 	k.setMissesPeer()
 	k.mu.Unlock()
 	k.withSharer(k.reportGaps)

@@ -163,16 +163,13 @@ func (k *Keys) receiveAnnouncement(from core.Member, body []byte) {
 	k.PoolsChanged()
 }
 
-func (k *Keys) setBalancers(balancers []core.Member, changed bool) {
+func (k *Keys) setBalancers(balancers []core.Member, _ bool) {
 	var ids []core.Incarnation
 	for _, m := range balancers {
 		ids = append(ids, m.Incarnation)
 	}
 	k.withSharer(func(s *choices.Sharer, _ int64) {
 		k.balancers = balancers
-		if changed {
-			k.membersAt = time.Now()
-		}
 		k.setMissesPeer()
 		s.SetPeers(ids)
 	})

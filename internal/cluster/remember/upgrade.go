@@ -49,7 +49,7 @@ func (k *Keys) AnswerProcess(request []byte) []byte {
 	var round []recall
 	for pool, keys := range r.Recall {
 		for _, key := range keys {
-			if r := (recall{pool, key, func() {}}); !k.finishIfKnown(r) {
+			if r := (recall{pool, key, time.Now().Add(callTimeout), func() {}}); !k.knows(r) {
 				round = append(round, r)
 			}
 		}
@@ -71,7 +71,7 @@ func (k *Keys) AnswerProcess(request []byte) []byte {
 
 // askOlder merges what older processes know about the keys that a peer has asked for.
 func (k *Keys) askOlder(ctx context.Context, r choices.Request) {
-	ctx, cancel := context.WithTimeout(ctx, recallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	for _, l := range k.o.Older.Answering() {

@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
@@ -12,7 +13,8 @@ import (
 )
 
 // A pool of sessions learns a key from the response that issues it, before the client receives the
-// key. A known key never moves, because a response may only echo a text from its client.
+// key. A response may also just echo a text from its client, so only Set-Cookie and the status 201 move
+// a known key.
 
 // learn binds the keys in the response head h to its node, and starts the search of the body.
 func (x *Exchange) learn(h *h1.Head, text string, now int64) {
@@ -43,6 +45,15 @@ func (x *Exchange) learn(h *h1.Head, text string, now int64) {
 
 // MayIssue reports whether the request is of a kind that creates sessions: a POST, or one without a key.
 func (x *Exchange) MayIssue() bool { return x.program == 0 || x.method == h1.POST }
+
+// RecallTimeout returns how long a request with an unknown session waits for a silent balancer. Clients
+// may choose other keys themselves, and all new ones then wait, but a cookie always comes from a node.
+func (x *Exchange) RecallTimeout() time.Duration {
+	if route.IssuedIn(&x.Record.Route.Keys[x.program-1]) == route.InCookie {
+		return time.Second
+	}
+	return 200 * time.Millisecond
+}
 
 func (x *Exchange) learnField(name, value string, now int64) {
 	switch {
@@ -79,7 +90,10 @@ func (x *Exchange) learnCookie(field string, now int64) {
 			continue
 		}
 		if key, ok := route.KeyOf(&rt.Learns[i], value, x.spare()); ok {
-			m.Learn(x.Pool.Table.Hash.Sum(key), x.Attempt.Node, now)
+			hash := x.Pool.Table.Hash.Sum(key)
+			if m.Learn(hash, x.Attempt.Node, now) && !route.HasKey(&rt.Learns[i], &x.Request, key) {
+				m.Put(hash, x.Attempt.Node, 0, now)
+			}
 			replaced = replaced && !bytes.Equal(key, x.Key.Bytes)
 		}
 	}
@@ -108,7 +122,13 @@ func (x *Exchange) learnKey(key []byte, now int64) {
 }
 
 func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, now int64) {
-	if !bytes.Equal(key, x.Key.Bytes) && m.Learn(hash.Sum(key), x.Attempt.Node, now) && x.MayIssue() && x.status/100 == 2 {
+	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) {
+		return
+	}
+	if x.status == 201 {
+		m.Put(hash.Sum(key), x.Attempt.Node, 0, now)
+	}
+	if x.method == h1.POST && x.status/100 == 2 { // other requests may list existing IDs
 		x.Pool.Live.DuplicateAt.Store(now)
 	}
 }

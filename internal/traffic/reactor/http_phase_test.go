@@ -130,8 +130,8 @@ const noTimeout = -1
 // silentBalancers never responds to a recall.
 type silentBalancers struct{}
 
-func (silentBalancers) HasOthers() bool                               { return true }
-func (silentBalancers) Recall(core.PoolID, core.KeyHash, func()) bool { return true }
+func (silentBalancers) HasOthers() bool                                              { return true }
+func (silentBalancers) Recall(core.PoolID, core.KeyHash, time.Duration, func()) bool { return true }
 
 // inEachPhase calls f with a client whose exchange waits in the phase of the case.
 func inEachPhase(t *testing.T, f func(t *testing.T, s waitLoop, client *fakeFD, c phaseCase)) {

@@ -15,9 +15,10 @@ import (
 type Recaller interface {
 	// HasOthers reports whether there is another balancer or process to ask.
 	HasOthers() bool
-	// Recall calls done from another goroutine, within a few seconds, once the pool's memory has all
-	// that the others know about the key. It returns false instead if too many keys are waiting.
-	Recall(pool core.PoolID, key core.KeyHash, done func()) bool
+	// Recall calls done from another goroutine, once the pool's memory has all that the others know
+	// about the key, or after the timeout. An upgrade extends that to a few seconds. It returns false
+	// instead if too many keys are waiting.
+	Recall(pool core.PoolID, key core.KeyHash, timeout time.Duration, done func()) bool
 }
 
 const (
@@ -53,7 +54,7 @@ func (l *loop) awaitSession(ex *exchange, refusal core.Refusal, input []byte) bo
 func (l *loop) recall(ex *exchange, input []byte) {
 	resume := l.suspend(ex, phaseRecall, input)
 	done := func() { resume(func([]byte) { l.chooseAgain(ex) }) }
-	if !l.engine.opts.Recaller.Recall(ex.Pool.ID, ex.Key.Hash, done) {
+	if !l.engine.opts.Recaller.Recall(ex.Pool.ID, ex.Key.Hash, ex.RecallTimeout(), done) {
 		l.chooseAgain(ex)
 	}
 }

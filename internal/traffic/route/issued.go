@@ -50,6 +50,12 @@ func IssuedIn(p *core.KeyProgram) (places Places) {
 	return places
 }
 
+// HasKey reports whether p gives key for a request. It uses the spare capacity of key as scratch.
+func HasKey(p *core.KeyProgram, r *core.Request, key []byte) bool {
+	own, ok := runProgram(p, r, key[len(key):], 0)
+	return ok && string(own) == string(key)
+}
+
 // BodyName returns the name under which a response body issues a key.
 func BodyName(p *core.KeyProgram) string {
 	op := &p.Ops[0]
