@@ -137,6 +137,12 @@ func (m Memory) Learn(k core.KeyHash, ref core.NodeRef, now int64) (conflict boo
 	return m.table.Learn(uint64(k), m.node(ref), m.life, now)
 }
 
+// Offer records a new value of Roost's own cookie, so that a drain counts its session. Values that no
+// client returns do not make the memory grow.
+func (m Memory) Offer(k core.KeyHash, ref core.NodeRef, now int64) {
+	m.table.Offer(uint64(k), m.node(ref), m.life, now)
+}
+
 // Replaced records that a client has received a new key in place of k. The key keeps its node, but a
 // full memory evicts it first. A later Put or Learn of k undoes that.
 func (m Memory) Replaced(k core.KeyHash, now int64) { m.table.Replaced(uint64(k), m.life, now) }

@@ -91,7 +91,7 @@ func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lif
 		switch {
 		case e == nil:
 			if age < life.Active || t.hasRoom(key, life.Kept, life, at) { // an idle key evicts no other
-				l, e = t.claim(key, life, now)
+				l, e = t.claim(key, next.marks(), life, now)
 			}
 			if e == nil {
 				continue

@@ -13,8 +13,6 @@ const (
 	baseLevels = 5
 	// maxLevels limits a table to 514 MiB.
 	maxLevels = 15
-	// returnsWithin is the time that a client gets to use a new key, before idle sessions take precedence.
-	returnsWithin = time.Minute
 )
 
 // bucketsIn returns the number of buckets in the nth level. Small levels grow eightfold, to keep
@@ -58,16 +56,18 @@ func (t *Table) add(n int) {
 // worth ranks a valid entry for eviction. The lowest is evicted first.
 func worth(m marks, age time.Duration, life Lifetime) int {
 	switch {
-	case m&replaced != 0:
+	case m == offered:
 		return 0
-	case m&unused != 0 && age >= returnsWithin:
+	case m&replaced != 0:
 		return 1
-	case age >= life.Active:
+	case m&unused != 0 && age >= life.Active:
 		return 2
-	case m&unused != 0:
+	case age >= life.Active:
 		return 3
+	case m&unused != 0:
+		return 4
 	}
-	return 4
+	return 5
 }
 
 // victim returns the first empty entry that a key could use, or else the oldest of the least worth.
@@ -111,11 +111,20 @@ func (t *Table) hasRoom(key uint64, maxAge time.Duration, life Lifetime, now tic
 // claim reserves an entry for a key that has none. If only active entries are left, it records that.
 // A session then evicts one, because it could not find its node otherwise. Other keys can go by the
 // table, so claim returns nil for them.
-func (t *Table) claim(key uint64, life Lifetime, now int64) (*level, *entry) {
+//
+// m holds the marks of the new entry. An offered key takes only spare room, and gives it up to any other.
+func (t *Table) claim(key uint64, m marks, life Lifetime, now int64) (*level, *entry) {
 	for at := tickOf(now); ; {
 		depth := t.depth()
 		l, e, was := t.victim(key, life, at)
-		if (e == nil || was.at().age(at) < life.Kept) && (t.mayAdd(depth) || t.level(depth) != nil) {
+		taken := e == nil || was.at().age(at) < life.Kept
+		if depth >= baseLevels && was.marks() == offered {
+			taken = false
+		}
+		if taken && depth >= baseLevels && m == offered {
+			return nil, nil
+		}
+		if taken && (t.mayAdd(depth) || t.level(depth) != nil) {
 			t.add(depth)
 			continue
 		}

@@ -7,6 +7,10 @@ const (
 	guessed  marks = 1 << iota // the balancer chose the node for a key that it did not know
 	unused                     // no request has had the key since it was added
 	replaced                   // the client has received another key in its place
+
+	// offered marks a cookie that names its node, until the client returns it. Its entry only counts the
+	// session. No other key has both marks, because only a key in use can be replaced.
+	offered = unused | replaced
 )
 
 // detail returns the value of state.detail for a session. Sessions have no size, so their marks take
@@ -46,10 +50,18 @@ func (t *Table) Learn(key uint64, node Node, life Lifetime, now int64) (conflict
 			return true
 		}
 		l.update(e, key, node.Hint, (e.load().marks() &^ replaced).detail(), life, at)
-	} else if l, e = t.claim(key, life, now); e != nil {
+	} else if l, e = t.claim(key, unused, life, now); e != nil {
 		l.set(e, key, node, unused.detail(), at)
 	}
 	return false
+}
+
+// Offer records a new key that needs no entry to find its node, if there is spare room. Such keys do
+// not make the table grow beyond its base levels.
+func (t *Table) Offer(key uint64, node Node, life Lifetime, now int64) {
+	if l, e := t.claim(key, offered, life, now); e != nil {
+		l.set(e, key, node, offered.detail(), tickOf(now))
+	}
 }
 
 // Replaced makes a key the first to be evicted, until it is used again.

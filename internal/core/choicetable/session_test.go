@@ -144,3 +144,48 @@ func TestTwoMillionSessions(t *testing.T) {
 		}
 	}
 }
+
+// A client may poll its job minutes after it got the ID.
+func TestFreshIDOutlastsIdleSessions(t *testing.T) {
+	var table Table
+	table.SetBudget(new(atomic.Int64))
+	life := Lifetime{Active: 30 * time.Minute, Kept: 24 * time.Hour, Sessions: true}
+	key := func(n int) uint64 { return uint64(n+1)<<32 | 7 } // all in the same buckets
+	for n := range 7 * baseLevels {
+		table.Learn(key(n), Node{}, life, start)
+		table.Put(key(n), Node{}, 0, life, start)
+	}
+	const later = 12 * 3600
+	table.Learn(key(100), Node{}, life, second(later))
+	table.Learn(key(101), Node{}, life, second(later+29*60))
+	if !table.Get(key(100), life, second(later+29*60)).Found {
+		t.Error("an ID of 29 minutes was evicted before sessions that were idle for 12 hours")
+	}
+}
+
+func TestOfferedKeysTakeOnlySpareRoom(t *testing.T) {
+	var table, replica Table
+	life := sessionLifetime()
+	key := func(n int) uint64 { return uint64(n+1)<<32 | 7 } // all in the same buckets
+	const returned = 7*baseLevels - 1
+	for n := range 1000 {
+		table.Offer(key(n), Node{}, life, start)
+		if n < returned {
+			table.Put(key(n), Node{}, 0, life, start)
+		}
+		replica.Merge(table.TakeUnsent(start), 0, false, life, start)
+	}
+	for name, table := range map[string]*Table{"table": &table, "replica": &replica} {
+		table.Learn(key(1000), Node{}, life, start)
+		table.Offer(key(1001), Node{}, life, start)
+		if table.depth() != baseLevels || table.FullAt.Load() != 0 {
+			t.Errorf("the %s has %d levels, and FullAt is %d; want %d and 0", name, table.depth(), table.FullAt.Load(), baseLevels)
+		}
+		table.Learn(key(1002), Node{}, life, start)
+		for n := range 1003 {
+			if found, want := table.Get(key(n), life, start).Found, n < returned || n == 1000 || n == 1002; found != want {
+				t.Errorf("key %d is in the %s: %t, want %t", n, name, found, want)
+			}
+		}
+	}
+}

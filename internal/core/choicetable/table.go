@@ -217,7 +217,7 @@ func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now int64)
 	detail := uint16(min(size>>10, maxSize))
 	l, e := t.find(key, life, at)
 	if e == nil {
-		if l, e = t.claim(key, life, now); e == nil {
+		if l, e = t.claim(key, 0, life, now); e == nil {
 			return size
 		}
 		if life.Sessions {

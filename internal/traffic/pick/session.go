@@ -23,10 +23,12 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 	}
 	if named {
 		own = s.findTag(o, tag)
-		if k.AwaitNode && s.isUnknown(own, sticky.Age(k.Bytes, s.now)) {
+		age := sticky.Age(k.Bytes, s.now)
+		if k.AwaitNode && s.isUnknown(own, age) {
 			return choice{refusal: core.RefusedUnknownNode}, true
 		}
-		if s.hasSessions(own) && !(remembers && draining(p, own) && m.Idle(m.Get(k.Hash, s.now), s.now)) {
+		// The age counts too, because the memory may lack a value that comes back for the first time.
+		if s.hasSessions(own) && !(remembers && draining(p, own) && age >= p.Settings.Remember && m.Idle(m.Get(k.Hash, s.now), s.now)) {
 			return s.chooseOrWait(own, core.WhyCookie), true
 		}
 	}
@@ -166,6 +168,13 @@ func startSession(p *core.PoolView, a *core.Attempt, why core.Why, now int64) (b
 func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now int64) {
 	if m, ok := choices.Of(p); ok {
 		m.Put(k, node, 0, now)
+	}
+}
+
+// Offer records a new value of Roost's own cookie, if p remembers keys.
+func Offer(p *core.PoolView, k core.KeyHash, node core.NodeRef, now int64) {
+	if m, ok := choices.Of(p); ok {
+		m.Offer(k, node, now)
 	}
 }
 
