@@ -152,7 +152,8 @@ func (f *configDraft) omitsKey(r *routeDraft) bool {
 }
 
 // resolveOmittedKey decides the key of a route that omits it, in a pool of sessions or conversations.
-// Beside keys that imply neither, the path may be intended, so it stays with a warning.
+// Beside keys that imply neither, the path may be intended, so there is a warning. A pool of sessions
+// still drops the path, or it would learn all IDs from the one node that serves the URL that creates them.
 func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*routeDraft) {
 	keeps := p.Settings.Keeps
 	if keeps != core.KeepsSessions && keeps != core.KeepsConversations || p.Intent.Policy.Owner != core.Shared {
@@ -163,12 +164,17 @@ func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*route
 		return implied == keeps
 	}
 	hasKey := func(other *routeDraft) bool { return len(other.rt.Keys) > 0 }
+	const advice = "write the key of the pool's other routes, key: none or key: path"
 	switch {
 	case slices.ContainsFunc(others, implies):
 		r.inheritKey(others)
-	case slices.ContainsFunc(others, hasKey) && !d.found.Failed():
-		d.warn(r.at, CodeKeeps, "write the key of the pool's other routes, key: none or key: path",
-			"the route has no key and its pool keeps %v, so all requests for one path go to one node", keeps)
+	case !slices.ContainsFunc(others, hasKey) || d.found.Failed():
+	case keeps == core.KeepsSessions:
+		if r.inheritKey(others); r.rt.Keys == nil {
+			d.warn(r.at, CodeKeeps, advice, "the route has no key and its pool keeps sessions, so its requests go to any node")
+		}
+	default:
+		d.warn(r.at, CodeKeeps, advice, "the route has no key and its pool keeps %v, so all requests for one path go to one node", keeps)
 	}
 }
 
