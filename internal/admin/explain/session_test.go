@@ -91,7 +91,7 @@ func TestExplainAndWhereFindTheNodeOfASession(t *testing.T) {
 			key := awayFromHome(p, b, "", "")
 			q := api.Request{URL: "/app", Fields: []string{"Cookie: sid=" + key}}
 			if own {
-				key = awayFromHome(p, b, fmt.Sprintf("%08x", now.Unix()), fmt.Sprintf(".%012x", p.Nodes[b].Tag))
+				key = awayFromHome(p, b, fmt.Sprintf("%08x", now.Add(-c.idle).Unix()), fmt.Sprintf(".%012x", p.Nodes[b].Tag))
 				q = api.Request{URL: "/", Fields: []string{"Cookie: lb=" + key}}
 			}
 			if !own || c.idle > 0 { // Roost's own cookie names its node; the binding only records idle time

@@ -191,7 +191,7 @@ func (f *finder) minority(p *core.PoolStatus) {
 // duplicateID reports a pool whose nodes issue the same keys.
 func (f *finder) duplicateID(p *core.PoolStatus) {
 	if p.DuplicateID != nil {
-		f.warnf("duplicate_id", poolSubject(p.ID, ""), "Two nodes of pool %s have issued the same ID, so its requests reach only the first", p.ID).
+		f.warnf("duplicate_id", poolSubject(p.ID, ""), "Two nodes of pool %s have issued the same ID, so its requests reach only one of them", p.ID).
 			fix("Make the IDs random, or give each node its own prefix.")
 	}
 }

@@ -2,8 +2,10 @@ package proxy
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,6 +32,7 @@ func issues() map[string]issue {
 		"relative location":     {"POST /", "202", "Location: poll?job=new", "", true},
 		"other pool":            {"POST /", "201", "Location: http://other/?job=new", "", false},
 		"body without a key":    {"GET /", "200", "A: b", body, true},
+		"body of a 201":         {"POST /", "201", "A: b", body, true},
 		"body of a POST":        {"POST /?job=old", "200", "A: b", body, true},
 		"end of the body":       {"POST /", "200", "A: b", "/?job=new", true},
 		"body of a GET":         {"GET /?job=old", "200", "A: b", body, false},
@@ -57,6 +60,7 @@ func (c issue) prepare(t *testing.T) (_ *site, run func()) {
 	buf := make([]byte, 0, 1)
 	return s, func() {
 		s.x.Accept(s.snap, &s.peer, &s.req, request, noon, noon)
+		s.x.Key.Recall = false // there are no peers to ask
 		s.choose()
 		s.x.HandleResponse(&s.res, response, noon)
 		for i := range body {
@@ -90,16 +94,39 @@ func TestIssuedKeysAreLearned(t *testing.T) {
 	}
 }
 
-func TestIssuedKeyOfAnotherNodeStaysAndIsReported(t *testing.T) {
+func TestIssuedKeyOfAnotherNode(t *testing.T) {
 	for name, c := range issues() {
 		s, run := c.prepare(t)
 		m, _ := choices.Of(s.pool)
 		m.Learn(s.pool.Table.Hash.Sum([]byte("new")), 2, noon)
 		s.setNode(2, core.AdminDraining, core.Healthy) // so that another node responds
 		run()
-		want := c.learned && name != "cookie"
-		if node, reported := s.nodeOf("new"), s.pool.Live.DuplicateAt.Load() != 0; node != 2 || reported != want {
-			t.Errorf("%s: the key has node %d, reported = %v; want node 2, %v", name, node, reported, want)
+		wantMoved := c.learned && (name == "cookie" || c.status == "201")
+		wantReported := c.learned && strings.HasPrefix(c.request, "POST")
+		if moved, reported := s.nodeOf("new") != 2, s.pool.Live.DuplicateAt.Load() != 0; moved != wantMoved || reported != wantReported {
+			t.Errorf("%s: moved = %t, reported = %t; want %t and %t", name, moved, reported, wantMoved, wantReported)
+		}
+	}
+}
+
+// A route without a key sends a session to any node, which may repeat its cookie.
+func TestEchoedCookieDoesNotMoveItsSession(t *testing.T) {
+	s := newSite(t, core.MissingBalance)
+	s.route().Keys = nil
+	pick.Bind(s.pool, s.pool.Table.Hash.Sum([]byte("old")), 2, noon)
+	s.setNode(2, core.AdminDraining, core.Healthy)
+	s.begin("old")
+	if node, _ := s.finish("Set-Cookie: s=old"); node == 2 || s.nodeOf("old") != 2 {
+		t.Errorf("after node %d repeated the cookie, the session has node %d, want 2", node, s.nodeOf("old"))
+	}
+}
+
+func TestIDThatIsNotFoundGetsNoNode(t *testing.T) {
+	for status, want := range map[string]bool{"200": true, "404": false} {
+		s, run := issue{request: "GET /?job=early", status: status, field: "A: b"}.prepare(t)
+		run()
+		if bound := s.nodeOf("early") != core.NoNode; bound != want {
+			t.Errorf("after the status %s, the ID has a node: %t, want %t", status, bound, want)
 		}
 	}
 }
@@ -189,5 +216,34 @@ func TestReplacedCookieValueIsEvictedFirst(t *testing.T) {
 		if evicted, kept := !m.Get(old, s.now).Found, m.Get(idlest, s.now).Found; evicted != want || kept != want {
 			t.Errorf("%q: old value evicted = %t, idlest session kept = %t; want both %t", fields, evicted, kept, want)
 		}
+	}
+}
+
+// A crawler gets a cookie with each response, and returns none.
+func TestUnreturnedCookiesDoNotGrowTheMemoryOrLoseADrainingNode(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	var budget atomic.Int64
+	table := s.pool.Live.Choices.Load()
+	budget.Store(1 << 30)
+	table.SetBudget(&budget)
+	s.now += 2 * int64(s.pool.Settings.Remember)
+	s.begin("")
+	node, _ := s.finish()
+	first := string(s.x.Record.Key)
+	s.now += int64(time.Second)
+	for range 400_000 {
+		pick.Offer(s.pool, core.KeyHash(rand.Uint64()), node, s.now)
+	}
+	s.now += int64(time.Second)
+	for n := range core.KeyHash(50) {
+		pick.Offer(s.pool, s.pool.Table.Hash.Sum([]byte(first))^(n+1)<<48, node, s.now) // in the same buckets
+	}
+	if size := 1<<30 - budget.Load(); size > 9<<20 || s.nodeOf(first) != core.NoNode {
+		t.Errorf("the memory takes %d bytes, and has node %d for the first cookie; want at most 9 MiB, and none", size, s.nodeOf(first))
+	}
+	s.setNode(node, core.AdminDraining, core.Healthy)
+	s.begin(first)
+	if got, _ := s.finish(); got != node {
+		t.Errorf("the first cookie went to node %d, want its draining node %d", got, node)
 	}
 }
