@@ -58,6 +58,7 @@ type (
 	NodeStatus      = core.NodeStatus
 	StaleFile       = core.StaleFile
 	UsersProblem    = core.UsersProblem
+	WaitingFile     = core.WaitingFile
 	CameHome        = core.CameHome
 )
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -171,6 +172,7 @@ func breakFilesAndPrograms(t *testing.T) *balancer {
 	}
 	dir.write(t, "hosts.tmpl", []byte("hosts\n"))
 	dir.write(t, "users", nil)
+	admins := dir.write(t, "admins", []byte("# none yet\n"))
 	b := launch(t, 1, admin, "-c", dir.write(t, "roost.yaml", fmt.Appendf(nil, `
 admin: { listen: %q }
 listeners:
@@ -178,13 +180,19 @@ listeners:
   crash: { address: %q, service: crash }
 services: { crash: { command: [ sh, -c, "exit 3" ], port: 3000, instances: 1 } }
 render: { hosts: { file: hosts, template: hosts.tmpl, listeners: [], test: [ "false" ], reload: [ "true" ] } }
-routes: [ { auth: { users: users } } ]
+routes: [ { match: { path: /admin }, auth: { users: admins } }, { auth: { users: users } } ]
 pools: { app: { nodes: [ "n1=%s" ] } }
 `, admin, strings.Join(certificates, ", "), porttest.Free(t), echoes(t, 1)[0])))
 	t.Cleanup(func() { b.term(t) }) // also ends the supervisor
 	dir.write(t, "roost.yaml", []byte("nonsense: true"))
 	dir.write(t, "valid.pem", []byte("no certificate"))
 	dir.write(t, "users", []byte("ann:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M="))
+	waittest.For(t, "the users are watched", func() bool { return len(b.status(t).UsersProblems) > 0 })
+	truncated, err := os.Create(admins)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { truncated.Close() })
 	db := openDB(t, filepath.Join(b.state, "roost.db"))
 	defer db.Close()
 	waittest.Until(t, func() string {

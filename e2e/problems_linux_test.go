@@ -79,6 +79,7 @@ func problemScenarios() map[string]problemScenario {
 			{"certificate_expired", "error", "certificate ...expired...", "The certificate ... of listener secure has expired."},
 			{"render_failed", "warn", "render hosts", "Render hosts: ...exit status 1."},
 			{"reload_failed", "warn", "balancer", "The reload triggered by ... failed, so the previous configuration is in use."},
+			{"file_waiting", "warn", "balancer ...admins", "A change to ...admins is not in use, because the file is still open for writing."},
 			{"users_file_unusable", "warn", "balancer ...users", "Basic auth refuses some users of ...: line 1: the password is hashed with SHA-1, but only bcrypt is supported."},
 			{"tls_file_unusable", "warn", "listener secure", "Listener secure cannot load the certificate in ..., so the old one is still served: ...."},
 			{"certificate_expiring", "warn", "certificate ...expiring...", "The certificate ... of listener secure expires in ...."},

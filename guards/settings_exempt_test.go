@@ -35,7 +35,7 @@ const notOfCookie = "Text Lookup.* Ops.Index Ops.End Ops.Field Ops.Token.* Ops.V
 // notSettings are the fields that no consumer reads, because users do not set them.
 func notSettings() []exemption {
 	return []exemption{
-		{reason: "describes the configuration as a whole", paths: "Digest ClusterDigest Effective Files FileSums"},
+		{reason: "describes the configuration as a whole", paths: "Digest ClusterDigest Effective Files FileSums Texts"},
 		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
 		{reason: "set from the listings of node sources", paths: under("Pools", "Exact Central Unready Unready.* Intent.Nodes.Label")},
 		{reason: "a copy of the settings before the key implied defaults", paths: "Pools.BeforeImplied Pools.BeforeImplied.* Routes.BeforeImplied Routes.BeforeImplied.*"},

@@ -74,7 +74,7 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*core.Config, error)
 		}
 		s.flags.HomesSet = fs.Changed("homes")
 	}
-	cfg, diags, err := s.read()
+	cfg, diags, err := s.read(nil)
 	if err != nil {
 		return nil, &failure{code: exitUsage, err: err}
 	}
@@ -86,9 +86,9 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*core.Config, error)
 }
 
 // read builds the configuration from the file or the flags, and the files that they name.
-func (s *source) read() (*core.Config, config.Diagnostics, error) {
+func (s *source) read(filter config.Filter) (*core.Config, config.Diagnostics, error) {
 	if s.file != "" {
-		return config.Load(s.file)
+		return config.LoadFiltered(s.file, filter)
 	}
 	cfg, diags := config.FromFlags(s.flags)
 	return cfg, diags, nil

@@ -20,9 +20,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -40,36 +42,54 @@ const readTimeout = 10 * time.Second
 
 // Load reads a configuration file. It returns an error only if the file cannot be read. Errors in
 // the contents are returned as diagnostics, with a nil configuration.
-func Load(path string) (*core.Config, Diagnostics, error) {
-	// The path may be a pipe, as with a shell's <(...). A pipe without a writer must not block a
-	// running balancer.
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+func Load(path string) (*core.Config, Diagnostics, error) { return LoadFiltered(path, nil) }
+
+// Filter returns the contents to use for a file, which it can get from read. list is true for a file
+// whose lines are independent.
+type Filter func(name string, read func(string) ([]byte, error), list bool) ([]byte, error)
+
+// LoadFiltered is like Load, but reads every file through filter, unless that is nil.
+func LoadFiltered(path string, filter Filter) (*core.Config, Diagnostics, error) {
+	w, texts := realSystem(filepath.Dir(path)), map[string][]byte{}
+	w.read = filter.record(w.read, false, texts)
+	w.readLarge = filter.record(w.readLarge, true, texts)
+	text, err := filter.record(func(string) ([]byte, error) { return readMain(path) }, false, texts)(w.path(filepath.Base(path)))
 	if err != nil {
 		return nil, nil, fmt.Errorf("read configuration: %w", err)
 	}
-	defer f.Close()
-	f.SetReadDeadline(time.Now().Add(readTimeout)) // fails for regular files, which need no deadline
-	text, err := io.ReadAll(io.LimitReader(f, MaxFile+1))
-	if err != nil {
-		return nil, nil, fmt.Errorf("read configuration: %w", err)
-	}
-	w := realSystem(filepath.Dir(path))
-	sums := map[string]core.Digest{w.path(filepath.Base(path)): sha256.Sum256(text)}
-	w.read = recordSums(w.read, sums)
-	w.readLarge = recordSums(w.readLarge, sums)
 	cfg, diags := parse(path, text, w)
 	for i := 0; cfg != nil && i < len(cfg.Files); i++ {
-		cfg.FileSums = append(cfg.FileSums, sums[cfg.Files[i]])
+		cfg.FileSums = append(cfg.FileSums, sha256.Sum256(texts[cfg.Files[i]]))
+	}
+	if cfg != nil && len(cfg.Files) > 1 {
+		maps.DeleteFunc(texts, func(name string, _ []byte) bool { return !slices.Contains(cfg.Files, name) })
+		cfg.Texts = texts
 	}
 	return cfg, diags, nil
 }
 
-// recordSums wraps read, and adds the SHA-256 of each file to sums when the file is first read.
-func recordSums(read func(string) ([]byte, error), sums map[string]core.Digest) func(string) ([]byte, error) {
-	return func(path string) ([]byte, error) {
-		data, err := read(path)
-		if _, known := sums[path]; !known && err == nil {
-			sums[path] = sha256.Sum256(data)
+// readMain reads the configuration file. It may be a pipe, as with a shell's <(...). A pipe without
+// a writer must not block a running balancer.
+func readMain(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	f.SetReadDeadline(time.Now().Add(readTimeout)) // fails for regular files, which need no deadline
+	return io.ReadAll(io.LimitReader(f, MaxFile+1))
+}
+
+// record wraps read in f, and adds each file to texts when the file is first read.
+func (f Filter) record(read func(string) ([]byte, error), list bool, texts map[string][]byte) func(string) ([]byte, error) {
+	return func(path string) (data []byte, err error) {
+		if f == nil {
+			data, err = read(path)
+		} else {
+			data, err = f(path, read, list)
+		}
+		if _, known := texts[path]; !known && err == nil {
+			texts[path] = data
 		}
 		return data, err
 	}

@@ -54,6 +54,7 @@ func meaning(cfg *core.Config) *core.Config {
 	c := *cfg
 	c.Digest, c.Effective, c.Files = core.Digest{}, nil, nil
 	c.FileSums = nil
+	c.Texts = nil
 	c.Variables = nil
 	c.Listeners = slices.Clone(c.Listeners)
 	for i := range c.Listeners {

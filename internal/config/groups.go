@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+	"unsafe"
 
 	"roost/internal/core"
 )
@@ -34,9 +35,10 @@ type groupsError struct {
 }
 
 // parseGroups parses two columns: a value that identifies a client, and the client's group. The
-// map's strings share one copy of the file.
+// map's strings point into file, which must not change afterwards.
 func parseGroups(file []byte) (groups map[string]string, mistakes []groupsError) {
-	text := string(fromUTF16(file, maxGroupsFile))
+	file = fromUTF16(file, maxGroupsFile)
+	text := unsafe.String(unsafe.SliceData(file), len(file)) // Config.Texts holds the same bytes
 	if !strings.Contains(text, "\n") {
 		text = strings.ReplaceAll(text, "\r", "\n")
 	}

@@ -94,6 +94,10 @@ func TestLoadRecordsTheSumsOfItsFiles(t *testing.T) {
 	if want := []core.Digest{sha256.Sum256(text), sha256.Sum256(page)}; !slices.Equal(cfg.FileSums, want) {
 		t.Errorf("FileSums = %v, want %v", cfg.FileSums, want)
 	}
+	want := map[string][]byte{filepath.Join(dir, "roost.yaml"): text, filepath.Join(dir, "gone.html"): page}
+	if !maps.EqualFunc(cfg.Texts, want, slices.Equal) {
+		t.Errorf("Texts = %q, want %q", cfg.Texts, want)
+	}
 }
 
 func TestListenersShareAPathIndex(t *testing.T) {

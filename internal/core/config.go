@@ -49,6 +49,9 @@ type Config struct {
 	Files []string `setting:"-"`
 	// FileSums holds the SHA-256 of each of Files as it was read. It is nil if they are unknown.
 	FileSums []Digest `setting:"-"`
+	// Texts holds each of Files as it was read, to stand in for a half-written file while another
+	// changes. It is nil for flags, and if there is only one file.
+	Texts map[string][]byte `setting:"-"`
 }
 
 // Gossip configures how a balancer finds and communicates with the other members of its cluster.

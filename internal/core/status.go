@@ -31,6 +31,7 @@ type Status struct {
 
 	Rates         *RateStatus    `json:"rates,omitempty"` // nil until a route has a rate limit
 	UsersProblems []UsersProblem `json:"users_problems,omitempty"`
+	WaitingFiles  []WaitingFile  `json:"waiting_files,omitempty"`
 
 	// Problems lists all current problems, worst first. It is empty if there are none, and nil if
 	// the balancer's release does not report them.
@@ -189,6 +190,12 @@ type StaleFile struct {
 	File     string    `json:"file"`     // comma-separated if there are several
 	Since    time.Time `json:"since"`    // when the problem was detected
 	Reason   string    `json:"reason"`
+}
+
+// WaitingFile describes a changed file that is still open for writing. Its previous contents stay in use.
+type WaitingFile struct {
+	File  string    `json:"file"`
+	Since time.Time `json:"since"` // when the change was detected
 }
 
 // AnnouncedStatus is the status of one announced service.

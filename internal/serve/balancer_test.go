@@ -89,7 +89,9 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 	cfg := lb.load()
 	o.LogTo, o.Version = lb.log, "test"
 	if o.Load == nil {
-		o.Load = func() (*core.Config, config.Diagnostics, error) { return config.Load(lb.file) }
+		o.Load = func(f config.Filter) (*core.Config, config.Diagnostics, error) {
+			return config.LoadFiltered(lb.file, f)
+		}
 	}
 	if o.Drain == 0 {
 		o.Drain = patience

@@ -85,8 +85,9 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.rates = rates.NewLimiter()
+	b.retry.watcher = watch.New(b.log)
 	b.engine.usersWatcher = watch.New(b.log)
-	b.engine.passwords = basicauth.New(basicauth.Options{Log: b.log, Workers: max(1, b.engine.loops/4), Starting: b.engine.reserveWorkerProcs, BeginRead: b.engine.usersWatcher.BeginRead})
+	b.engine.passwords = basicauth.New(basicauth.Options{Log: b.log, Workers: max(1, b.engine.loops/4), Starting: b.engine.reserveWorkerProcs, Read: b.engine.usersWatcher.Read})
 	b.engine.memory = memory.NewReleaser(b.activity)
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
 		Active: b.activity.Note, Traffic: b.activity.NoteTraffic, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Passwords: b.engine.passwords, Recaller: &b.engine.sessions, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), MemoryInUse: memory.InUse, StreamMemory: streamMemory(),

@@ -118,6 +118,7 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 // it does not keep them in memory after a reload.
 func withoutRouting(cfg core.Config) *core.Config {
 	cfg.Listeners, cfg.Routes, cfg.Pools, cfg.Effective = nil, nil, nil, nil
+	cfg.Texts = nil
 	return &cfg
 }
 

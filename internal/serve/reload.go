@@ -39,7 +39,7 @@ const noFileNote = "there is no configuration file: the balancer was started wit
 
 // Reload rereads the configuration and applies it. With dry, it only reports what would change. A
 // configuration with any error changes nothing. If by is ByFile and the configuration is the one
-// already in use, or one of its files is half-written, Reload does nothing.
+// already in use, Reload does nothing. Only such a reload waits for the writers of files.
 func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	// Signals and file changes are not repeated, so they wait for an upgrade in progress, which may
 	// still fail.
@@ -54,11 +54,15 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 		return b.complete(api.Reload{Errors: []core.Mistake{{Code: codeNotNow, Message: err.Error()}}})
 	}
 	defer b.changeLock.unlock()
-	halfWritten := b.retry.watcher.Load().BeginRead()
-	cfg, r, missed := b.readConfig()
-	if by == ByFile && halfWritten(slices.Concat(cmp.Or(cfg, b.config()).Files, missed)...) {
-		return b.complete(api.Reload{})
-	}
+	watcher, inUse := b.retry.watcher, b.config().Texts
+	halfWritten := watcher.BeginRead()
+	isInUse := func(name string) bool { return inUse[name] != nil }
+	cfg, r, missed := b.readConfig(func(name string, read func(string) ([]byte, error), list bool) ([]byte, error) {
+		if by != ByFile || !isInUse(name) {
+			return read(name)
+		}
+		return watcher.Read(name, read, inUse[name], list)
+	})
 	r.Automatic = b.automatic
 	if !dry {
 		b.retry.set(missed)
@@ -67,6 +71,11 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 		r.Changes = nil
 		return b.complete(r)
 	}
+	// A file without a stand-in, such as one that is named for the first time, delays the whole reload.
+	if files := cmp.Or(cfg, b.config()).Files; by == ByFile && halfWritten(slices.DeleteFunc(slices.Clone(files), isInUse)...) {
+		b.retry.set(files)
+		return b.complete(api.Reload{})
+	}
 	if dry {
 		return b.complete(r)
 	}
@@ -74,6 +83,9 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	if cfg != nil && len(r.Errors) == 0 {
 		before, _ := b.reminders()
 		r.Errors = b.apply(cfg)
+		if by != ByFile && len(r.Errors) == 0 {
+			watcher.Force(b.rereadOwnFiles)
+		}
 		b.logReminders(before)
 		if slices.ContainsFunc(r.Errors, concernsFiles) {
 			b.retry.set(filesOf(cfg))
@@ -108,11 +120,11 @@ func (b *Balancer) complete(r api.Reload) api.Reload {
 //
 // The whole file is parsed each time. An unchanged pool may depend on changed anchors, environment
 // variables or files, and diagnostics need current positions.
-func (b *Balancer) readConfig() (_ *core.Config, r api.Reload, missed []string) {
+func (b *Balancer) readConfig(filter config.Filter) (_ *core.Config, r api.Reload, missed []string) {
 	if b.o.Load == nil {
 		return b.copyConfig(), r, nil
 	}
-	cfg, diags, err := b.o.Load()
+	cfg, diags, err := b.o.Load(filter)
 	if err != nil {
 		return nil, api.Reload{Errors: []core.Mistake{{Code: codeUnreadable, Message: err.Error()}}}, nil
 	}
@@ -195,7 +207,6 @@ func (b *Balancer) apply(cfg *core.Config) []core.Mistake {
 		}
 		if err == nil {
 			b.install(next)
-			next.rereadCertificates()
 			b.services.Finish(b.support.ctx)
 			b.storage.Settle(b.support.ctx)
 			return nil
@@ -210,14 +221,12 @@ func (b *Balancer) apply(cfg *core.Config) []core.Mistake {
 	return ms
 }
 
-// rereadCertificates rereads the TLS files of all listeners. They are also watched, but some file
-// systems report no changes, and an operator expects a reload to take effect at once.
-func (p *pendingConfig) rereadCertificates() {
-	for _, l := range p.listeners {
-		l.tls.Reread()
-	}
-	for _, l := range p.admin {
-		l.tls.Reread()
+// rereadOwnFiles rereads the files that have watchers of their own. Some file systems report no
+// changes, a writer may never close its file, and an operator expects a reload to take effect at once.
+func (b *Balancer) rereadOwnFiles() {
+	b.engine.usersWatcher.Force(b.engine.passwords.Reload)
+	for _, l := range b.certsInUse() {
+		l.Reread()
 	}
 }
 
@@ -268,15 +277,13 @@ func mistakeAttrs(m core.Mistake) []any {
 // deployed before the certificates that it names.
 type retryFiles struct {
 	files   atomic.Pointer[[]string] // nil if there are none
-	watcher atomic.Pointer[watch.Watcher]
+	watcher *watch.Watcher
 }
 
 // set replaces the list of files whose change triggers a reload.
 func (w *retryFiles) set(files []string) {
 	w.files.Store(&files)
-	if watcher := w.watcher.Load(); watcher != nil {
-		watcher.CheckNow()
-	}
+	w.watcher.CheckNow()
 }
 
 // concernsFiles reports whether m is about a certificate or token file, which may have changed
@@ -306,12 +313,11 @@ func filesOf(cfg *core.Config) []string {
 
 // watch reloads when the configuration, or a file that it names, changes.
 func (b *Balancer) watch(ctx context.Context) error {
-	w := watch.New(b.log)
+	w := b.retry.watcher
 	cfg := b.config()
 	for i, sum := range cfg.FileSums { // otherwise every start would parse the configuration twice
 		w.Known(cfg.Files[i], sum)
 	}
-	b.retry.watcher.Store(w)
 	files := func() []string {
 		files := b.config().Files
 		if missed := b.retry.files.Load(); missed != nil {

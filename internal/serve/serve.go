@@ -40,9 +40,9 @@ type Options struct {
 	// LogTo receives the operator log, in the level and format of the current configuration. If
 	// nil, nothing is logged.
 	LogTo io.Writer
-	// Load rereads the configuration for a reload. If it is nil, a reload keeps the configuration
-	// and rereads only certificates and the admin token.
-	Load func() (*core.Config, config.Diagnostics, error)
+	// Load rereads the configuration for a reload, through the filter. If it is nil, a reload keeps
+	// the configuration and rereads only certificates and the admin token.
+	Load func(config.Filter) (*core.Config, config.Diagnostics, error)
 	// FromFlags means that Load builds the configuration from flags instead of a file.
 	FromFlags bool
 	// Listed holds the initial listings of other node sources, to be included in the first

@@ -129,8 +129,8 @@ func TestSourcesKeepRunningAfterRefusedReload(t *testing.T) {
 	lb := start(t, fmt.Sprintf(conf, "srv:_http._tcp.api.internal?server="+z.address), testOptions{})
 	lb.write(fmt.Sprintf(conf, "127.0.0.1:2"))
 	load := lb.o.Load
-	lb.o.Load = func() (*core.Config, config.Diagnostics, error) {
-		cfg, diags, err := load()
+	lb.o.Load = func(f config.Filter) (*core.Config, config.Diagnostics, error) {
+		cfg, diags, err := load(f)
 		cfg.Pools = append(cfg.Pools, cfg.Pools[0])
 		return cfg, diags, err
 	}

@@ -29,7 +29,8 @@ func (b *Balancer) Status() core.Status {
 		s.Members.Summary = s.Members.Sentence()
 	}
 	s.Store = b.storage.Status()
-	s.Listeners, s.StaleFiles = b.older.AddListeners(b.listenerStatus()), b.staleFiles()
+	s.Listeners = b.older.AddListeners(b.listenerStatus())
+	b.describeFiles(&s)
 	b.older.AddNodes(s.Pools)
 	b.older.AddMoves(s.Pools)
 	b.features.describe(&s)
@@ -86,28 +87,38 @@ func (b *Balancer) open() (n int64) {
 	return n
 }
 
-// staleFiles returns the TLS files of traffic and admin listeners that have changed and are now
-// unusable.
-func (b *Balancer) staleFiles() (all []core.StaleFile) {
-	b.inUse.mu.Lock()
-	defer b.inUse.mu.Unlock()
-	add := func(listener string, t *listen.TLSState) {
-		if certs := t.Certs(); certs != nil {
-			for _, f := range certs.Stale() {
-				f.Listener = listener
-				all = append(all, f)
-			}
+// describeFiles adds to s the changed files that are unusable or wait for their writers.
+func (b *Balancer) describeFiles(s *core.Status) {
+	waiting := append(b.retry.watcher.Waiting(), b.engine.usersWatcher.Waiting()...)
+	for _, l := range b.certsInUse() {
+		waiting = append(waiting, l.Waiting()...)
+		for _, f := range l.Stale() {
+			f.Listener = l.listener
+			s.StaleFiles = append(s.StaleFiles, f)
 		}
 	}
+	slices.SortStableFunc(waiting, func(a, b core.WaitingFile) int { return strings.Compare(a.File, b.File) })
+	s.WaitingFiles = slices.CompactFunc(waiting, func(a, b core.WaitingFile) bool { return a.File == b.File })
+}
+
+type listenerCerts struct {
+	listener string
+	*listen.Certs
+}
+
+// certsInUse returns the TLS files of the traffic and admin listeners.
+func (b *Balancer) certsInUse() (all []listenerCerts) {
+	b.inUse.mu.Lock()
+	defer b.inUse.mu.Unlock()
 	for _, l := range b.inUse.listeners {
 		if !l.retired {
-			add(l.conf.Name, l.tls)
+			all = append(all, listenerCerts{l.conf.Name, l.tls.Certs()})
 		}
 	}
 	for _, l := range b.inUse.admin {
-		add("admin", l.tls)
+		all = append(all, listenerCerts{"admin", l.tls.Certs()})
 	}
-	return all
+	return slices.DeleteFunc(all, func(l listenerCerts) bool { return l.Certs == nil })
 }
 
 // ready returns nil if the balancer should receive traffic, and otherwise the reason why not.

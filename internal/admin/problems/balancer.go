@@ -2,11 +2,15 @@ package problems
 
 import (
 	"strings"
+	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/format/human"
 )
+
+// slowWriter is how long a file may wait for its writer before that is a problem.
+const slowWriter = 5 * time.Second
 
 func (f *finder) balancer() {
 	s, self := f.status, core.Subject{Kind: KindBalancer}
@@ -29,6 +33,12 @@ func (f *finder) balancer() {
 			fix("Correct the configuration, and run 'roost reload'.")
 		for i := range r.Errors {
 			p.Details = append(p.Details, human.Mistake(&r.Errors[i]))
+		}
+	}
+	for _, w := range s.WaitingFiles {
+		if f.now.Sub(w.Since) >= slowWriter {
+			f.warnf("file_waiting", core.Subject{Kind: KindBalancer, Name: w.File}, "A change to %s is not in use, because the file is still open for writing", w.File).
+				since(w.Since).fix("If the file is complete, run 'roost reload'. Otherwise, check the program that writes it.")
 		}
 	}
 	for _, r := range s.Render {

@@ -53,6 +53,16 @@ func TestRefusedListingIsAProblem(t *testing.T) {
 	}
 }
 
+func TestWaitingFileIsAProblemAfterFiveSeconds(t *testing.T) {
+	for waited, want := range map[time.Duration]string{4 * time.Second: "", 5 * time.Second: "warn file_waiting"} {
+		s := healthy()
+		s.WaitingFiles = []core.WaitingFile{{File: "users", Since: testTime().Add(-waited)}}
+		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != want {
+			t.Errorf("Find after %v = %q, want %q", waited, got, want)
+		}
+	}
+}
+
 func TestListenerThresholds(t *testing.T) {
 	refused := func(code string, n, requests uint64) problems.Listener {
 		return problems.Listener{Requests: requests, Refusals: map[string]uint64{code: n}}

@@ -78,7 +78,7 @@ func NewBalancer(m *Member, o Options) (*Balancer, error) {
 }
 
 // Load returns the current configuration.
-func (b *Balancer) Load() (*core.Config, config.Diagnostics, error) {
+func (b *Balancer) Load(config.Filter) (*core.Config, config.Diagnostics, error) {
 	cfg, err := parseConfiguration(*b.text.Load())
 	if err != nil {
 		return nil, nil, err

@@ -155,7 +155,7 @@ func (r *runner) balancer(ctx context.Context, member *Member, signals <-chan os
 	if err != nil {
 		return err
 	}
-	cfg, _, err := lb.Load()
+	cfg, _, err := lb.Load(nil)
 	if err != nil {
 		return err
 	}

@@ -106,12 +106,12 @@ func (c *Certs) Replace(t *core.TLS) error {
 	authorities := reloadable[[]*x509.Certificate]{what: "client CA", files: t.ClientCA, add: addAuthorities}
 	tickets := reloadable[[][32]byte]{what: "ticket key", files: t.TicketKeys, add: addTicketKey}
 	revoked := reloadable[pki.Revoked]{what: "revocation list", files: slices.Concat(t.ClientCA, t.ClientCRL)}
-	_, err1 := authorities.read()
+	_, err1 := authorities.read(nil)
 	if err1 == nil { // otherwise both would report the same file
 		revoked.add = addRevokedBy(authorities.value)
-		_, err1 = revoked.read()
+		_, err1 = revoked.read(nil)
 	}
-	_, err2 := tickets.read()
+	_, err2 := tickets.read(nil)
 	if err := errors.Join(append(faults, err1, err2)...); err != nil {
 		return err
 	}
@@ -269,6 +269,12 @@ func (s *selection) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate
 	return fit[0], nil
 }
 
+// Reread rereads every file, also those that are open for writing.
+func (c *Certs) Reread() { c.watch.Force(c.reload) }
+
+// Waiting returns the changed files that are still open for writing.
+func (c *Certs) Waiting() []core.WaitingFile { return c.watch.Waiting() }
+
 // reload rereads every file. Valid changes apply from the next handshake. If a file is invalid, its
 // previous contents stay in use, and the error is logged once per distinct reason.
 func (c *Certs) reload() {
@@ -278,7 +284,7 @@ func (c *Certs) reload() {
 	var fresh []*pair
 	for i, old := range c.pairs {
 		p, err := readPair(old.file, c.opts.Permits, old)
-		if halfWritten(old.file.Cert, old.file.Key) {
+		if p != old && halfWritten(old.file.Cert, old.file.Key) {
 			continue
 		}
 		if old.problem.set(err) {
@@ -293,9 +299,9 @@ func (c *Certs) reload() {
 			fresh = append(fresh, p)
 		}
 	}
-	authorities, tickets, staples := c.authorities.reload(c.opts.Log, halfWritten), c.tickets.reload(c.opts.Log, halfWritten), c.updateStaples()
+	authorities, tickets, staples := c.authorities.reload(c.opts.Log, c.watch), c.tickets.reload(c.opts.Log, c.watch), c.updateStaples()
 	c.revoked.add = addRevokedBy(c.authorities.value)
-	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log, halfWritten)
+	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log, c.watch)
 	if fresh != nil || authorities || revoked || tickets || staples {
 		c.publish()
 	}

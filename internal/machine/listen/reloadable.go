@@ -1,15 +1,17 @@
 package listen
 
 import (
-	"crypto/sha256"
+	"bytes"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 
 	"roost/internal/format/pki"
+	"roost/internal/machine/watch"
 )
 
 // reloadable holds the last valid value loaded from a set of files.
@@ -18,42 +20,37 @@ type reloadable[T any] struct {
 	files []string
 	add   func(to T, file []byte) (T, error) // adds the contents of one file to a value
 	value T
-	sum   [sha256.Size]byte // hash of the files
+	texts [][]byte // of the files, as used for value
 
 	problem fileProblem
 }
 
-// read rereads the files, and replaces the value if they changed.
-func (k *reloadable[T]) read() (changed bool, err error) {
-	sum := sha256.New()
+// read rereads the files, and replaces the value if they changed. A file that w finds half-written
+// keeps its previous contents. w must be nil for the first call.
+func (k *reloadable[T]) read(w *watch.Watcher) (changed bool, err error) {
 	var value T
-	for _, f := range k.files {
-		text, err := readFile(f)
+	texts := make([][]byte, len(k.files))
+	copy(texts, k.texts)
+	for i, f := range k.files {
+		texts[i], err = w.Read(f, readFile, texts[i], false)
 		if err == nil {
-			value, err = k.add(value, text)
+			value, err = k.add(value, texts[i])
 		}
 		if err != nil {
 			return false, fmt.Errorf("%s %s: %w", k.what, f, err)
 		}
-		fmt.Fprintf(sum, "%d\n", len(text))
-		sum.Write(text)
 	}
-	if [sha256.Size]byte(sum.Sum(nil)) == k.sum {
+	if slices.EqualFunc(texts, k.texts, bytes.Equal) {
 		return false, nil
 	}
-	k.value, k.sum = value, [sha256.Size]byte(sum.Sum(nil))
+	k.value, k.texts = value, texts
 	return true, nil
 }
 
 // reload is like read, but logs an error instead of returning it, once per distinct reason. After
-// an error, or if a file is half-written, the old value stays in use.
-func (k *reloadable[T]) reload(log *slog.Logger, halfWritten func(...string) bool) (changed bool) {
-	next := *k
-	changed, err := next.read()
-	if halfWritten(k.files...) {
-		return false
-	}
-	*k = next
+// an error, the old value stays in use.
+func (k *reloadable[T]) reload(log *slog.Logger, w *watch.Watcher) (changed bool) {
+	changed, err := k.read(w)
 	if k.problem.set(err) {
 		log.Error("changed file cannot be used; keeping its previous contents", "err", err)
 	}

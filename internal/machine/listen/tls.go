@@ -79,13 +79,6 @@ func (t *TLSState) Prepare(want *core.TLS, protocols []string, o CertOptions) (*
 	return next, nil
 }
 
-// Reread rereads the files in use, if there are any. An unusable file keeps its previous contents.
-func (t *TLSState) Reread() {
-	if certs := t.Certs(); certs != nil {
-		certs.reload()
-	}
-}
-
 // Protocols returns the ALPN protocols that a listener offers. It returns nil for raw TCP, where
 // the protocol is up to the node.
 func Protocols(set *core.ListenerSettings) []string {

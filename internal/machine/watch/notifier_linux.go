@@ -103,6 +103,8 @@ func (n *notifier) record(wd int, mask uint32, name string) {
 		delete(n.events, wd)
 	case mask&(unix.IN_DELETE|unix.IN_MOVE) != 0: // a file that is renamed into place is complete
 		delete(n.events[wd], name)
+	case mask&unix.IN_ATTRIB != 0 && n.events[wd][name].mask == unix.IN_MODIFY:
+		n.events[wd][name] = latestEvent{unix.IN_MODIFY | unix.IN_ATTRIB, n.events[wd][name].number}
 	case mask&(unix.IN_CREATE|unix.IN_MODIFY|unix.IN_CLOSE_WRITE) != 0:
 		if n.events[wd] == nil {
 			n.events[wd] = map[string]latestEvent{}
@@ -116,8 +118,8 @@ func (n *notifier) record(wd int, mask uint32, name string) {
 func (n *notifier) written(name string, since uint64) bool {
 	path, _ := filepath.Abs(name)
 	path, _ = filepath.EvalSymlinks(path)
-	info, err := os.Stat(path) // also fails after an error above
-	if err != nil || !info.Mode().IsRegular() {
+	var before, after unix.Stat_t
+	if err := unix.Stat(path, &before); err != nil || before.Mode&unix.S_IFMT != unix.S_IFREG { // also fails after an error above
 		return false
 	}
 	// A truncation is visible before its event is queued. Both happen under the inode's lock, for
@@ -126,10 +128,16 @@ func (n *notifier) written(name string, since uint64) bool {
 		f.Seek(0, unix.SEEK_DATA)
 		f.Close()
 	}
+	// inotify reports the setting of the modification time as a write, and no close follows. A real
+	// write leaves that time equal to the change time, until an attribute changes.
+	timeSet := unix.Stat(path, &after) == nil && after.Ctim == before.Ctim && max(after.Ctim.Sec-after.Mtim.Sec, after.Mtim.Sec-after.Ctim.Sec) > 1
 	n.drain()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	last := n.events[n.dirs[filepath.Dir(path)]][filepath.Base(path)]
+	if last.mask == unix.IN_MODIFY && timeSet {
+		return last.number > since
+	}
 	// A file that has contents from its creation is a hard link, and no close will follow.
-	return last.number > since || last.mask == unix.IN_MODIFY || last.mask == unix.IN_CREATE && info.Size() == 0
+	return last.number > since || last.mask&unix.IN_MODIFY != 0 || last.mask == unix.IN_CREATE && before.Size == 0
 }

@@ -6,7 +6,7 @@
 // This package and the caller read the files separately. A callback therefore means only that
 // something may have changed, and must reread and compare the files itself. Every change is
 // followed by a callback. A writer can start at any time, so callers guard their reads with
-// [Watcher.BeginRead].
+// [Watcher.Read] or [Watcher.BeginRead].
 package watch
 
 import (
@@ -49,7 +49,8 @@ type Watcher struct {
 	known       contents // see Known
 
 	notifier  atomic.Pointer[notifier] // set by Run
-	postponed sync.Map                 // by name, the time at which a file was found half-written; nil once logged
+	postponed sync.Map                 // a wait for each file name
+	forced    atomic.Bool              // see Force
 }
 
 // New returns a Watcher, which is inactive until Run is called. Directories that cannot be watched
@@ -99,7 +100,7 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 		if err == nil {
 			watched = w.watchDirectories(notices, names, watched)
 		}
-		if now := readAll(names); w.writerFinished() || !slices.Equal(now, seen) {
+		if now := readAll(names); w.writerFinished(names) || !slices.Equal(now, seen) {
 			seen = now
 			changed()
 			w.CheckNow() // the list of files may have changed

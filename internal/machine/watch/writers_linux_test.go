@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"roost/internal/machine/waittest"
 )
@@ -48,6 +49,73 @@ func TestReadsThatRaceWithAWriterAreDetected(t *testing.T) {
 				t.Fatalf("halfWritten = false after reading %q, want true", text)
 			}
 		}
+	}
+}
+
+// rewrite truncates a watched file that contained "old", writes text, and leaves the file open.
+func rewrite(t *testing.T, text string) (*Watcher, *os.File) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "f")
+	write(t, file, "old")
+	w := New(quietLog())
+	follow(t, w, file)
+	f, err := os.Create(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	f.WriteString(text)
+	return w, f
+}
+
+func TestReadOfAnOpenFile(t *testing.T) {
+	for _, c := range []struct {
+		name, inUse, text, want string
+		list, waits             bool
+	}{
+		{"truncated", "a\nb\n", "", "a\nb\n", true, true},
+		{"partly regenerated", "a\nb\n", "a\n", "a\nb\n", true, true},
+		{"longer, with other lines", "a\nb\n", "a\nc\nd\n", "a\nb\n", true, true},
+		{"grown", "a\n", "a\nb\n", "a\nb\n", true, false},
+		{"incomplete last line", "a\n", "a\nb\nc", "a\nb\n", true, true},
+		{"last line is being extended", "a\nb", "a\nbc", "a\nb", true, true},
+		{"UTF-16", "a\x00\n\x00", "a\x00\n\x00b\x00\n\x00", "a\x00\n\x00", true, true},
+		{"grown, but no list", "a\n", "a\nb\n", "a\n", false, true},
+		{"unchanged", "a\n", "a\n", "a\n", false, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w, f := rewrite(t, c.text)
+			got, err := w.Read(f.Name(), os.ReadFile, []byte(c.inUse), c.list)
+			if string(got) != c.want || err != nil || (w.Waiting() != nil) != c.waits {
+				t.Errorf("Read = %q, %v with the waiting files %v; want %q and waiting = %v", got, err, w.Waiting(), c.want, c.waits)
+			}
+			w.Force(func() { got, err = w.Read(f.Name(), os.ReadFile, got, c.list) })
+			if string(got) != c.text || err != nil || w.Waiting() != nil {
+				t.Errorf("forced Read = %q, %v with the waiting files %v; want %q and none", got, err, w.Waiting(), c.text)
+			}
+		})
+	}
+}
+
+func TestSettingTheTimeIsNotAWrite(t *testing.T) {
+	w, f := rewrite(t, "new")
+	f.Close()
+	if err := os.Chtimes(f.Name(), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	if w.BeginRead()(f.Name()) {
+		t.Error("halfWritten = true for a closed file whose modification time was set, want false")
+	}
+}
+
+func TestChangingAttributesDoesNotCompleteAFile(t *testing.T) {
+	w, f := rewrite(t, "new")
+	past := time.Now().Add(-time.Hour)
+	if err := os.Chtimes(f.Name(), past, past); err != nil { // like a chmod long after the last write
+		t.Fatal(err)
+	}
+	if !w.BeginRead()(f.Name()) {
+		t.Error("halfWritten = false for an open file whose attributes changed, want true")
 	}
 }
 

@@ -46,8 +46,8 @@ type Options struct {
 	Workers int // how many passwords are hashed at once; at least 1
 	// Starting, if not nil, is called before the workers start, which they do for the first file.
 	Starting func(workers int)
-	// BeginRead, if not nil, is called before a file is read, and its result afterwards.
-	BeginRead func() (halfWritten func(names ...string) bool)
+	// Read, if not nil, rereads a file with read. It can return inUse in place of a half-written file.
+	Read func(name string, read func(string) ([]byte, error), inUse []byte, list bool) ([]byte, error)
 }
 
 // Checker checks credentials. Create it with New. It is safe for concurrent use.

@@ -19,6 +19,7 @@ const retiredFor = time.Minute
 
 // file holds the contents of an htpasswd file. It is immutable.
 type file struct {
+	text    []byte // nil if the file is unreadable or retired
 	users   []htpasswd.User
 	byName  map[string]htpasswd.User
 	problem core.UsersProblem // its Reason is "" if there is none
@@ -76,7 +77,7 @@ func (c *Checker) load(names, keep []string) {
 	}
 	for name, f := range before {
 		if files[name] == nil && !f.expired() {
-			files[name] = &file{f.users, f.byName, f.problem, cmp.Or(f.retired, time.Now())}
+			files[name] = &file{nil, f.users, f.byName, f.problem, cmp.Or(f.retired, time.Now())}
 		}
 	}
 	c.files.Store(&files)
@@ -84,14 +85,11 @@ func (c *Checker) load(names, keep []string) {
 
 // reread returns the successor of before, which may be nil.
 func (c *Checker) reread(name string, before *file) *file {
-	halfWritten := func(...string) bool { return false }
-	if c.opts.BeginRead != nil {
-		halfWritten = c.opts.BeginRead()
+	read := readRegular
+	if c.opts.Read != nil && before != nil && before.text != nil {
+		read = func(name string) ([]byte, error) { return c.opts.Read(name, readRegular, before.text, true) }
 	}
-	f := readFile(name)
-	if halfWritten(name) && before != nil && before.retired.IsZero() {
-		return before
-	}
+	f := readFile(name, read)
 	c.noteChange(before, f)
 	return f
 }
@@ -127,15 +125,16 @@ func (c *Checker) Describe(s *core.Status) {
 	}
 }
 
-func readFile(name string) *file {
+func readFile(name string, read func(string) ([]byte, error)) *file {
 	f := &file{problem: core.UsersProblem{File: name, Since: time.Now()}}
-	text, err := readRegular(name)
+	text, err := read(name)
 	if err != nil {
 		f.problem.Unreadable = true
 		f.problem.Reason = err.Error()
 		f.problem.Fix = "restore the file, and let Roost's user read it"
 		return f
 	}
+	f.text = text
 	var mistakes []htpasswd.Mistake
 	f.users, mistakes = htpasswd.Parse(text)
 	f.byName = make(map[string]htpasswd.User, len(f.users))
