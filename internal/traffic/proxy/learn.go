@@ -14,7 +14,7 @@ import (
 
 // A pool of sessions learns a key from the response that issues it, before the client receives the
 // key. A response may also just echo a text from its client, so only Set-Cookie and the status 201 move
-// a known key.
+// a known key, and neither does if the request has the key in the same cookie or header field.
 
 // learn binds the keys in the response head h to its node, and starts the search of the body.
 func (x *Exchange) learn(h *h1.Head, text string, now int64) {
@@ -65,11 +65,17 @@ func (x *Exchange) learnField(name, value string, now int64) {
 		for i := range x.Record.Route.Learns {
 			if p := &x.Record.Route.Learns[i]; route.IssuedIn(p) == route.InField && equalFold(name, p.Ops[0].Field) {
 				if key, ok := route.KeyOf(p, value, x.spare()); ok {
-					x.learnKey(key, now)
+					x.learnKey(key, x.requestHas(p, key), now)
 				}
 			}
 		}
 	}
+}
+
+// requestHas reports whether the request has key in the cookie or header field that p consists of. It
+// searches the head, because the keys in Learns are not bound to the listener's slots.
+func (x *Exchange) requestHas(p *core.KeyProgram, key []byte) bool {
+	return route.HasKey(p, fieldValue(x.head, x.text, p.Ops[0].Field), key)
 }
 
 // learnCookie handles a Set-Cookie field. It reports no duplicates, because all nodes may end a
@@ -91,7 +97,7 @@ func (x *Exchange) learnCookie(field string, now int64) {
 		}
 		if key, ok := route.KeyOf(&rt.Learns[i], value, x.spare()); ok {
 			hash := x.Pool.Table.Hash.Sum(key)
-			if m.Learn(hash, x.Attempt.Node, now) && !route.HasKey(&rt.Learns[i], &x.Request, key) {
+			if m.Learn(hash, x.Attempt.Node, now) && !x.requestHas(&rt.Learns[i], key) {
 				m.Put(hash, x.Attempt.Node, 0, now)
 			}
 			replaced = replaced && !bytes.Equal(key, x.Key.Bytes)
@@ -111,18 +117,18 @@ func (x *Exchange) learnLocation(location string, now int64) {
 		return
 	}
 	if key, i, _ := route.ExtractValue(rt, &r, scratch, now/1e9); i >= 0 && route.IssuedIn(&rt.Keys[i])&route.InLocation != 0 {
-		x.learnKey(key, now)
+		x.learnKey(key, false, now)
 	}
 }
 
-func (x *Exchange) learnKey(key []byte, now int64) {
+func (x *Exchange) learnKey(key []byte, echoed bool, now int64) {
 	if m, ok := choices.Of(x.Pool); ok {
-		x.bindIssued(m, &x.Pool.Table.Hash, key, now)
+		x.bindIssued(m, &x.Pool.Table.Hash, key, echoed, now)
 	}
 }
 
-func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, now int64) {
-	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) {
+func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, echoed bool, now int64) {
+	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) || echoed {
 		return
 	}
 	if x.status == 201 {
@@ -170,7 +176,7 @@ func (x *Exchange) searchBody(payload []byte) {
 	s.missing = slices.DeleteFunc(s.missing, func(p *core.KeyProgram) bool {
 		key, ok := route.FindIssued(p, x.Env.Scratch.Text(s.seen), searched, complete, x.spare())
 		if ok {
-			x.bindIssued(s.memory, &s.hash, key, *x.Env.Now)
+			x.bindIssued(s.memory, &s.hash, key, false, *x.Env.Now)
 		}
 		return ok
 	})

@@ -109,15 +109,34 @@ func TestIssuedKeyOfAnotherNode(t *testing.T) {
 	}
 }
 
-// A route without a key sends a session to any node, which may repeat its cookie.
-func TestEchoedCookieDoesNotMoveItsSession(t *testing.T) {
-	s := newSite(t, core.MissingBalance)
-	s.route().Keys = nil
-	pick.Bind(s.pool, s.pool.Table.Hash.Sum([]byte("old")), 2, noon)
-	s.setNode(2, core.AdminDraining, core.Healthy)
-	s.begin("old")
-	if node, _ := s.finish("Set-Cookie: s=old"); node == 2 || s.nodeOf("old") != 2 {
-		t.Errorf("after node %d repeated the cookie, the session has node %d, want 2", node, s.nodeOf("old"))
+// A route without a key sends a session to any node, which may repeat its cookie or header field. The
+// listener need not have a slot for that field.
+func TestEchoedKeyDoesNotMoveItsSession(t *testing.T) {
+	for _, c := range []struct {
+		sent, returned string
+		wantMoved      bool
+	}{
+		{"Cookie: a=b; s=old", "Set-Cookie: s=old", false},
+		{"Cookie: a=old; s=other", "Set-Cookie: s=old", true},
+		{"X-JOB: old", "X-Job: old", false},
+		{"X-Job: other", "X-Job: old", true},
+	} {
+		s := newSite(t, core.MissingBalance)
+		s.snap.Listeners[0].FieldNames = []string{"x-org"}
+		s.route().Keys = nil
+		s.route().Learns = []core.KeyProgram{
+			{Ops: []core.KeyOp{{From: core.FromField, Field: "x-job"}}},
+			{Ops: []core.KeyOp{{From: core.FromCookie, Field: "cookie", Name: "s"}}},
+		}
+		pick.Bind(s.pool, s.pool.Table.Hash.Sum([]byte("old")), 2, noon)
+		s.setNode(2, core.AdminDraining, core.Healthy) // so that another node responds
+		s.begin("", c.sent)
+		response := lines("HTTP/1.1 201 Created", "Content-Length: 0", c.returned)
+		parse(t, h1.Response, response, &s.res)
+		s.x.HandleResponse(&s.res, response, noon)
+		if moved := s.nodeOf("old") != 2; moved != c.wantMoved {
+			t.Errorf("after %q in response to %q: moved = %t, want %t", c.returned, c.sent, moved, c.wantMoved)
+		}
 	}
 }
 

@@ -50,9 +50,13 @@ func IssuedIn(p *core.KeyProgram) (places Places) {
 	return places
 }
 
-// HasKey reports whether p gives key for a request. It uses the spare capacity of key as scratch.
-func HasKey(p *core.KeyProgram, r *core.Request, key []byte) bool {
-	own, ok := runProgram(p, r, key[len(key):], 0)
+// HasKey reports whether p, which consists of a cookie or header field, gives key for a request with the
+// given value in p's field. It uses the spare capacity of key as scratch.
+func HasKey(p *core.KeyProgram, value string, key []byte) bool {
+	if name := CookieOf(p); name != "" {
+		value = cookie(value, name)
+	}
+	own, ok := KeyOf(p, value, key[len(key):])
 	return ok && string(own) == string(key)
 }
 
