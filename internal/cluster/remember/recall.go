@@ -21,8 +21,8 @@ import (
 const (
 	// maxRecalls limits the requests that wait for a round. Further ones go by the table at once.
 	maxRecalls = 4096
-	// maxRounds limits the concurrent rounds. Beyond it, rounds begin later and have more keys.
-	maxRounds = 32
+	// maxRounds limits the concurrent rounds. Only in an upgrade do they last long enough to reach it.
+	maxRounds = int(callTimeout/recallEvery) + 10
 	// callTimeout limits one question to a peer.
 	callTimeout = time.Second
 	// upgradeTimeout limits a round during an upgrade. A balancer then has no gossip for up to 0.4 s, or
@@ -186,6 +186,14 @@ func (k *Keys) reachablePeers() (_ []core.Member, complete bool) {
 		return nil, true // the successor has the gossip port, and asks them
 	}
 	return k.balancers, !k.missesPeer && k.o.ReachesAll()
+}
+
+// AskPeers is a recall without concurrency, for a simulation whose peers respond at once.
+func (k *Keys) AskPeers(pool core.PoolID, key core.KeyHash) {
+	peers, _ := k.reachablePeers()
+	for _, m := range peers {
+		k.merge(k.askPeer(context.Background(), m.ID, recallQuestion{pool: {key}}), false)
+	}
 }
 
 // recallQuestion lists keys by pool.

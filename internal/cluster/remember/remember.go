@@ -27,13 +27,22 @@ type Options struct {
 	ReachesAll func() bool
 	State      string // the state directory; if empty, nothing is saved
 	Log        *slog.Logger
-	Activity   *idle.Activity // may be nil
+	Activity   *idle.Activity   // may be nil
+	Now        func() time.Time // for the ages of keys; nil means time.Now
+}
+
+// Gossip carries the messages of Keys. The methods are those of [peers.Sender] and [peers.Peers].
+type Gossip interface {
+	Publish(body []byte)
+	Broadcast(body []byte) error
+	Call(ctx context.Context, to core.MemberID, request any) ([]byte, error)
+	SetMissing(catchup.Kind, []catchup.Want)
 }
 
 // Keys shares and saves the remembered keys of all pools.
 type Keys struct {
 	o           Options
-	sender      peers.Sender
+	sender      Gossip
 	files       *files
 	changed     chan struct{} // signaled when pools, members or their announcements have changed
 	recalls     chan recall
@@ -56,17 +65,31 @@ type Keys struct {
 	// has a peer that has returned.
 	missesPeer bool
 	savedAt    time.Time
+	warned     map[core.PoolID]bool // see logSwitches; used only by share
 }
 
 // New registers a topic with o.Peers, which runs the exchange.
 func New(o Options) *Keys {
-	k := &Keys{o: o, files: newFiles(o.State, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
-		replaced: make(chan struct{})}
-	k.upgradeAt.Store(new(time.Now()))
-	k.sender = o.Peers.Register(peers.Topic{Name: choices.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
-		Members: k.setBalancers, Answer: peers.Answerer(k.answer), FrequentCalls: true, Run: k.share})
-	o.Peers.Replicate(catchup.Keys, k.fetch)
+	k, topic := NewStepped(o, nil)
+	k.sender = struct {
+		peers.Sender
+		*peers.Peers
+	}{o.Peers.Register(topic), o.Peers}
+	o.Peers.Replicate(catchup.Keys, k.Fetch)
 	return k
+}
+
+// NewStepped is like New for a simulation, which delivers the topic's messages itself. Instead of
+// running goroutines, it calls Step, Fetch and AskPeers.
+func NewStepped(o Options, g Gossip) (*Keys, peers.Topic) {
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	k := &Keys{o: o, sender: g, files: newFiles(o.State, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
+		replaced: make(chan struct{}), warned: map[core.PoolID]bool{}}
+	k.upgradeAt.Store(new(time.Now()))
+	return k, peers.Topic{Name: choices.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
+		Members: k.setBalancers, Answer: peers.Answerer(k.answer), FrequentCalls: true, Run: k.share}
 }
 
 // Start loads the keys that the previous process saved, and begins to fetch those of the peers. Call it

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
@@ -21,7 +20,7 @@ func (k *Keys) withSharer(f func(s *choices.Sharer, now int64)) {
 		k.snapshot = s
 		k.sharer.Follow(s.Pools)
 	}
-	f(&k.sharer, time.Now().UnixNano())
+	f(&k.sharer, k.o.Now().UnixNano())
 }
 
 // share sends choices and finds gaps until ctx is done.
@@ -29,22 +28,8 @@ func (k *Keys) share(ctx context.Context) {
 	timer := k.o.Activity.NewTimer(choices.Interval)
 	defer timer.Stop()
 	timer.Prompt = true // a key's next request may reach another balancer
-	warned := map[core.PoolID]bool{}
 	for ticked := false; ; {
-		var work choices.Work
-		var idle, pending bool
-		k.withSharer(func(s *choices.Sharer, now int64) {
-			if k.successor.Load() != nil {
-				idle = true // handOver takes the new choices
-				return
-			}
-			work = s.Tick(now, k.o.ReachesAll())
-			k.reportGaps(s, now)
-			idle = s.Idle()
-			pending = s.Pending()
-		})
-		k.send(work)
-		k.logSwitches(work.Switched, warned)
+		idle, pending := k.Step()
 		if ticked {
 			timer.Next(pending)
 		} else if pending {
@@ -65,6 +50,25 @@ func (k *Keys) share(ctx context.Context) {
 	}
 }
 
+// Step sends the changed choices and finds gaps. It is due every [choices.Interval], unless idle is set.
+// pending is set if the next step has work even without further requests.
+func (k *Keys) Step() (idle, pending bool) {
+	var work choices.Work
+	k.withSharer(func(s *choices.Sharer, now int64) {
+		if k.successor.Load() != nil {
+			idle = true // handOver takes the new choices
+			return
+		}
+		work = s.Tick(now, k.o.ReachesAll())
+		k.reportGaps(s, now)
+		idle = s.Idle()
+		pending = s.Pending()
+	})
+	k.send(work)
+	k.logSwitches(work.Switched)
+	return idle, pending
+}
+
 func (k *Keys) send(work choices.Work) {
 	for _, update := range work.Updates {
 		if err := k.sender.Broadcast(update.Encode()); err != nil {
@@ -79,15 +83,15 @@ func (k *Keys) send(work choices.Work) {
 
 // logSwitches logs the pools that have started or stopped placing new keys by the table. A new pool
 // does so until its first fetches have ended, which is not logged.
-func (k *Keys) logSwitches(pools []choices.Memory, warned map[core.PoolID]bool) {
+func (k *Keys) logSwitches(pools []choices.Memory) {
 	for _, m := range pools {
 		switch id := m.Pool(); {
 		case m.KeepsSessions(): // their new keys always go by the table
 		case m.ByTable():
-			warned[id] = true
+			k.warned[id] = true
 			k.o.Log.Info("new keys go by the table until this balancer has the remembered keys of all others", "pool", string(id))
-		case warned[id]:
-			delete(warned, id)
+		case k.warned[id]:
+			delete(k.warned, id)
 			k.o.Log.Info("new keys go to the least busy node again", "pool", string(id))
 		}
 	}
@@ -103,11 +107,12 @@ func (k *Keys) reportGaps(s *choices.Sharer, now int64) {
 	}
 	if !slices.EqualFunc(wants, k.wants, catchup.Want.Equal) {
 		k.wants = wants
-		k.o.Peers.SetMissing(catchup.Keys, wants)
+		k.sender.SetMissing(catchup.Keys, wants)
 	}
 }
 
-func (k *Keys) fetch(ctx context.Context, want catchup.Fetch) error {
+// Fetch closes a gap that was passed to Gossip.SetMissing.
+func (k *Keys) Fetch(ctx context.Context, want catchup.Fetch) error {
 	_, pool, _ := strings.Cut(want.Subject, " ")
 	var f choices.Fetch
 	ok := false

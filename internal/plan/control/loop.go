@@ -75,6 +75,8 @@ type Options struct {
 type Loop struct {
 	opts  Options
 	start time.Time
+	world *World // owned by Run
+	ticks uint64
 	inbox chan message
 	done  chan struct{} // closed when Run has returned
 	facts atomic.Pointer[Facts]
@@ -95,16 +97,14 @@ func New(o Options) *Loop {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	return &Loop{opts: o, start: o.Now(), inbox: make(chan message, inboxLen), done: make(chan struct{})}
+	return &Loop{opts: o, start: o.Now(), world: NewWorld(o.Origin), inbox: make(chan message, inboxLen), done: make(chan struct{})}
 }
 
 // Run owns the World and processes events until ctx is done. It always returns nil.
 func (l *Loop) Run(ctx context.Context) error {
 	defer close(l.done)
-	w := NewWorld(l.opts.Origin)
 	tick := l.opts.Activity.NewTimer(tickEvery)
 	defer tick.Stop()
-	var ticks uint64
 	for {
 		select {
 		case <-ctx.Done():
@@ -112,10 +112,10 @@ func (l *Loop) Run(ctx context.Context) error {
 		case m := <-l.inbox:
 			var err error
 			if m.read != nil {
-				m.read(w)
+				m.read(l.world)
 			} else {
-				err = l.perform(w.Step(l.now(), m.event))
-				if l.needsTicks(w) {
+				err = l.Step(m.event)
+				if l.needsTicks() {
 					tick.Wake()
 				}
 			}
@@ -123,21 +123,34 @@ func (l *Loop) Run(ctx context.Context) error {
 				m.answer <- err
 			}
 		case <-tick.C:
-			if ticks++; ticks%ticksPerCensus == 1 && l.opts.Census != nil {
-				l.perform(w.Step(l.now(), Counted{l.opts.Census()}))
-			}
-			t := Tick{}
-			if l.opts.Condition != nil {
-				t.Condition = l.opts.Condition()
-			}
-			l.perform(w.Step(l.now(), t))
-			tick.Next(l.needsTicks(w))
+			l.Tick()
+			tick.Next(l.needsTicks())
 		}
 	}
 }
 
-// needsTicks reports whether w has work that cannot wait for the next tick of an idle process.
-func (l *Loop) needsTicks(w *World) bool { return w.QuietUntil() < l.now()+int64(idle.Period) }
+// Step processes one event, and returns an error if it was refused. Step, Tick and World are for Run, and
+// for a simulation that calls them in its place.
+func (l *Loop) Step(e Event) error { return l.perform(l.world.Step(l.now(), e)) }
+
+// Tick does the work that is due every [loads.TickEvery].
+func (l *Loop) Tick() {
+	l.ticks++
+	if l.ticks%ticksPerCensus == 1 && l.opts.Census != nil {
+		l.Step(Counted{l.opts.Census()})
+	}
+	t := Tick{}
+	if l.opts.Condition != nil {
+		t.Condition = l.opts.Condition()
+	}
+	l.Step(t)
+}
+
+// World returns the state that Step changes.
+func (l *Loop) World() *World { return l.world }
+
+// needsTicks reports whether there is work that cannot wait for the next tick of an idle process.
+func (l *Loop) needsTicks() bool { return l.world.QuietUntil() < l.now()+int64(idle.Period) }
 
 // Configure applies cfg and listed together, and returns once the snapshot is published. The caller
 // must not modify cfg afterwards. On error nothing has changed, except that cfg may still be

@@ -29,24 +29,6 @@ const (
 	// before other probes are delayed. 256 descriptors are also a small part of 1,024, the lowest
 	// common limit.
 	maxProbes = 256
-
-	// firstProbeWithin is the period over which the first probes are spread. It is short so that
-	// node health is known soon after startup, but avoids a single burst.
-	firstProbeWithin = 500 * time.Millisecond
-
-	// jitter is the fraction by which each interval is randomly lengthened or shortened, so that
-	// balancers that start together do not stay synchronized.
-	jitter = 0.15
-
-	// minInterval prevents a busy loop for a target whose settings have no interval.
-	minInterval = 10 * time.Millisecond
-
-	// ProbeNow triggers burstProbes probes, burstGap apart. That satisfies any usual rise or fall
-	// threshold within 300 ms, and the gap lets a restarting process make progress. Further calls
-	// within one interval are ignored, so a node that keeps failing gets at most four times its
-	// usual probes.
-	burstProbes = 3
-	burstGap    = 100 * time.Millisecond
 )
 
 // Options configures a Prober.
@@ -178,35 +160,25 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 	if s.after != nil {
 		<-s.after
 	}
-	interval := max(s.target.Settings.Interval, minInterval)
-	timer := time.NewTimer(rand.N(min(interval, firstProbeWithin)))
+	var timing Timing
+	timer := time.NewTimer(timing.First(&s.target, rand.Float64()))
 	defer timer.Stop()
-	if s.target.StartedAt != 0 {
-		timer.Reset(0) // traffic waits for the result
-	}
-	burstLeft := 0             // probes remaining in the current burst
-	var noBurstUntil time.Time // ProbeNow is ignored until then
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		case <-s.probeNow:
-			if time.Now().Before(noBurstUntil) {
+			if !timing.Hurry(time.Now()) {
 				continue
 			}
-			burstLeft, noBurstUntil = burstProbes, time.Now().Add(interval)
 		}
 		if ctx.Err() != nil {
 			return // select chose another ready case over ctx.Done
 		}
 		began := time.Now()
 		p.probe(ctx, &s.target)
-		wait := time.Duration((1 - jitter + 2*jitter*rand.Float64()) * float64(interval))
-		if burstLeft = max(burstLeft-1, 0); burstLeft > 0 {
-			wait = burstGap
-		}
-		timer.Reset(max(0, wait-time.Since(began)))
+		timer.Reset(timing.Next(time.Since(began), rand.Float64()))
 	}
 }
 
