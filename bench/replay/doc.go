@@ -4,7 +4,7 @@
 //	replay [-traces DIR] [-balancers 1,3] [-seeds 3] [-rules haproxy,roost] [SCENE...]
 //
 // Tables, node selection, load decay and load reports use the production code. Each request goes to a
-// random balancer. The nodes are models; health checks, weights and the network are not modelled.
+// random balancer. The nodes are models; they never fail, and sim/scenes covers faults.
 // docs/benchmarks.md has the results and the sources of the traces, and
 // "ROOST_TRACES=DIR go test ./bench/replay" checks the goals for them.
 //
@@ -15,15 +15,6 @@
 // which the last node starts to take requests) and slots (a hard limit for each node, divided among
 // the balancers, with a queue that has no timeout). Two scenes need no trace: "functions" is skewed
 // and bursty, and "api" has short requests and three hot keys (options: rate, duration, busy).
-//
-// Six more scenes have a fault that begins after 50 s, among 200 functions. Their options are
-// rate, and seconds (for which the odd function is called). Their first figure is the harm from 10 s later:
-//
-//   - stuck-function hangs for 10 s and fails, on nodes of eight containers: lost calls of other functions
-//   - new-image is a new function that waits 6 s for its image on each node: nodes that pull it
-//   - hung-node never responds: lost calls
-//   - slow-node takes ten times as long, and flaky-node fails every other call: their share of the calls
-//   - long-calls is a burst of a new function whose calls take 5 s and succeed: its calls that wait for a container
 //
 // A trace is a text file, plain or .gz, with at most 20 million requests. Spaces separate its fields,
 // and commas the items of a list. Its extension selects the model:
@@ -59,5 +50,5 @@
 // Each figure is the mean over the seeds, and excludes a warm-up. The first is the share of cold
 // starts, cache misses or prefilled tokens. "load" is the busiest node's requests in flight relative to
 // the mean, averaged over minutes; "by 1 s" is averaged over seconds, and "worst" is the worst second.
-// "mean s" and "p99 s" are delays. "suspects" counts the times that a balancer found a node suspect.
+// "mean s" and "p99 s" are delays.
 package main

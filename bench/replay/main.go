@@ -60,14 +60,14 @@ func run(args []string, out io.Writer) error {
 		}
 		for _, n := range balancers {
 			fmt.Fprintf(out, "\n%s: nodes %d, balancers %d, seeds %d\n", spec, sc.nodes, n, *seeds)
-			fmt.Fprintf(out, "%-28s %13s %7s %7s %7s %9s %9s %9s %9s %8s\n", "rule", sc.missName+" %", "load", "by 1 s", "worst", "mean s", "p99 s", "nodes/key", "requests", "suspects")
+			fmt.Fprintf(out, "%-28s %13s %7s %7s %7s %9s %9s %9s %9s\n", "rule", sc.missName+" %", "load", "by 1 s", "worst", "mean s", "p99 s", "nodes/key", "requests")
 			for _, r := range rules {
 				m, err := average(sc, r, n, *seeds)
 				if err != nil {
 					return fmt.Errorf("scene %s, rule %s: %w", spec, r.name, err)
 				}
-				fmt.Fprintf(out, "%-28s %13.2f %7.3f %7.2f %7.2f %9.3f %9.3f %9.2f %9.0f %8.1f\n", r.name, m.misses, m.load, m.loadBySecond, m.worstSecond,
-					m.meanDelay, m.p99Delay, m.nodesPerKey, m.requests, m.suspicions)
+				fmt.Fprintf(out, "%-28s %13.2f %7.3f %7.2f %7.2f %9.3f %9.3f %9.2f %9.0f\n", r.name, m.misses, m.load, m.loadBySecond, m.worstSecond,
+					m.meanDelay, m.p99Delay, m.nodesPerKey, m.requests)
 			}
 		}
 	}

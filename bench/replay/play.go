@@ -17,8 +17,7 @@ type request struct {
 	turn     *turn   // set for conversation traces
 	then     func()  // called when the request has ended; may be nil
 
-	result    core.Result // set by models with faults
-	began     float64     // when the request got its node
+	began     float64 // when the request got its node
 	responded bool
 
 	balancer, node int
@@ -49,7 +48,6 @@ type player struct {
 	missed, total float64
 	nodesOfKeys   map[[2]int]bool
 	keysSeen      map[int]bool
-	suspicions    int // times that a balancer found a node suspect
 }
 
 // result holds the columns of the output.
@@ -59,7 +57,6 @@ type result struct {
 	meanDelay, p99Delay             float64
 	nodesPerKey                     float64
 	requests                        float64 // after the warm-up
-	suspicions                      float64
 }
 
 func (r *result) add(o result, weight float64) {
@@ -71,7 +68,6 @@ func (r *result) add(o result, weight float64) {
 	r.p99Delay += o.p99Delay * weight
 	r.nodesPerKey += o.nodesPerKey * weight
 	r.requests += o.requests * weight
-	r.suspicions += o.suspicions * weight
 }
 
 // play runs a scene once. The seed changes the homes of the keys, and which balancer gets a
@@ -103,8 +99,7 @@ func play(sc *scene, r rule, balancers int, seed uint64) (result, error) {
 	slices.Sort(p.delays)
 	return result{misses: 100 * p.missed / p.total, load: mean(p.meter.minutes), loadBySecond: mean(p.meter.seconds),
 		worstSecond: slices.Max(p.meter.seconds), meanDelay: mean(p.delays), p99Delay: p.delays[len(p.delays)*99/100],
-		nodesPerKey: float64(len(p.nodesOfKeys)) / float64(len(p.keysSeen)), requests: float64(len(p.delays)),
-		suspicions: float64(p.suspicions)}, p.cluster.check()
+		nodesPerKey: float64(len(p.nodesOfKeys)) / float64(len(p.keysSeen)), requests: float64(len(p.delays))}, p.cluster.check()
 }
 
 // every calls do at time first, and then at intervals of step until the scene ends.

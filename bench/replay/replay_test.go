@@ -25,9 +25,6 @@ func playScene(t *testing.T, dir, spec string, balancers, seeds int, rules ...st
 		if err != nil {
 			t.Fatal(err)
 		}
-		if scene, _ := parseOptions(spec); faults()[scene] == nil && m.suspicions > 0 {
-			t.Errorf("%s, %d balancers, rule %s: nodes became suspect %.1f times, want never", spec, balancers, name, m.suspicions)
-		}
 		results = append(results, m)
 	}
 	return results
@@ -224,18 +221,4 @@ func TestRememberedConversationsAreBalancedAndStay(t *testing.T) {
 	atMost(t, "c", 3, "the ratio of load to the table's", r[0].load/r[1].load, 1)
 	atMost(t, "c", 3, "the ratio of prefilled tokens to the oracle's", r[0].misses/r[2].misses, 1.05)
 	atMost(t, "c", 3, "the ratio of prefilled tokens to llmd's", r[0].misses/r[3].misses, 0.8)
-}
-
-func TestFaultsDoLessHarmThanWithHAProxy(t *testing.T) {
-	for _, n := range []int{1, 3} {
-		for _, spec := range []string{"stuck-function", "hung-node", "slow-node", "flaky-node", "long-calls"} {
-			r := playScene(t, "", spec, n, 3, "roost", "haproxy", "hash")
-			atMost(t, spec, n, "the harm", r[0].misses, 1.2*min(r[1].misses, r[2].misses))
-		}
-		// Plain hashing uses one node. Until its first response, the function looks like that of long-calls.
-		const spec = "new-image:seconds=6"
-		r := playScene(t, "", spec, n, 1, "roost", "roost:homes=1")
-		atMost(t, spec, n, "the number of nodes that pull the image", r[0].misses*8/100, 3)
-		atMost(t, spec, n, "that number with one home", r[1].misses*8/100, 1)
-	}
 }

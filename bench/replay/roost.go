@@ -10,7 +10,6 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/core/keyload"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/outlier"
 	"roost/internal/plan/place"
 	"roost/internal/plan/wire"
 	"roost/internal/traffic/pick"
@@ -44,8 +43,6 @@ type member struct {
 	loads    loads.Tracker
 	choices  choices.Sharer
 	fetching map[*member]bool
-	outliers outlier.Pool
-	nodes    []*outlier.Node
 }
 
 func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
@@ -65,7 +62,6 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	for i := range p.balancers {
 		m := &member{id: core.Incarnation{byte(i)}, fetching: map[*member]bool{}, pool: &core.PoolView{ID: in.Pool, Table: table, Live: &core.PoolLive{}}}
 		m.pool.Settings.NoSpread = !s.spread || i < s.old
-		m.outliers.IgnoreSlow = s.remember > 0
 		m.pool.Settings.Remember = s.remember
 		m.pool.Settings.MaxInFlight = p.hardLimit()
 		m.pool.Settings.QueueLen = maxRequests
@@ -73,12 +69,11 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		choices.Configure(m.pool.Live, s.remember, p.balancers > 1, 0)
 		for _, n := range table.Roster {
 			m.pool.Nodes = append(m.pool.Nodes, core.NodeView{ID: n.ID, Live: &core.Live{}})
-			m.nodes = append(m.nodes, new(outlier.Node))
 		}
 		c.members = append(c.members, m)
-		m.publish(p.serving())
+		m.serve(p.serving())
 		if p.join > 0 {
-			p.events.push(p.join, func() { m.publish(p.nodes) })
+			p.events.push(p.join, func() { m.serve(p.nodes) })
 		}
 		// The balancers started at different times, so their seconds do not coincide.
 		p.every(float64(i+1)/float64(p.balancers), loads.TickEvery.Seconds(), func() { c.tick(m) })
@@ -89,17 +84,14 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	return c, nil
 }
 
-// publish creates a new view in which the first active nodes take requests.
-func (m *member) publish(active int) {
-	views := []core.PoolView{*m.pool}
-	m.pool = &views[0]
-	m.pool.Nodes = slices.Clone(m.pool.Nodes)
-	m.pool.ActiveNodes = active
-	m.pool.Weight = 0
-	for i, n := range m.nodes[:active] {
-		m.pool.Nodes[i].Weight = n.Share()
-		m.pool.Weight += uint64(n.Share())
+// serve makes the first nodes take requests.
+func (m *member) serve(nodes int) {
+	m.pool.ActiveNodes = nodes
+	m.pool.Weight = uint64(nodes) * core.WeightOne
+	for i := range nodes {
+		m.pool.Nodes[i].Weight = core.WeightOne
 	}
+	views := []core.PoolView{*m.pool}
 	m.loads.Follow(views)
 	m.choices.Follow(views)
 }
@@ -108,7 +100,6 @@ func (c *roostCluster) clock() int64 { return int64(c.now * 1e9) }
 
 // tick simulates packages control and gossip: it sends a member's load reports to its peers.
 func (c *roostCluster) tick(from *member) {
-	c.judge(from)
 	for _, report := range from.loads.Tick(c.clock(), len(c.members) > 1) {
 		received, err := wire.DecodeLoads(wire.EncodeLoads(report))
 		if err != nil {
@@ -118,30 +109,6 @@ func (c *roostCluster) tick(from *member) {
 			if to != from && c.arrives() {
 				c.events.push(c.now+c.settings.late, func() { to.loads.Receive(from.id, received, c.clock()) })
 			}
-		}
-	}
-}
-
-// judge updates the shares of a member's nodes.
-func (c *roostCluster) judge(m *member) {
-	nodes := m.nodes[:m.pool.ActiveNodes]
-	for i, n := range nodes {
-		m.outliers.Collect(n, m.pool.Nodes[i].Live, c.clock())
-	}
-	if !m.outliers.Due(c.clock()) {
-		return
-	}
-	wasSuspect := make([]bool, len(nodes))
-	for i, n := range nodes {
-		wasSuspect[i] = n.Evidence != ""
-	}
-	m.outliers.Review(nodes, c.clock())
-	for i, n := range nodes {
-		if n.Evidence != "" && !wasSuspect[i] {
-			c.suspicions++
-		}
-		if n.Share() != m.pool.Nodes[i].Weight {
-			m.publish(len(nodes))
 		}
 	}
 }
@@ -222,12 +189,7 @@ func (c *roostCluster) nanosOf(r *request) int64 { return int64((c.now - r.began
 
 func (c *roostCluster) end(r *request) {
 	o := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, Nanos: c.nanosOf(r)}
-	switch {
-	case r.result == core.Failed:
-		o.Status = 500
-	case r.result == core.Abandoned:
-		o = core.Outcome{Stage: core.StageHead, Fault: core.FaultClientGone, Sent: true, Nanos: o.Nanos}
-	case !r.responded:
+	if !r.responded {
 		c.respond(r)
 	}
 	pick.Finish(c.members[r.balancer].pool, &r.attempt, &o, core.Replay{}, &r.tried, c.clock())

@@ -113,8 +113,6 @@ func loadScene(dir, spec string) (*scene, error) {
 		sc, err = functionScene(generateFunctions(), o)
 	case name == generatedAPI:
 		sc = generateAPI(o)
-	case faults()[name] != nil:
-		sc = faults()[name].scene(o)
 	default:
 		err = fmt.Errorf("no trace named %s in the folder %q", name, dir)
 	}
