@@ -20,6 +20,8 @@ SEED = $$((RANDOM + 1))
 STORES = gossip,etcd,postgres
 ROUNDS = 0
 FAULTS =
+BASE = release
+SCENES = 0:360
 
 # Use the release flags, so that builds, linters and tests share one set of compiled packages. Binaries are linked without debug
 # information, so the compiler need not write it. "go tool" ignores these flags and would compile everything again, so tools are
@@ -94,14 +96,20 @@ e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' selects
 	$(GO) run ./testrun $(ARGS) e2e
 
 .PHONY: qualify
-qualify: ## trial releases for all platforms, the renamed module, and all earlier releases; not part of CI
+qualify: ## trial releases for all platforms, the renamed module, all earlier releases, and 2,000 scenes; not part of CI
 	.ci/compile platforms
 	$(GO) run ./testrun $(ARGS) qualify
+	$(MAKE) scenes BASE=release SCENES=0:2000 ARGS='-most 40'
 
 .PHONY: sim
 sim: ## 10,000 simulated histories each of clusters, replacements and devices: about 10 minutes on two cores; SEEDS=n sets the number
 	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups|Replacements)$$' ./sim -args -seeds $(SEEDS)
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
+
+.PHONY: scenes
+scenes: ## generated scenes in which the tree is worse or better than BASE: release, a commit or haproxy; ARGS=-h lists the flags
+	@$(GO) build -buildvcs=false -o bin/scenes ./sim/scenes
+	@bin/scenes -base '$(BASE)' -scenes '$(SCENES)' $(ARGS)
 
 .PHONY: faults
 faults: ## three real balancers under random faults, with each store: about 5 minutes; needs root; SEED=n repeats a run

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"roost/e2e/releasetest"
+	"roost/sim/scenes/play"
+)
+
+const (
+	// folder is the place of the simulator in a checkout.
+	folder = "sim/scenes"
+	// gateFigures came with the first commit that has the whole simulator.
+	gateFigures = "testdata/figures.txt"
+)
+
+// openSides returns this tree and the base with a name.
+func openSides(name string) (tree, base *side, err error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return nil, nil, err
+	}
+	cache = filepath.Join(cache, "roost-scenes")
+	if err := os.MkdirAll(cache, 0o755); err != nil {
+		return nil, nil, err
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return nil, nil, err
+	}
+	tree = &side{name: "this tree", binary: self, program: play.Roost}
+	base = &side{name: name, binary: self, program: play.Roost}
+	switch name {
+	case "haproxy":
+		base.program = play.HAProxy
+	case "jitter":
+		base.jitter = 1
+	default:
+		if base.binary, err = buildBase(name); err != nil {
+			return nil, nil, fmt.Errorf("build the base %s: %w", name, err)
+		}
+	}
+	if err := tree.openCache(cache); err != nil {
+		return nil, nil, err
+	}
+	return tree, base, base.openCache(cache)
+}
+
+// buildBase builds the simulator of a commit or checkout with this tree's models, and returns its path.
+func buildBase(name string) (string, error) {
+	dir, err := os.MkdirTemp("", "scenes")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	archive := filepath.Join(dir, "source.tar")
+	if _, notFolder := os.Stat(filepath.Join(name, "go.mod")); notFolder == nil {
+		_, err = command("tar", "-C", name, "-cf", archive, "go.mod", "go.sum", "internal", "e2e/releasetest", folder)
+	} else if name, err = commitOf(name); err == nil {
+		_, err = command("git", "archive", "-o", archive, name)
+	}
+	if err != nil {
+		return "", err
+	}
+	if _, err := command("tar", "-C", dir, "-xf", archive); err != nil {
+		return "", err
+	}
+	if err := copyModels(dir); err != nil {
+		return "", err
+	}
+	binary, err := filepath.Abs("bin/scenes-base")
+	if err == nil {
+		_, err = command("go", "build", "-C", dir, "-trimpath", "-buildvcs=false", "-o", binary, "./"+folder)
+	}
+	return binary, err
+}
+
+// commitOf returns the commit for a base. Release 469a57ea has no simulator, but the first commit with one
+// chooses nodes by the same rules.
+func commitOf(name string) (string, error) {
+	commit := name
+	if name == "release" {
+		commit = releasetest.Latest()
+	}
+	_, err := command("git", "cat-file", "-e", commit+":"+folder)
+	switch {
+	case err == nil:
+		return commit, nil
+	case strings.HasPrefix(commit, "469a57ea"):
+		added, err := command("git", "log", "--diff-filter=A", "--format=%H", "--", folder+"/"+gateFigures)
+		if commits := strings.Fields(added); len(commits) > 0 {
+			return commits[len(commits)-1], err
+		}
+		return "", fmt.Errorf("the git history lacks the first commit with %s; in a shallow clone, run git fetch --unshallow", folder)
+	}
+	return "", fmt.Errorf("want release, haproxy, jitter, a checkout, or a commit that has %s: %w", folder, err)
+}
+
+// copyModels replaces the simulator in another checkout with ours, except for the files that connect Roost.
+func copyModels(checkout string) error {
+	isModel := func(path string, d fs.DirEntry) bool {
+		return strings.HasSuffix(path, ".go") && !strings.HasPrefix(d.Name(), "roost")
+	}
+	err := filepath.WalkDir(filepath.Join(checkout, folder), func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !isModel(path, d) {
+			return err
+		}
+		return os.Remove(path)
+	})
+	if err != nil {
+		return err
+	}
+	return filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !isModel(path, d) {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(filepath.Join(checkout, path), text, 0o644)
+	})
+}
+
+// command runs a program, and returns its output.
+func command(name string, args ...string) (string, error) {
+	out, err := exec.Command(name, args...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w: %s", name, args[0], err, strings.TrimSpace(string(out)))
+	}
+	return string(out), nil
+}

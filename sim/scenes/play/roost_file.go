@@ -1,0 +1,39 @@
+package play
+
+import (
+	"fmt"
+	"strings"
+
+	"roost/sim/scenes/scene"
+)
+
+// roostFile returns the file for a scene, as the manual advises for its kind. nodes is a list in YAML.
+func roostFile(s *scene.Scene, listen, nodes string) string {
+	route := `key: "header:X-Key"`
+	pool := []string{"nodes: " + nodes, "relay: off"}
+	switch {
+	case s.Kind == scene.Cookie:
+		route = `key: "cookie:lb", on_missing_key: set_cookie`
+	case s.Kind == scene.Session:
+		pool = append(pool, "keeps: sessions")
+	case s.Kind == scene.Conversations:
+		pool = append(pool, "keeps: conversations")
+	case s.Keys == 0:
+		route = "key: none"
+	}
+	if s.GRPC {
+		pool = append(pool, "protocol: http1") // the nodes of the model have no HTTP/2
+	}
+	if s.InFlight > 0 {
+		pool = append(pool, fmt.Sprintf("limits: { in_flight: %d }", s.InFlight))
+	}
+	health := "probe: tcp"
+	if s.HTTPCheck {
+		health = "probe: /health"
+	}
+	if s.SlowStart > 0 {
+		health += fmt.Sprintf(", slow_start: %gs", s.SlowStart)
+	}
+	return fmt.Sprintf("listeners: { web: { address: %q } }\nroutes: [ { %s } ]\npools: { app: { %s, health: { %s } } }\n",
+		listen, route, strings.Join(pool, ", "), health)
+}

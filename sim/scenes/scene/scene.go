@@ -1,0 +1,117 @@
+// Package scene describes what happens to a pool, and draws such scenes from seeds.
+//
+// A scene is plain data, so it can be printed, reduced, and played by another commit. The generator
+// describes applications, clients and operations. It must not refer to any rule of a balancer.
+// Times are in seconds.
+package scene
+
+// A scene lasts until End. Calls before CountsFrom only warm the pool up.
+const (
+	CountsFrom = 30.0
+	End        = 200.0
+)
+
+// Kind is the state that nodes keep for a key.
+type Kind string
+
+const (
+	Cache         Kind = "cache"         // an object, which concurrent calls share
+	Functions     Kind = "functions"     // containers, each for one call at a time
+	Cookie        Kind = "cookie"        // a session, which the balancer's cookie names
+	Session       Kind = "session"       // a session with an ID that the client chooses
+	Conversations Kind = "conversations" // the earlier turns of a conversation
+)
+
+// Kinds returns all kinds.
+func Kinds() []Kind { return []Kind{Cache, Functions, Cookie, Session, Conversations} }
+
+// Scene is a pool with its load, its clients and some events.
+type Scene struct {
+	ID        uint64
+	Kind      Kind
+	GRPC      bool `json:",omitempty"` // errors have the HTTP status 200 and a grpc-status
+	Balancers int
+
+	Nodes   int
+	Workers int     // calls that a node works on at once; further ones wait there
+	Cancels bool    `json:",omitempty"` // nodes drop a waiting call if its connection has closed
+	WarmUp  float64 `json:",omitempty"` // a new process is slow, and reaches its speed after this time
+
+	Busy    float64 // the part of the workers that warm calls keep busy
+	Service float64 // mean time of a warm call
+	Keys    int     // 0 if calls have no key; unused for conversations
+	Zipf    float64 `json:",omitempty"` // skew of the keys' popularity
+	Unequal float64 `json:",omitempty"` // standard deviation of the logarithm of the keys' mean times
+	Noise   float64 // the same for the calls of one key
+
+	ColdWait float64 `json:",omitempty"` // time that a cold call waits without a worker
+	ColdWork float64 `json:",omitempty"` // its extra work, as a multiple of the usual
+
+	Patience  float64 // of a client, for each try
+	Impatient float64 `json:",omitempty"` // share of the calls with 3 to 50 % of that
+	Retries   int     `json:",omitempty"`
+	Posts     float64 `json:",omitempty"` // share of the calls
+	Beacons   float64 `json:",omitempty"` // share of the calls whose client sends a POST and closes
+
+	// Operators know these facts about their nodes, and write them into the file of either balancer.
+	InFlight  int     `json:",omitempty"` // limit for each node and balancer
+	HTTPCheck bool    `json:",omitempty"` // otherwise the health check only connects
+	SlowStart float64 `json:",omitempty"`
+
+	Events []Event
+}
+
+// Rate returns the calls per second before any event.
+func (s *Scene) Rate() float64 { return s.Busy * float64(s.Nodes*s.Workers) / s.Service }
+
+// HasSessions reports whether a key that moves loses its login.
+func (s *Scene) HasSessions() bool { return s.Kind == Cookie || s.Kind == Session }
+
+// Action is the kind of an event.
+type Action string
+
+const (
+	Slow    Action = "slow"    // nodes take Size times as long
+	Hang    Action = "hang"    // nodes accept connections, and respond to nothing
+	Fail    Action = "fail"    // nodes fail the share Size of their calls at once
+	Checks  Action = "checks"  // nodes fail their HTTP checks, and serve their calls
+	Crash   Action = "crash"   // processes die, and start again
+	Vanish  Action = "vanish"  // machines go silent, and return with new processes
+	Poison  Action = "poison"  // Size calls, 20 s apart, each crash the processes that run them
+	Add     Action = "add"     // nodes join
+	Grow    Action = "grow"    // the load rises by the factor Size, and nodes join after Gap
+	Remove  Action = "remove"  // nodes drain and stop
+	Rollout Action = "rollout" // nodes are replaced; a process takes For to start
+	Burst   Action = "burst"   // the load is Size times as high
+	Flood   Action = "flood"   // one key gets enough calls for Size nodes
+)
+
+// Variant selects how a rollout proceeds, or which key floods.
+type Variant string
+
+const (
+	Kubernetes Variant = "kubernetes"
+	ECS        Variant = "ecs"
+	Nomad      Variant = "nomad"
+	AddFirst   Variant = "add first" // by hand, with Gap between the steps
+	Restart    Variant = "restart"   // likewise, under the same names
+	Recreate   Variant = "recreate"  // all at once, as docker compose restart does
+
+	KnownKey  Variant = "known"  // the most popular key
+	NewKey    Variant = "new"    // one that no node has seen
+	SlowKey   Variant = "slow"   // a new key whose calls take half of the patience
+	BrokenKey Variant = "broken" // a new key that fails on every node
+)
+
+// Event happens at At, and lasts For. It affects a Part of the nodes, at least one, beginning with the
+// one that Pick selects.
+type Event struct {
+	Action  Action
+	Variant Variant `json:",omitempty"`
+	At      float64
+	For     float64 `json:",omitempty"`
+	Part    float64 `json:",omitempty"`
+	Pick    float64 `json:",omitempty"`
+	Size    float64 `json:",omitempty"`
+	Gap     float64 `json:",omitempty"`
+}
