@@ -13,6 +13,62 @@ import (
 // The functions in this file record whose requests a node serves and fails. Packages health and
 // outlier decide from that whether errors are the fault of the node, of a key or of a client.
 
+// countOutcome updates the node's health counters from an outcome. A failure of the relaying peer
+// is not counted.
+func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64) {
+	if a.Port != "" && a.Addr == "" { // the node lacks the port and was not contacted
+		return
+	}
+	l := a.Live
+	l.Report(o.Load, now)
+	// After a fault, only the engine has the time of the last byte. A raw TCP connection proves
+	// nothing yet, because the kernel accepts connections even for a hung program.
+	if o.Fault == core.NoFault && o.Status != 0 {
+		l.NoteData(now)
+	}
+	// An attempt that began before the node last recovered went to the failed process. Its timeout
+	// must not eject the recovered node again.
+	late := now-o.Nanos < l.RecoveredAt.Load()
+	switch {
+	// A raw TCP connection was established.
+	case o.Status == 0 && o.Fault == core.NoFault && o.Stage == core.StageDone:
+		noteGood(a, o.Nanos)
+		addLatency(l, o.Nanos)
+	case o.Status == 0 && o.Fault == core.FaultClientGone && o.Stage == core.StageHead && !late:
+		noteBad(a, o, core.Abandoned)
+		return
+	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
+		return
+	case o.Status != 0:
+		noteResponse(a, o, now)
+		switch {
+		// Statuses above 599 are application-defined.
+		case o.Status < 500, o.Status > 599:
+			noteServed(l, a.Key, o)
+		// The client used an unsupported method or HTTP version.
+		case o.Status == 501, o.Status == 505:
+		case !o.Busy && !late:
+			noteFailing(a, o)
+			l.Errors.Add(1)
+		}
+		addLatency(l, o.Nanos)
+	case o.Stage == core.StageConnect || o.Fault == core.FaultConnect:
+		l.ConnectFail.Add(1)
+		hold(p, l, now)
+	default:
+		noteFailing(a, o)
+		l.Broken.Add(1)
+	}
+	l.Requests.Add(1)
+}
+
+// addLatency records a latency sample. It writes Nanos last, because Nanos shares a cache line with
+// Requests and InFlight, which are written next.
+func addLatency(l *core.Live, nanos int64) {
+	l.Latency.Add(nanos)
+	l.Nanos.Add(uint64(max(0, nanos)))
+}
+
 // HeadArrived must be called at the head of each final response, with the time since the attempt began.
 // A good response counts at once, because its body may last for hours.
 func HeadArrived(a *core.Attempt, status uint16, nanos int64) {
