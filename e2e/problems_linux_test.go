@@ -66,7 +66,7 @@ func problemScenarios() map[string]problemScenario {
 			{"node_suspect", "warn", "pool fn n1", "Node n1 in pool fn is suspect: ...."},
 		}},
 		"duplicate IDs": {issueDuplicateIDs, []wantedProblem{
-			{"duplicate_id", "warn", "pool app", "Two nodes of pool app have issued the same ID, so its requests reach only the first."},
+			{"duplicate_id", "warn", "pool app", "Two nodes of pool app have issued the same ID, so its requests reach only one of them."},
 		}},
 		"rates": {fillRateTable, []wantedProblem{
 			{"rate_table_full", "warn", "balancer", "The table for rate limits is full, so some clients are not limited; ... passed uncounted."},

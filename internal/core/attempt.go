@@ -166,6 +166,7 @@ type Outcome struct {
 	Busy            bool   // 503 with Retry-After: the node did not start on the request
 	Nanos           int64  // time from the attempt's start to the response head or the fault
 	Load            Load
+	CallFailed      bool // a gRPC call has ended with a status that blames the server
 	NoKey           bool // the request had no key of its own
 	Client          netip.Addr
 }

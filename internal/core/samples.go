@@ -21,9 +21,10 @@ const (
 
 // Sample describes one request to a node.
 type Sample struct {
-	Key    keyload.Tag
+	Key    keyload.Tag // 0 if the request has none
 	Result Result
-	Took   time.Duration // until the response head, in whole milliseconds
+	Took   time.Duration // until the response head, in whole milliseconds; 0 for Failed
+	Client uint8         // a hash of the client's address; only for Failed
 }
 
 // Samples passes a few of a node's requests to the control plane. A key's hash selects its slot, and
@@ -31,10 +32,12 @@ type Sample struct {
 // one, and most requests of a busy node only read. The zero value is empty.
 type Samples struct {
 	filled atomic.Uint32 // a bit for each slot of ended
-	ended  [16]atomic.Uint64
+	ended  [slots]atomic.Uint64
 	// Sent holds keys that were sent to the node since the control plane last saw a good response.
 	Sent [SentSlots]atomic.Uint32
 }
+
+const slots = 16
 
 // SentSlots is the length of Samples.Sent.
 const SentSlots = 16
@@ -46,14 +49,26 @@ func (s *Samples) NoteSent(key keyload.Tag) {
 	}
 }
 
-// Add records the result of a request, if its slot is free.
+// Add records the result of a request, if its slot is free. An error may take any free slot, unless its key has
+// filled its own, so that a few errors of different keys are all seen.
 func (s *Samples) Add(x Sample) {
-	i := x.Key % keyload.Tag(len(s.ended))
-	if s.filled.Load()&(1<<i) == 0 {
-		millis := min(max(x.Took.Milliseconds(), 0), math.MaxUint32>>2)
-		s.ended[i].Store(uint64(x.Key)<<32 | uint64(millis)<<2 | uint64(x.Result))
-		s.filled.Or(1 << i)
+	i := uint32(x.Key) % slots
+	if x.Key == 0 {
+		i = uint32(x.Took) * 0x9e3779b9 >> 28 // as good as random
 	}
+	filled := s.filled.Load()
+	if filled&(1<<i) != 0 {
+		if x.Result != Failed || filled == 1<<slots-1 || x.Key != 0 && keyload.Tag(s.ended[i].Load()>>32) == x.Key {
+			return
+		}
+		i = uint32(bits.TrailingZeros32(^filled))
+	}
+	detail := uint64(min(max(x.Took.Milliseconds(), 0), math.MaxUint32>>2))
+	if x.Result == Failed {
+		detail = uint64(x.Client)
+	}
+	s.ended[i].Store(uint64(x.Key)<<32 | detail<<2 | uint64(x.Result))
+	s.filled.Or(1 << i)
 }
 
 // Take yields the results, and frees their slots.
@@ -64,7 +79,13 @@ func (s *Samples) Take(yield func(Sample) bool) {
 	}
 	for rest := filled; rest != 0; rest &= rest - 1 {
 		w := s.ended[bits.TrailingZeros32(rest)].Load()
-		if !yield(Sample{keyload.Tag(w >> 32), Result(w & 3), time.Duration(uint32(w)>>2) * time.Millisecond}) {
+		x := Sample{Key: keyload.Tag(w >> 32), Result: Result(w & 3)}
+		if x.Result == Failed {
+			x.Client = uint8(w >> 2)
+		} else {
+			x.Took = time.Duration(uint32(w)>>2) * time.Millisecond
+		}
+		if !yield(x) {
 			break
 		}
 	}

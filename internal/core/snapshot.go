@@ -159,10 +159,11 @@ type NodeView struct {
 	Health      Health
 	AdminState  AdminState
 	Phase       Phase
-	Cut         bool // taken down by an operator or past its drain deadline; open connections are closed
-	Unannounced bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
-	Newcomer    bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
-	InGrace     bool // unhealthy, but still serves its sessions
+	Cut         bool        // taken down by an operator or past its drain deadline; open connections are closed
+	Unannounced bool        // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
+	Newcomer    bool        // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
+	InGrace     bool        // unhealthy, but still serves its sessions
+	Avoids      keyload.Tag // a key that has failed here, and is tried on its next home; 0 if none
 	Live        *Live
 	Via         *RelayPath // the relaying peer; nil for direct connections
 	Ports       *NodePorts // nil if Addr is the only address
@@ -236,13 +237,6 @@ type Live struct {
 	Errors      atomic.Uint64 // Requests with a status of 500 or more, except busy responses (Outcome.Busy)
 	DoubleEnds  atomic.Uint64 // attempts that ended twice, which is a bug and raises an alarm
 
-	// Failing and Served are KeySets that cover the time since package control last read them.
-	// Failing has the keys of requests counted in Broken or Errors, and Served has the keys of
-	// successful requests. They are tracked because an error may be caused by the key rather than
-	// the node.
-	Failing atomic.Uint64
-	Served  atomic.Uint64
-
 	// RecoveredAt is the time when the node last recovered, in Unix nanoseconds. Package control sets it.
 	// Attempts that began earlier do not reflect on the recovered node.
 	RecoveredAt atomic.Int64
@@ -265,19 +259,10 @@ type Live struct {
 	// failure is counted, and package control takes it.
 	DialError atomic.Pointer[string]
 
-	// FailingNew is the KeySet of those keys in Failing that are not in Known, and FailingClients
-	// that of their clients' addresses. One client can make up any number of keys.
-	FailingNew     atomic.Uint64
-	FailingClients atomic.Uint64
-	FailingNoKey   atomic.Bool // a request without a key has failed
-	ServedNew      atomic.Bool // a request has succeeded that had no key, or one that is not in Known
-
-	Known KnownKeys
-
 	Samples Samples
 
 	Latency Latencies // time until the response head
-	_       [384 - 200 - 4*LatencyBuckets]byte
+	_       [384 - 200 + 40 - 4*LatencyBuckets]byte
 }
 
 // NoteData records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
@@ -305,28 +290,6 @@ func KeySetOf(k KeyHash) KeySet { return 1 << (k & 63) }
 
 // Len returns the approximate number of keys.
 func (s KeySet) Len() int { return bits.OnesCount64(uint64(s)) }
-
-// KnownKeys is a sample of the keys that a node has served. Frequent keys are the most likely to be
-// in it.
-type KnownKeys [32]atomic.Uint32
-
-func (s *KnownKeys) slot(k KeyHash) (slot *atomic.Uint32, mark uint32) {
-	return &s[k>>6%KeyHash(len(s))], uint32(k>>16) | 1
-}
-
-// Has reports whether k is in the sample.
-func (s *KnownKeys) Has(k KeyHash) bool {
-	slot, mark := s.slot(k)
-	return slot.Load() == mark
-}
-
-// Add adds k if its place is empty or replace is set. Replacing rarely avoids invalidating other
-// CPUs' caches.
-func (s *KnownKeys) Add(k KeyHash, replace bool) {
-	if slot, mark := s.slot(k); replace || slot.Load() == 0 {
-		slot.Store(mark)
-	}
-}
 
 // LoadHalfLife is the half-life of a load report. A node that gets no requests sends no reports, so
 // its last report must decay or the node would stay idle forever. Ten seconds is longer than the

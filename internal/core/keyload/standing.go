@@ -12,7 +12,7 @@ const (
 	Expected                 // the key has waited no longer than is usual for it
 	Presumed                 // it has had no response for longer than a start takes, but other keys take as long
 	Overdue                  // it has waited longer, or has never had a good response
-	Failing                  // a request has failed or was abandoned, and no response was expected
+	Failing                  // a request has failed, and no response was expected
 	// Recovering follows those two after a good response, for a third of the time that the key has waited.
 	// The requests that have piled up can then end before they count as load.
 	Recovering
@@ -33,7 +33,7 @@ func (c *Counter) Answered(tag Tag) {
 	}
 }
 
-// Failed records that a request has failed or was abandoned.
+// Failed records that a request has failed.
 func (c *Counter) Failed(tag Tag) {
 	for {
 		w := c.load()

@@ -2,10 +2,8 @@ package control
 
 import (
 	"cmp"
-	"iter"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"roost/internal/core"
@@ -53,31 +51,28 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 // tick, and advances their timers.
 func (w *World) judgeNodes(now int64) {
 	for _, p := range w.busyPools() {
-		for _, n := range p.nodes { // first, because a node is judged against all others
+		for _, n := range p.nodes {
 			if n.listed {
-				w.readTraffic(now, p, n)
+				w.readTraffic(p, n)
 			}
 		}
+		w.judgeOutliers(now, p) // after the counters were read, so that it has the samples of their requests
 		for _, n := range p.nodes {
 			if n.listed {
 				w.judgeTraffic(now, p, n)
 			}
 		}
-		w.judgeOutliers(now, p)
 		p.dropUnusedNodes()
 	}
 	w.removedPools = slices.DeleteFunc(w.removedPools, func(p *pool) bool { p.dropUnusedNodes(); return !p.inUse() })
 }
 
 // readTraffic takes the outcomes of a node's requests since the last tick.
-func (w *World) readTraffic(now int64, p *pool, n *node) {
+func (w *World) readTraffic(p *pool, n *node) {
 	var doubled bool
 	n.passive, doubled = n.readPassive()
 	if doubled {
 		w.log(slog.LevelError, "request attempts were counted as finished twice: this is a bug in the data path", n.logAttrs(p)...)
-	}
-	if n.passive != (health.Passive{}) {
-		n.record.Add(now, &n.passive)
 	}
 }
 
@@ -87,7 +82,7 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 	if passive != (health.Passive{}) {
 		n.fault.noteRequests(now, &passive, before.State)
 		trouble := passive.ConnectFail+passive.Broken > 0
-		silent := p.adjustPassive(now, n, &passive)
+		silent := p.adjustPassive(n, &passive)
 		n.health.RequestsEnded(settings, now, passive)
 		n.deadByResponses = !silent && (n.deadByResponses || before.State != core.Unhealthy)
 		if trouble && before.State != core.Unhealthy && settings.Kind != core.HealthNone {
@@ -165,9 +160,7 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	was := n.counters
 	n.counters = readCounters(n.live)
 	passive = health.Passive{ConnectFail: n.counters.connectFail - was.connectFail, Broken: n.counters.broken - was.broken,
-		Errors: n.counters.errors - was.errors, Served: takeKeys(&n.live.Served), ServedNew: takeFlag(&n.live.ServedNew),
-		Failing: health.Failures{Keys: takeKeys(&n.live.Failing), New: takeKeys(&n.live.FailingNew), Clients: takeKeys(&n.live.FailingClients),
-			NoKey: takeFlag(&n.live.FailingNoKey)}}
+		Errors: n.counters.errors - was.errors}
 	// The counters are not read atomically, so the failures may exceed the total for one tick.
 	bad := passive.ConnectFail + passive.Broken + passive.Errors
 	if ended := n.counters.requests - was.requests; ended > bad {
@@ -195,46 +188,22 @@ func takeDialError(l *core.Live) string {
 	return ""
 }
 
-// takeKeys returns and clears a set that requests fill. Most sets are usually empty, so it avoids
-// the write in that case.
-func takeKeys(from *atomic.Uint64) core.KeySet {
-	if from.Load() == 0 {
-		return 0
-	}
-	return core.KeySet(from.Swap(0))
-}
-
-func takeFlag(from *atomic.Bool) bool { return from.Load() && from.Swap(false) }
-
 // adjustPassive prepares a node's request outcomes for package health, and reports whether the node
 // was silent. A failed connection attempt counts as silence. A broken or timed-out connection may
 // be caused by a single function that crashes or hangs, so that case is left to the immediate probe
 // that follows.
-func (p *pool) adjustPassive(now int64, n *node, passive *health.Passive) (silent bool) {
+func (p *pool) adjustPassive(n *node, passive *health.Passive) (silent bool) {
 	if passive.Errors+passive.Broken == 0 {
 		return passive.ConnectFail > 0
 	}
 	probed := p.healthSettings(n).Kind != core.HealthNone
 	silent = passive.ConnectFail > 0 || passive.Broken > 0 && !probed
 	if !silent && p.countDeadByResponses() >= p.maxDeadByResponses() {
-		passive.Errors, passive.Broken, passive.Failing = 0, 0, health.Failures{}
+		passive.Errors = 0
+		passive.Broken = 0
 	}
-	for _, other := range p.nodes {
-		passive.Others |= other.health.Served()
-	}
-	passive.OthersServe = passive.Good == 0 && health.OthersServe(&n.record, p.recordsBeside(n), n.health.FailingSince(now), now)
+	passive.AtFault = p.outliers.AtFault(&n.outlier)
 	return silent
-}
-
-// recordsBeside yields the records of the nodes in service, other than n.
-func (p *pool) recordsBeside(n *node) iter.Seq[*health.Record] {
-	return func(yield func(*health.Record) bool) {
-		for _, other := range p.nodes {
-			if other != n && other.listed && other.health.State != core.Unhealthy && !yield(&other.record) {
-				return
-			}
-		}
-	}
 }
 
 // countDeadByResponses returns the number of nodes ejected only for bad responses.

@@ -4,41 +4,44 @@ import (
 	"log/slog"
 
 	"roost/internal/core"
-	"roost/internal/plan/outlier"
 )
 
-// judgeOutliers compares how the nodes of a pool serve their keys, and updates their shares.
+// judgeOutliers compares the responses of a pool's nodes, and updates their shares.
 func (w *World) judgeOutliers(now int64, p *pool) {
-	for _, n := range p.nodes {
-		if n.listed && (len(p.nodes) > 1 || n.outlier.Evidence != "") {
-			p.outliers.Collect(&n.outlier, n.live, now)
-		}
-	}
-	if !p.outliers.Due(now) {
-		return
-	}
-	inService := make([]*outlier.Node, 0, len(p.nodes))
-	before := make([]string, len(p.nodes))
-	for i, n := range p.nodes {
-		before[i] = n.outlier.Evidence
-		if n.listed && n.health.State != core.Unhealthy {
-			inService = append(inService, &n.outlier)
-		} else {
-			n.outlier = outlier.Node{} // it returns with a slow start
-		}
-	}
+	p.outliers.Burst = p.conf.Health.Burst
+	p.outliers.Rest = p.conf.Health.Eject
 	p.outliers.IgnoreSlow = p.view.RemembersKeys()
-	p.outliers.Review(inService, now)
-	for i, n := range p.nodes {
+	w.judged = w.judged[:0]
+	for _, n := range p.nodes {
+		if n.listed {
+			n.outlier.Out = n.health.State == core.Unhealthy || p.view.Nodes[n.ref].AdminState != core.AdminUp
+			p.outliers.Collect(&n.outlier, n.live, now)
+			w.judged = append(w.judged, &n.outlier)
+		}
+	}
+	p.outliers.Judge(w.judged, now)
+	clear(w.judged)
+	for _, n := range p.nodes {
+		if !n.listed || n.outlier.Steady() && n.verdict == (verdict{}) {
+			continue
+		}
+		was := n.verdict.evidence
+		n.verdict = verdict{n.outlier.Evidence, !n.outlier.Steady()}
 		p.checkView(now, n)
-		if n.outlier.Evidence == before[i] {
+		if n.outlier.Evidence == was {
 			continue
 		}
 		p.facts = nil
-		if n.outlier.Evidence != "" {
+		if was == "" {
 			w.log(slog.LevelWarn, "node is suspect and gets fewer keys", append(n.logAttrs(p), slog.String("evidence", n.outlier.Evidence))...)
-		} else if n.listed && n.health.State != core.Unhealthy {
+		} else if n.outlier.Evidence == "" && !n.outlier.Out {
 			w.log(slog.LevelInfo, "node is no longer suspect", n.logAttrs(p)...)
 		}
 	}
+}
+
+// verdict is what judgeOutliers has last applied to a node.
+type verdict struct {
+	evidence string
+	reduced  bool
 }

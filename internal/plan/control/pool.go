@@ -61,8 +61,8 @@ type node struct {
 	startedAt       int64          // see core.Target
 	withheld        bool           // gets no traffic while it awaits a check
 	passive         health.Passive // outcomes of the requests in the current tick
-	record          health.Record
 	outlier         outlier.Node
+	verdict         verdict
 	deadByResponses bool                     // unhealthy because of bad responses, not silence
 	passedAt        int64                    // time of the last probe if it passed, else 0
 	refuses         bool                     // the last probe failed, but the machine responded
@@ -290,7 +290,6 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 // reset clears n's health state, because the node is now a different process.
 func (n *node) reset(now int64) {
 	n.health = health.Node{Since: now}
-	n.record = health.Record{}
 	n.outlier = outlier.Node{}
 	n.deadByResponses, n.refuses, n.serving, n.failure = false, false, false, failure{}
 	n.silence.from = 0
@@ -428,7 +427,7 @@ func (p *pool) weight(now int64, n *node) uint32 {
 func (p *pool) checkView(now int64, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
-	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace
+	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace || n.outlier.Avoids() != v.Avoids
 	phase := p.phase(now, n)
 	p.urgent = p.urgent || (phase == core.PhaseStarting) != (v.Phase == core.PhaseStarting)
 	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.Weight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
@@ -459,6 +458,7 @@ func (p *pool) buildView(now int64) {
 		}
 		x.Weight = p.weight(now, n)
 		x.InGrace = p.inGrace(n)
+		x.Avoids = n.outlier.Avoids()
 		x.Phase = p.phase(now, n)
 		x.Newcomer = p.rollout.IsNewcomer(x.ID) && n.outlier.Evidence == ""
 		if x.AdminState != core.AdminUp {

@@ -93,6 +93,6 @@ func (p *pool) needsUpdate() bool { return p.mover != nil || p.stale || p.facts 
 
 // isQuietNode reports whether n is in full service, with nothing left over from a failure.
 func (w *World) isQuietNode(p *pool, n *node) bool {
-	return n.health.Steady() && n.outlier.Share() == core.WeightOne && !n.dead && !n.serving && n.via == nil && n.failure.kept == "" && n.live.Lost.Load() == 0 &&
+	return n.health.Steady() && n.outlier.Steady() && !n.dead && !n.serving && n.via == nil && n.failure.kept == "" && n.live.Lost.Load() == 0 &&
 		n.lastReach == n.reach(p) && !w.cluster.isSuspect(nodeKey{p.conf.ID, n.conf.ID})
 }

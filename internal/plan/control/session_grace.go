@@ -8,8 +8,12 @@ import (
 )
 
 // sessionGrace is how long a node that accepts connections may fail before its sessions move, which
-// logs their users out. It equals the default of moves.grace.
-const sessionGrace = 30 * time.Second
+// logs their users out. It equals the default of moves.grace. graceAlone applies instead while the other
+// nodes serve their requests, because another node then helps.
+const (
+	sessionGrace = 30 * time.Second
+	graceAlone   = 5 * time.Second
+)
 
 // fault is a run of failed checks or requests. It is measured apart from the node's health, because
 // an ejection may outlast its cause, or end while the cause remains.
@@ -49,6 +53,10 @@ func (f *fault) noteRequests(now int64, p *health.Passive, before core.Health) {
 
 // inGrace returns core.NodeView.InGrace for n.
 func (p *pool) inGrace(n *node) bool {
+	grace := sessionGrace
+	if n.outlier.FailsAlone() {
+		grace = graceAlone
+	}
 	return p.conf.Settings.Keeps == core.KeepsSessions && (n.health.State == core.Unhealthy || n.dead) &&
-		!n.fault.unreachable && n.fault.last-n.fault.first < int64(sessionGrace)
+		!n.fault.unreachable && n.fault.last-n.fault.first < int64(grace)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/intent"
 )
 
@@ -286,18 +287,18 @@ func (s *player) count(pool, id string, fields []string) {
 		case "broken":
 			n.live.Requests.Add(uint64(by))
 			n.live.Broken.Add(uint64(by))
-			n.live.Failing.Store(1<<by - 1) // each for another key
+			sample(n, core.Failed, 1, by) // each for another key
 		case "errors":
 			n.live.Requests.Add(uint64(by))
 			n.live.Errors.Add(uint64(by))
-			n.live.Failing.Store(1<<by - 1)
+			sample(n, core.Failed, 1, by)
 		case "errors_of_one": // all for the same key
 			n.live.Requests.Add(uint64(by))
 			n.live.Errors.Add(uint64(by))
-			n.live.Failing.Store(1)
+			sample(n, core.Failed, 1, 1)
 		case "keys": // N keys with one successful request each
 			n.live.Requests.Add(uint64(by))
-			n.live.Served.Store((1<<by - 1) << 32)
+			sample(n, core.Succeeded, 40, by)
 		case "data": // received on an open connection
 			n.live.LastData.Store(int64(s.now))
 		case "double_ends":
@@ -309,7 +310,7 @@ func (s *player) count(pool, id string, fields []string) {
 			n.live.Conns.Add(by)
 		case "early_errors": // counted before their requests are
 			n.live.Errors.Add(uint64(by))
-			n.live.Failing.Store(1<<by - 1)
+			sample(n, core.Failed, 1, by)
 		case "waiting":
 			p.live.Waiting.Add(by)
 		default:
@@ -318,6 +319,13 @@ func (s *player) count(pool, id string, fields []string) {
 	}
 	s.printf("%s/%s: in flight %d, connections %d, requests %d; pool: in flight %d, waiting %d", pool, id, n.live.InFlight.Load(),
 		n.live.Conns.Load(), n.live.Requests.Load(), p.live.InFlight.Load(), p.live.Waiting.Load())
+}
+
+// sample records a result for consecutive keys, each from its own client.
+func sample(n *node, result core.Result, firstKey keyload.Tag, count int64) {
+	for i := range keyload.Tag(count) {
+		n.live.Samples.Add(core.Sample{Key: firstKey + i, Result: result, Client: uint8(i)})
+	}
 }
 
 func (s *player) homes(pool string, keys []string) {

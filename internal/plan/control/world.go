@@ -11,6 +11,7 @@ import (
 	"roost/internal/plan/intent"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/moves"
+	"roost/internal/plan/outlier"
 )
 
 const (
@@ -27,6 +28,8 @@ const (
 
 // World holds the entire control state. It is not safe for concurrent use.
 type World struct {
+	judged []*outlier.Node // scratch for judgeOutliers
+
 	startedAt      int64 // time of the first event
 	cluster        clusterState
 	cfg            *core.Config

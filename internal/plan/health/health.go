@@ -11,7 +11,6 @@ package health
 
 import (
 	"fmt"
-	"time"
 
 	"roost/internal/core"
 )
@@ -23,16 +22,11 @@ type Node struct {
 	Reason string // why the node is unhealthy, degraded or on probation; empty if healthy
 	Since  int64  // time of the last verdict change in Unix nanoseconds; 0 if none
 
-	passes, failures int      // consecutive probe results
-	errorsInRow      uint64   // consecutive bad responses
-	failing          Failures // the requests that got those responses
-	failingSince     int64
-	ejections        int // recent ejections, at most maxDoublings
+	passes, failures int    // consecutive probe results
+	errorsInRow      uint64 // consecutive bad responses
+	ejections        int    // recent ejections, at most maxDoublings
 	ejectedUntil     int64
 	returnedAt       int64 // when slow start began; 0 if it never did
-
-	served, servedBefore core.KeySet // keys with good responses in this and the previous servedSpan
-	servedSince          int64       // start of the current span
 
 	reported struct { // state at the last call of changed
 		verdict   core.Health
@@ -53,10 +47,6 @@ const (
 	// backoffResetPeriods is how long a node must stay in service, in multiples of cfg.Eject, for
 	// the backoff to reset.
 	backoffResetPeriods = 10
-	// servedSpan is how long a key with a good response counts in its node's favor, at least; it
-	// may count twice as long. The span is long enough to include functions that are called only
-	// every few minutes.
-	servedSpan = 5 * time.Minute
 )
 
 // Probe is the result of one probe.
@@ -68,12 +58,8 @@ type Probe struct {
 // Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
-	Failing                           Failures    // the Broken or Errors requests
-	Served                            core.KeySet // keys of the Good requests
-	ServedNew                         bool        // a Good request had no key, or a new one
-	OthersServe                       bool        // see [OthersServe]
-	Others                            core.KeySet // keys with recent good responses from any node in the pool
-	LastReason                        string      // cause of a failure, for operators; may be empty
+	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
+	LastReason                        string // cause of a failure, for operators; may be empty
 }
 
 // Probed records a probe result and reports whether the verdict or the factor changed.
@@ -110,34 +96,28 @@ func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed boo
 // the factor changed.
 //
 // A failed connection ejects the node immediately, because nothing is listening. So do cfg.Burst
-// consecutive bad responses, including broken connections, if the node is at fault, and not a key or client
-// (see isAtFault). Outcomes within one call are unordered, so errors count as consecutive only
+// consecutive bad responses, including broken connections, if the node is at fault, and not a key or client.
+// Outcomes within one call are unordered, so errors count as consecutive only
 // across calls without a good response. A node that fails every request is ejected within a call or
 // two.
 func (n *Node) RequestsEnded(cfg *core.HealthSettings, now int64, p Passive) (changed bool) {
 	if n.State == core.Unhealthy {
 		return false // late requests, or those tried in panic, must not extend the ejection
 	}
-	n.failingSince = n.FailingSince(now)
 	n.errorsInRow += p.Broken + p.Errors
-	n.failing.add(p.Failing)
-	n.served |= p.Served
 	if p.Good > 0 {
-		n.errorsInRow, n.failing = 0, Failures{}
+		n.errorsInRow = 0
 	}
 	switch {
 	case p.ConnectFail > 0:
 		n.eject(cfg, now, cfg.Kind != core.HealthNone, reason(p, "a connection failed"))
-	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && n.isAtFault(cfg.Burst, &p):
+	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && p.AtFault:
 		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
 	case cfg.Kind == core.HealthNone && p.Good > 0:
 		n.setState(core.Healthy, "", now) // without probes, this is the best evidence
 	}
 	return n.changed(cfg, now)
 }
-
-// Served returns the keys for which the node has recently returned good responses.
-func (n *Node) Served() core.KeySet { return n.served | n.servedBefore }
 
 func reason(p Passive, what string) string {
 	if p.LastReason == "" {
@@ -167,9 +147,6 @@ func (n *Node) eject(cfg *core.HealthSettings, now int64, probed bool, reason st
 // Tick ends expired ejections and advances slow start. It reports whether the verdict or the factor
 // changed.
 func (n *Node) Tick(cfg *core.HealthSettings, now int64) (changed bool) {
-	if now-n.servedSince >= int64(servedSpan) {
-		n.served, n.servedBefore, n.servedSince = 0, n.served, now
-	}
 	switch {
 	case n.State == core.Unhealthy:
 		n.endEjection(cfg, now)
@@ -194,7 +171,8 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	default:
 		return
 	}
-	n.errorsInRow, n.failing, n.returnedAt = 0, Failures{}, now
+	n.errorsInRow = 0
+	n.returnedAt = now
 }
 
 // StartSlowly begins the slow start of a node that joins a pool which is already serving. With a

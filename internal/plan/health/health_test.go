@@ -125,13 +125,11 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 	case what == "probe fail":
 		changed = n.Probed(cfg, now, health.Probe{Reason: reason})
 	case words[1] == "seen":
-		p := health.Passive{LastReason: reason}
+		p := health.Passive{LastReason: reason, AtFault: true}
 		for _, w := range words[2:] {
 			name, value, _ := strings.Cut(w, "=")
-			if set := map[string]*core.KeySet{"failing": &p.Failing.Keys, "served": &p.Served, "others": &p.Others}[name]; set != nil {
-				for _, letter := range value { // each letter is a key
-					*set |= core.KeySetOf(core.KeyHash(letter))
-				}
+			if name == "spared" {
+				p.AtFault = false
 				continue
 			}
 			to := map[string]*uint64{"connect": &p.ConnectFail, "broken": &p.Broken, "errors": &p.Errors, "good": &p.Good}[name]
@@ -142,9 +140,6 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 			if err != nil {
 				return "", err
 			}
-		}
-		if p.Failing.Keys == 0 { // by default, each failure has its own key
-			p.Failing.Keys = 1<<min(63, p.Broken+p.Errors) - 1
 		}
 		changed = n.RequestsEnded(cfg, now, p)
 	default:
@@ -196,11 +191,12 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 				cause = !passed && (before == core.Checking || fails >= cfg.Fall)
 				changed = n.Probed(&cfg, now, health.Probe{OK: passed, Reason: "probe"})
 			case 2:
-				p := health.Passive{ConnectFail: uint64(max(0, rnd.IntN(8)-6)), Broken: uint64(rnd.IntN(2)), Errors: uint64(rnd.IntN(2)), Good: uint64(rnd.IntN(2))}
+				p := health.Passive{ConnectFail: uint64(max(0, rnd.IntN(8)-6)), Broken: uint64(rnd.IntN(2)), Errors: uint64(rnd.IntN(2)), Good: uint64(rnd.IntN(2)),
+					AtFault: rnd.IntN(4) > 0}
 				if row += p.Broken + p.Errors; p.Good > 0 {
 					row = 0
 				}
-				cause = p.ConnectFail > 0 || cfg.Burst > 0 && row >= uint64(cfg.Burst)
+				cause = p.ConnectFail > 0 || cfg.Burst > 0 && row >= uint64(cfg.Burst) && p.AtFault
 				changed = n.RequestsEnded(&cfg, now, p)
 			default:
 				changed = n.Tick(&cfg, now)

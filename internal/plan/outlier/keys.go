@@ -3,69 +3,104 @@ package outlier
 import (
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/core/keyload"
 )
 
 const (
+	// A lone node is compared with nothing, so it needs only minKeys.
+	minKeys     = 32
 	keysPerNode = 256
 	maxKeys     = 8192
 	// A key's usual level changes at most once in learnEvery, and rises by at most maxRise, so that a
 	// node which has become slow is found before its slowness is usual.
 	learnEvery = int64(5 * time.Second)
 	maxRise    = 0.25
+	// forgivenAfter is the number of successes in a row after which a key's failures are forgotten.
+	forgivenAfter = 20
+	// servedSpan is long enough to include functions that are called only every few minutes.
+	servedSpan = int64(5 * time.Minute)
 )
 
-// keyMemory holds the usual response times of keys. When the current generation is full, the
-// previous one is dropped.
+// keyMemory holds the facts about recent keys. When the current generation is full, the previous one is
+// dropped. All requests without a key have the tag 0.
 type keyMemory struct {
 	current, previous map[keyload.Tag]keyFacts
 	limit             int
 }
 
 type keyFacts struct {
-	node      *Node // of the last good response
-	learnedAt int64
+	servedBy, failedAt uint64 // sets of observed.bit
+	slowAt             *Node  // of the last response, if that was slow
+	triedFrom          *Node  // of the last keyTrial
+
 	usual     float32
+	learnedAt int64
 	origin    *Node // the node on which usual depends; nil once another has confirmed or corrected it
 	repeated  bool  // origin has served the key twice, so usual is no cold start
+
+	failures, requests uint8 // since the first failure
+	successes          uint8 // in a row
 }
 
-func (m *keyMemory) setLimit(nodes int) { m.limit = min(nodes*keysPerNode, maxKeys) }
+func (m *keyMemory) setLimit(nodes int) { m.limit = min((nodes-1)*keysPerNode, maxKeys) }
 
-func (m *keyMemory) get(tag keyload.Tag) (keyFacts, bool) {
-	key, ok := m.current[tag]
-	if !ok {
-		key, ok = m.previous[tag]
+func (m *keyMemory) get(tag keyload.Tag) keyFacts {
+	if key, ok := m.current[tag]; ok {
+		return key
 	}
-	return key, ok
+	return m.previous[tag]
 }
 
-// learn records a good response of n, and reports whether the key's last one was from n too.
-func (m *keyMemory) learn(n *Node, o *observation) (sameNode bool) {
-	key, known := m.get(o.key)
-	sameNode = key.node == n
-	switch change := o.level - key.usual; {
-	case !known:
-		key.usual = o.level
-		key.origin = n
-	case key.origin == n && !key.repeated:
-		key.usual = min(key.usual, o.level)
-		key.repeated = true
-	case key.origin != nil && key.origin != n:
-		if quick := change < -slowerBy; quick || sameNode { // otherwise it may be a cold start
-			key.origin.trial.add(quick, key.repeated || !sameNode)
-			key.usual = min(key.usual, o.level)
-			key.origin = nil
-		}
-	case o.at-key.learnedAt >= learnEvery && (change < 0 || n.Evidence == ""):
-		key.usual += min(change/2, maxRise)
-		key.learnedAt = o.at
-	}
-	key.node = n
-	if m.current == nil || len(m.current) >= max(m.limit, keysPerNode) {
+func (m *keyMemory) put(tag keyload.Tag, key keyFacts) {
+	if m.current == nil || len(m.current) >= max(m.limit, minKeys) {
 		m.previous = m.current
 		m.current = map[keyload.Tag]keyFacts{}
 	}
-	m.current[o.key] = key
-	return sameNode
+	m.current[tag] = key
+}
+
+// learn records a good response of n.
+func (key *keyFacts) learn(n *Node, level float32, now int64) {
+	warm := key.servedBy&n.bit != 0
+	switch change := level - key.usual; {
+	case key.servedBy == 0:
+		key.usual = level
+		key.origin = n
+	case key.origin == n && !key.repeated:
+		key.usual = min(key.usual, level)
+		key.repeated = true
+	case key.origin != nil && key.origin != n:
+		if quick := change < -slowerBy; quick || warm { // otherwise it may be a cold start
+			key.origin.slowTrial.add(quick, key.repeated || !warm)
+			key.usual = min(key.usual, level)
+			key.origin = nil
+		}
+	case now-key.learnedAt >= learnEvery && (change < 0 || n.Evidence == ""):
+		key.usual += min(change/2, maxRise)
+		key.learnedAt = now
+	}
+	key.servedBy |= n.bit
+	key.requests = min(key.requests, forgivenAfter) + 1
+	key.successes++
+	if key.failedAt&n.bit == 0 || key.successes >= forgivenAfter {
+		key.failedAt = 0
+		key.failures = 0
+		key.requests = 0
+	}
+}
+
+// recentKeys holds the keys of the last one or two servedSpans.
+type recentKeys struct {
+	current, previous core.KeySet
+	since             int64
+}
+
+func (r *recentKeys) add(key keyload.Tag) { r.current |= core.KeySetOf(core.KeyHash(key)) }
+func (r *recentKeys) all() core.KeySet    { return r.current | r.previous }
+
+func (r *recentKeys) expire(now int64) {
+	if now-r.since >= servedSpan {
+		*r = recentKeys{previous: r.current, since: now}
+	}
 }

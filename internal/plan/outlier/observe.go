@@ -9,47 +9,65 @@ import (
 	"roost/internal/core/keyload"
 )
 
-const (
-	// A node's evidence is its last maxRecent keys, for at most keepFor.
-	maxRecent = 32
-	keepFor   = int64(time.Minute)
-	// slowerBy is the difference of levels from which a response is slow: a factor of 4.
-	slowerBy = 2
-)
+// slowerBy is the difference of levels from which a response is slow: a factor of 4.
+const slowerBy = 2
 
 // levelOf returns the binary logarithm of a duration. The offset hides differences of a few
 // milliseconds, which are no reason to give up a warm cache.
 func levelOf(d time.Duration) float32 { return float32(math.Log2(float64(d.Milliseconds() + 10))) }
 
-// observation sums up the latest requests of one key at one node.
-type observation struct {
-	at       int64
-	key      keyload.Tag
-	level    float32     // of the time until the response
-	result   core.Result // of the last request
-	failures uint8       // a bit for each of the last three requests
-	warm     bool        // the node had served the key before, so this was no cold start
+// observed holds what Collect has found at a node.
+type observed struct {
+	bit        uint64      // stands for the node in keyFacts
+	taken      [2]tally    // since the last Judge, by kind
+	relapses   int         // errors since then that do not count against the node, of keys that also succeed
+	lag        mean        // levels above the usual ones, since the last step
+	level      float32     // follows the median of the good responses; 0 if there was none
+	unanswered float32     // the recent part of requests without a good response, also of keys that do not count
+	slowResult core.Result // of the last slow request
+	slowAt     int64       // its time
+
+	served     recentKeys
+	failedKeys core.KeySet // since the last good response
+	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
+	sentAt     *[core.SentSlots]int64
 }
 
-// Collect takes a node's samples. Call it several times a second while the pool has requests.
+type mean struct {
+	sum   float32
+	count int
+}
+
+func (m mean) value() float32 { return m.sum / float32(max(m.count, 1)) }
+
+// Collect takes a node's samples. Call it for each node before Judge, several times a second while the pool
+// has requests.
 func (p *Pool) Collect(n *Node, live *core.Live, now int64) {
+	if n.bit == 0 {
+		n.bit = 1 << (p.nodesSeen % 64)
+		p.nodesSeen++
+	}
 	responds := false
 	for s := range live.Samples.Take {
 		p.observe(n, s, now)
 		responds = responds || s.Result == core.Succeeded
+	}
+	if responds {
+		n.failedKeys = 0
+		n.sources = 0
 	}
 	if responds || n.sentAt != nil && live.InFlight.Load() == 0 {
 		for i := range live.Samples.Sent {
 			live.Samples.Sent[i].Store(0)
 		}
 		n.sentAt = nil
-	} else if live.InFlight.Load() >= minBadKeys {
+	} else if live.InFlight.Load() >= minBad {
 		p.observePending(n, live, now)
 	}
 }
 
-// observePending observes the keys that pile up at a node that does not respond. Their clients may
-// wait for minutes.
+// observePending observes the keys that pile up at a node that does not respond, each once a second. Their
+// clients may wait for minutes.
 func (p *Pool) observePending(n *Node, live *core.Live, now int64) {
 	if n.sentAt == nil {
 		n.sentAt = new([core.SentSlots]int64)
@@ -59,60 +77,111 @@ func (p *Pool) observePending(n *Node, live *core.Live, now int64) {
 		case key == 0:
 		case at == 0:
 			n.sentAt[i] = now
-		case now-at >= reviewEvery:
+		case now-at >= stepEvery && now-p.steppedAt >= stepEvery:
 			p.observe(n, core.Sample{Key: key, Result: core.Pending, Took: time.Duration(now - at)}, now)
 		}
 	}
 }
 
 func (p *Pool) observe(n *Node, s core.Sample, now int64) {
-	o := observation{at: now, key: s.Key, level: levelOf(s.Took), result: s.Result}
-	if i := slices.IndexFunc(n.recent, func(o observation) bool { return o.key == s.Key }); i >= 0 {
-		last := n.recent[i]
-		if s.Result == core.Pending && (last.result == core.Failed || last.result == core.Abandoned) {
-			return
+	key := p.keys.get(s.Key)
+	switch {
+	case s.Result == core.Failed:
+		p.observeError(n, s, &key)
+		n.noteUnanswered(s, &key, now)
+	case s.Result == core.Succeeded:
+		p.observeTime(n, s, &key, now)
+		p.observeSuccess(n, s, &key, now)
+	case p.observeTime(n, s, &key, now):
+		n.noteUnanswered(s, &key, now)
+	default:
+		return // an impatient client
+	}
+	p.keys.put(s.Key, key)
+}
+
+func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
+	if key.failedAt&n.bit == 0 || s.Key == 0 {
+		n.taken[failed].bad++
+	} else if key.successes > 0 {
+		n.relapses++
+	}
+	key.failedAt |= n.bit
+	if s.Key == 0 {
+		return
+	}
+	source := core.KeySetOf(core.KeyHash(s.Key))
+	n.failedKeys |= source
+	if key.servedBy == 0 {
+		source = core.KeySetOf(core.KeyHash(s.Client))
+	}
+	n.sources |= source
+}
+
+func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now int64) {
+	n.taken[failed].good++
+	n.unanswered -= n.unanswered / recentRequests
+	if s.Key != 0 {
+		n.served.add(s.Key)
+		p.served.add(s.Key)
+	}
+	level := levelOf(s.Took)
+	if n.level == 0 {
+		n.level = level
+	}
+	n.level += min(max(level-n.level, -0.25), 0.25)
+	if tried := key.triedFrom; tried != nil && tried != n && tried.keyTrial.key == s.Key {
+		p.passKeyTrial(tried)
+	}
+	key.learn(n, level, now)
+}
+
+// observeTime counts a response, or a request that has none yet, and reports whether it is slow.
+func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now int64) (isSlow bool) {
+	level, responded, warm := levelOf(s.Took), s.Result == core.Succeeded, key.servedBy&n.bit != 0
+	lag := level - key.usual
+	if key.servedBy == 0 && p.typical == 0 {
+		lag = 0
+	} else if key.servedBy == 0 || key.origin == n && n.slowTrial.evidence != "" {
+		lag = level - p.typical // the key's usual level is unknown, or is that of a slow node
+	}
+	if p.IgnoreSlow && s.Result != core.Abandoned {
+		lag = 0
+	}
+	isSlow = lag > slowerBy
+	switch {
+	case isSlow && (s.Result == core.Abandoned || warm || !responded && key.servedBy != 0):
+		if key.slowAt != n || s.Key == 0 {
+			n.taken[slow].bad++
 		}
-		o.failures = last.failures << 1 & 7
-		o.warm = last.result == core.Succeeded
-		n.recent = slices.Delete(n.recent, i, i+1)
-	} else if len(n.recent) == maxRecent {
-		n.recent = slices.Delete(n.recent, 0, 1)
+		key.slowAt = n
+		n.slowResult = s.Result
+		n.slowAt = now
+	case isSlow, !responded:
+		return false // a cold start, or an impatient client
+	case p.typical > 0 && level > p.typical+slowerBy && key.origin != nil && s.Key != 0 && !p.IgnoreSlow:
+		n.slowTrial.noteUnexplained(s.Key, warm)
+		return false
+	default:
+		n.taken[slow].good++
+		n.slowTrial.quickKeys |= core.KeySetOf(core.KeyHash(s.Key))
+		key.slowAt = nil
 	}
-	switch s.Result {
-	case core.Failed:
-		o.failures |= 1
-	case core.Succeeded:
-		o.warm = p.keys.learn(n, &o) || o.warm
-	}
-	n.recent = append(n.recent, o)
+	n.lag = mean{n.lag.sum + lag, n.lag.count + 1}
+	return isSlow
 }
 
-func (n *Node) expire(now int64) {
-	n.recent = slices.DeleteFunc(n.recent, func(o observation) bool { return now-o.at > keepFor })
-}
-
-// typicalLevel returns the lower median, over the nodes, of the median level of their good responses.
+// typicalLevel returns the lower median of the levels of the nodes, or 0 if none has one.
 func typicalLevel(nodes []*Node) float32 {
-	medians := make([]float32, 0, maxCompared)
-	levels := make([]float32, 0, maxRecent)
+	var levels []float32
 	for _, n := range nodes {
-		levels = levels[:0]
-		for _, o := range n.recent {
-			if o.result == core.Succeeded {
-				levels = append(levels, o.level)
-			}
-		}
-		if len(levels) > 0 {
-			medians = append(medians, lowerMedian(levels))
+		if n.level != 0 {
+			levels = append(levels, n.level)
 		}
 	}
-	if len(medians) == 0 {
-		return math.MaxFloat32
+	if levels == nil {
+		return 0
 	}
-	return lowerMedian(medians)
-}
-
-func lowerMedian(values []float32) float32 {
-	slices.Sort(values)
-	return values[(len(values)-1)/2]
+	slices.Sort(levels)
+	return levels[(len(levels)-1)/2]
 }

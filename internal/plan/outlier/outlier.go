@@ -1,168 +1,282 @@
-// Package outlier finds nodes that pass their health checks, but serve their keys worse than the
-// other nodes do. It lowers the share of its keys that such a node gets, and raises it again.
+// Package outlier judges the responses of a pool's nodes. It decides whether errors are the fault of a node,
+// and lowers the share of its keys that a failing or slow node gets.
 //
-// The evidence is a node's distinct recent keys that fail, are abandoned, or take much longer than
-// is usual for that key. A broken key counts once however many requests it has, a slow function is
-// compared with itself, and a fault that all nodes have makes none of them stand out.
+// Each node has a score for errors and one for slowness (score.go). Both compare it with the other nodes
+// in the same time, so a fault of all nodes makes none suspect. A key counts against a node once, and again
+// only after it has done well elsewhere (observe.go). If that leaves too little evidence, keys are tried on
+// other nodes (trial.go).
 //
-// A node that has been slow from the start looks like one that has only slow keys. Some of its keys
-// are then tried on other nodes, and it becomes suspect only if they are quick there.
+// A failing node rests, and then returns gradually. A slow node may only have a queue, so it loses keys
+// only while the other nodes respond clearly faster.
 //
-// The constants were chosen with bench/replay.
+// The constants were chosen with sim/scenes.
 package outlier
 
 import (
 	"cmp"
+	"fmt"
+	"math"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 )
 
 // Shares are in thousandths.
 const (
 	fullShare  = core.WeightOne
-	trialShare = 600 // while some keys are tried elsewhere
-	leastShare = 63  // leaves a few keys that show whether the node has recovered
+	leastShare = 63 // leaves a few keys that show whether the node has recovered
 )
 
 const (
-	reviewEvery = int64(time.Second)
-	// confirmAfter is the time after which a node that stands out must still serve a key badly. It lets
-	// a burst or a pause pass, and gives a fault of all nodes time to show everywhere.
-	confirmAfter = int64(3 * time.Second)
+	// minBad is the number of bad responses that a verdict takes, unless Pool.Burst is higher.
+	minBad = 5
+	// These parts of a node's responses must be bad. Some are slow at any busy node.
+	minFailedPart = 1.0 / 7
+	minSlowPart   = 0.5
+	// The surprise must be higher for slowness, because one queue delays many responses. Both bounds rise with
+	// the logarithm of the number of runs that have ended within about noiseTime.
+	minFailedSurprise = 6
+	minSlowSurprise   = 10
+	noiseTime         = float64(5 * time.Minute)
+	// slowFor lets a burst or a pause pass.
+	slowFor = int64(2 * time.Second)
 
-	minBadKeys = 5
-	// minBadPart is the part of a node's keys that must fail. More must be slow, as happens to some at
-	// any busy node. worseBy is the factor by which the part must exceed that at the other nodes.
-	minBadPart  = 0.3
-	minSlowPart = 0.7
-	worseBy     = 2.5
-	// minSurprise is the natural logarithm of the odds against the evidence being chance.
-	minSurprise = 14
-	// maxCompared bounds the number of other nodes whose keys are counted for a comparison.
-	maxCompared = 16
+	// probation is the number of good responses with which a failing node begins after its rest. It needs
+	// as many again to end its run.
+	probation    = 12
+	maxDoublings = 5
 
-	// A suspect's share changes at most once in stepEvery. It doubles after blindStep if there is too
-	// little evidence, so that a rare or broken key cannot keep it low.
-	stepEvery = int64(5 * time.Second)
-	blindStep = int64(30 * time.Second)
+	stepEvery = int64(time.Second)
+	// blindStep is the time after which a share rises without evidence.
+	blindStep = int64(10 * time.Second)
+	// A suspect's share falls while its lag exceeds that of the others by fallsAbove, and rises below risesBelow.
+	fallsAbove = 1
+	risesBelow = 0.6
 )
 
 // Pool compares the nodes of one pool. The zero value is ready for use.
 type Pool struct {
+	Burst int           // health.burst
+	Rest  time.Duration // health.eject
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
 
-	keys       keyMemory
-	typical    float32 // the level below which most keys of most nodes respond
-	reviewedAt int64
+	keys      keyMemory
+	served    recentKeys
+	nodesSeen uint
+	typical   float32    // the level below which most keys of most nodes respond
+	noise     [2]float64 // by kind
+	steppedAt int64
 }
+
+// A kind of bad response is an index of the scores.
+const (
+	failed = iota
+	slow
+)
 
 // Node holds the evidence about one node. The zero value has its full share.
 type Node struct {
 	// Evidence is the reason why the node is suspect, or empty if it is not.
 	Evidence string
+	// Out is set by the caller while the node takes no new keys anyway.
+	Out bool
 
-	cut       uint32        // fullShare minus the share
-	changedAt int64         // time of the last step of a suspect
-	foundAt   int64         // since when the node has stood out, or 0
-	recent    []observation // one for each key, oldest first
-	trial     trial
-	sentAt    *[core.SentSlots]int64
+	wasOut    bool
+	failing   bool // its errors stand out
+	scores    [2]score
+	cut       uint32 // fullShare minus the share
+	changedAt int64  // time of the share's last change
+	restUntil int64
+	rests     int // recent ones, at most maxDoublings
+
+	observed
+	keyTrial  keyTrial
+	slowTrial slowTrial
 }
 
 // Share returns the part of its keys that the node should get, in thousandths.
 func (n *Node) Share() uint32 { return fullShare - n.cut }
 
-// Due reports whether it is time for Review.
-func (p *Pool) Due(now int64) bool { return now-p.reviewedAt >= reviewEvery }
+// Avoids returns a key that should go to another node, or 0.
+func (n *Node) Avoids() keyload.Tag { return n.keyTrial.key }
 
-// Review updates the shares of the nodes that are in service. At most half of them are suspect.
-func (p *Pool) Review(nodes []*Node, now int64) {
-	p.reviewedAt = now
+// Steady reports whether time alone changes neither Share nor Avoids.
+func (n *Node) Steady() bool { return n.cut == 0 && n.keyTrial.key == 0 }
+
+// FailsAlone reports whether the node's errors stand out from those of the other nodes.
+func (n *Node) FailsAlone() bool { return n.failing }
+
+// AtFault reports whether a node's consecutive errors are its own fault. Without a comparison with other
+// nodes, that takes Burst sources of errors, or more than the keys that it spares. A single source suffices
+// only if the pool has no other key.
+func (p *Pool) AtFault(n *Node) bool {
+	sources := n.sources.Len()
+	switch {
+	case n.failing:
+		return true
+	case sources > 1:
+		return sources >= p.Burst || sources > (n.served.all()&^n.failedKeys).Len()
+	}
+	return n.failedKeys.Len() == 1 && p.served.all()&^n.failedKeys == 0
+}
+
+// Judge updates the scores and shares with the responses that Collect has taken. At most half of the nodes
+// in service are suspect.
+func (p *Pool) Judge(nodes []*Node, now int64) {
 	p.keys.setLimit(len(nodes))
-	suspects := 0
+	p.addToScores(nodes, now)
+	if now-p.steppedAt >= stepEvery {
+		p.step(nodes, now)
+	}
+	inService, suspects := 0, 0
 	for _, n := range nodes {
-		n.expire(now)
+		if !n.Out {
+			inService++
+		}
 		if n.Evidence != "" {
 			suspects++
 		}
 	}
-	p.typical = typicalLevel(nodes)
-	for i, n := range nodes {
-		if n.Evidence != "" {
-			p.step(nodes, i, now)
-			continue
-		}
-		own, others, found := p.standsOut(nodes, i)
-		n.foundAt = cmp.Or(n.foundAt, now)
-		if !found {
-			n.foundAt = 0
-		}
-		evidence := p.advanceTrial(n, now)
-		if found && p.isBadSince(n, n.foundAt+confirmAfter) {
-			evidence = describe(own, others)
-		}
-		if evidence != "" && suspects < len(nodes)/2 {
+	for _, n := range nodes {
+		wasSuspect := n.Evidence != ""
+		p.decide(n, !n.Out && (suspects < inService/2 || wasSuspect && suspects == inService/2), now)
+		if isSuspect := n.Evidence != ""; isSuspect && !wasSuspect {
 			suspects++
-			n.Evidence = evidence
-			n.setShare(leastShare, now)
+		} else if wasSuspect && !isSuspect {
+			suspects--
 		}
+	}
+}
+
+// isModel reports whether other nodes are compared with n.
+func (n *Node) isModel() bool { return !n.Out && n.Evidence == "" }
+
+// asModel returns the responses with which other nodes are compared. Relapses show how common errors are.
+func (n *Node) asModel(kind int) tally {
+	switch {
+	case !n.isModel():
+		return tally{}
+	case kind == failed:
+		return n.taken[kind].plus(tally{bad: n.relapses})
+	}
+	return n.taken[kind]
+}
+
+func (p *Pool) addToScores(nodes []*Node, now int64) {
+	for kind, least := range [...]float64{failed: minFailedPart, slow: minSlowPart} {
+		var all tally
+		for _, n := range nodes {
+			all = all.plus(n.asModel(kind))
+		}
+		for _, n := range nodes {
+			own := n.asModel(kind)
+			if n.scores[kind].add(n.taken[kind], tally{all.bad - own.bad, all.good - own.good}, least, now) {
+				p.noise[kind]++
+			}
+			n.taken[kind] = tally{}
+			n.relapses = 0
+		}
+	}
+}
+
+func (p *Pool) standsOut(n *Node, kind, bad int, surprise float64) bool {
+	s := &n.scores[kind]
+	return s.own.bad >= bad && s.surprise() >= surprise+math.Log1p(p.noise[kind])
+}
+
+func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
+
+// decide begins and ends a node's suspicion.
+func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
+	if n.wasOut && !n.Out || n.restUntil != 0 && now >= n.restUntil {
+		p.endRest(n, now)
+	}
+	n.wasOut = n.Out
+	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
+	switch resting := n.restUntil != 0; {
+	case !maySuspect || resting && !n.failing:
+		if n.Evidence != "" {
+			n.setShare(fullShare, now)
+		}
+	case resting:
+	case n.failing:
+		if now-n.changedAt > int64(10*p.Rest) {
+			n.rests = 0
+		}
+		n.Evidence = n.describe(failed, "failed")
+		n.setShare(0, now)
+		n.restUntil = now + int64(p.Rest)<<n.rests
+		n.rests = min(n.rests+1, maxDoublings)
+	case n.Evidence != "":
+	case n.slowTrial.evidence != "":
+		n.Evidence = n.slowTrial.evidence
+		n.setShare(fullShare/2, now)
+	case n.slowAt-n.scores[slow].began >= slowFor && p.standsOut(n, slow, minBad, minSlowSurprise):
+		what := [...]string{core.Succeeded: "were much slower than usual", core.Abandoned: "were abandoned by their clients", core.Pending: "got no response"}
+		n.Evidence = n.describe(slow, what[n.slowResult])
+		n.setShare(fullShare/2, now)
+	}
+}
+
+func (n *Node) describe(kind int, what string) string {
+	s := &n.scores[kind]
+	return fmt.Sprintf("%d of its last %d requests %s, against %d of %d at other nodes", s.own.bad, s.own.all(), what, s.others.bad, s.others.all())
+}
+
+// endRest lets a node return that has rested or was out of service. If it was failing, an early error makes
+// it so again.
+func (p *Pool) endRest(n *Node, now int64) {
+	if n.failing {
+		n.scores[failed].own = tally{bad: p.minErrors() - 1, good: probation}
+	}
+	n.scores[slow] = score{}
+	n.failedKeys = 0
+	n.sources = 0
+	if n.restUntil != 0 {
+		n.setShare(leastShare, now)
 	}
 }
 
 func (n *Node) setShare(share uint32, now int64) {
-	n.cut = fullShare - min(max(share, leastShare), fullShare)
+	n.cut = fullShare - min(share, fullShare)
 	n.changedAt = now
+	n.restUntil = 0
 	if n.cut == 0 {
-		*n = Node{}
+		n.Evidence = ""
+		n.scores[slow] = score{}
+		n.slowTrial.evidence = ""
 	}
 }
 
-// standsOut finds the series of a node's latest keys that speaks most against it, and compares it
-// with the keys of the other nodes in the same time.
-func (p *Pool) standsOut(nodes []*Node, i int) (own, others tally, found bool) {
-	n := nodes[i]
-	var sum tally
-	var since int64
-	for j := len(n.recent) - 1; j >= 0; j-- {
-		p.count(&sum, &n.recent[j])
-		if sum.excess() > own.excess() {
-			own = sum
-			since = n.recent[j].at
+// step does the work of each second. It moves the shares of suspects towards the point at which they respond
+// about as quickly as the other nodes.
+func (p *Pool) step(nodes []*Node, now int64) {
+	for kind := range p.noise {
+		p.noise[kind] *= math.Exp(-float64(now-p.steppedAt) / noiseTime)
+	}
+	p.steppedAt = now
+	p.typical = typicalLevel(nodes)
+	p.served.expire(now)
+	var others mean
+	for _, n := range nodes {
+		if n.isModel() {
+			others = mean{others.sum + n.lag.sum, others.count + n.lag.count}
 		}
 	}
-	if own.bad() < minBadKeys {
-		return own, others, false
-	}
-	others = p.countOthers(nodes, i, since-reviewEvery)
-	return own, others, own.isWorse(others) && own.surprise(others) >= minSurprise
-}
-
-func (p *Pool) isBadSince(n *Node, since int64) bool {
-	var t tally
-	p.countSince(&t, n, since)
-	return t.excess() > 0
-}
-
-// step lowers or raises a suspect's share, by the keys that it has served since the last step.
-func (p *Pool) step(nodes []*Node, i int, now int64) {
-	n := nodes[i]
-	waited := now - n.changedAt
-	if waited < stepEvery {
-		return
-	}
-	var own tally
-	p.countSince(&own, n, n.changedAt+reviewEvery)
-	if n.trial.convicted {
-		own.keys += own.unexplained
-		own.badBy[core.Succeeded] += own.unexplained
-	}
-	others := p.countOthers(nodes, i, n.changedAt)
-	switch worse := own.isWorse(others); {
-	case worse && own.bad() >= 3:
-		n.setShare(n.Share()/2, now)
-	case !worse && own.keys > 0, own.keys == 0 && waited >= 2*stepEvery, waited >= blindStep:
-		n.setShare(n.Share()*2, now)
+	for _, n := range nodes {
+		n.served.expire(now)
+		n.keyTrial.expire(now)
+		switch excess := n.lag.value() - max(others.value(), 0); {
+		case n.Evidence == "":
+			n.advanceSlowTrial(now)
+		case n.restUntil != 0:
+		case n.lag.count > 0 && excess > fallsAbove:
+			n.setShare(max(n.Share()/2, leastShare), now)
+		case n.lag.count > 0 && excess < risesBelow, now-n.changedAt >= blindStep:
+			n.setShare(n.Share()*2, now)
+		}
+		n.lag = mean{}
 	}
 }

@@ -3,15 +3,14 @@ package pick
 import (
 	"encoding/binary"
 	"net/netip"
-	"sync/atomic"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 )
 
-// The functions in this file record whose requests a node serves and fails. Packages health and
-// outlier decide from that whether errors are the fault of the node, of a key or of a client.
+// The functions in this file record whose requests a node serves and fails. Package outlier
+// decides from that whether errors are the fault of the node, of a key or of a client.
 
 // countOutcome updates the node's health counters from an outcome. A failure of the relaying peer
 // is not counted.
@@ -41,14 +40,8 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 		return
 	case o.Status != 0:
 		noteResponse(a, o, now)
-		switch {
-		// Statuses above 599 are application-defined.
-		case o.Status < 500, o.Status > 599:
-			noteServed(l, a.Key, o)
-		// The client used an unsupported method or HTTP version.
-		case o.Status == 501, o.Status == 505:
-		case !o.Busy && !late:
-			noteFailing(a, o)
+		if isServerError(o) && !late {
+			noteBad(a, o, core.Failed)
 			l.Errors.Add(1)
 		}
 		addLatency(l, o.Nanos)
@@ -56,10 +49,16 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 		l.ConnectFail.Add(1)
 		hold(p, l, now)
 	default:
-		noteFailing(a, o)
+		noteBad(a, o, core.Failed)
 		l.Broken.Add(1)
 	}
 	l.Requests.Add(1)
+}
+
+// isServerError reports whether a response may be the node's fault. Statuses above 599 are defined by
+// applications, and 501 and 505 mean that the client used an unsupported method or HTTP version.
+func isServerError(o *core.Outcome) bool {
+	return o.CallFailed || o.Status/100 == 5 && o.Status != 501 && o.Status != 505 && !o.Busy
 }
 
 // addLatency records a latency sample. It writes Nanos last, because Nanos shares a cache line with
@@ -70,7 +69,8 @@ func addLatency(l *core.Live, nanos int64) {
 }
 
 // HeadArrived must be called at the head of each final response, with the time since the attempt began.
-// A good response counts at once, because its body may last for hours.
+// A good response counts at once, because its body may last for hours. For gRPC, call it once the status
+// has arrived, and only if that is not an error of the server.
 func HeadArrived(a *core.Attempt, status uint16, nanos int64) {
 	if status < 500 || status > 599 {
 		noteGood(a, nanos)
@@ -78,9 +78,6 @@ func HeadArrived(a *core.Attempt, status uint16, nanos int64) {
 }
 
 func noteGood(a *core.Attempt, nanos int64) {
-	if a.Key == 0 {
-		return
-	}
 	tag := keyload.Tag(a.Key)
 	a.Live.Samples.Add(core.Sample{Key: tag, Took: time.Duration(nanos)})
 	if a.KeyCounter != nil {
@@ -91,62 +88,22 @@ func noteGood(a *core.Attempt, nanos int64) {
 
 // noteBad records a request that failed or was abandoned.
 func noteBad(a *core.Attempt, o *core.Outcome, result core.Result) {
-	if a.Key == 0 || o.NoKey {
-		return
+	s := core.Sample{Result: result, Took: time.Duration(o.Nanos), Client: hashClient(o.Client)}
+	if !o.NoKey {
+		s.Key = keyload.Tag(a.Key)
 	}
-	tag := keyload.Tag(a.Key)
-	a.Live.Samples.Add(core.Sample{Key: tag, Result: result, Took: time.Duration(o.Nanos)})
-	if a.KeyCounter != nil && !o.Busy {
-		a.KeyCounter.Failed(tag)
-	}
-}
-
-// replaceKnownEvery is the number of requests after which a new key replaces a known one. It is
-// prime, so that clients that cycle through their keys get each of them in.
-const replaceKnownEvery = 13
-
-func noteServed(l *core.Live, k core.KeyHash, o *core.Outcome) {
-	if k != 0 && !o.NoKey {
-		addKey(&l.Served, k)
-		if l.Known.Has(k) {
-			return
-		}
-		l.Known.Add(k, l.Requests.Load()%replaceKnownEvery == 0)
-	}
-	if !l.ServedNew.Load() {
-		l.ServedNew.Store(true)
+	a.Live.Samples.Add(s)
+	if a.KeyCounter != nil && result == core.Failed && !o.Busy {
+		a.KeyCounter.Failed(s.Key)
 	}
 }
 
-func noteFailing(a *core.Attempt, o *core.Outcome) {
-	noteBad(a, o, core.Failed)
-	l := a.Live
-	k := a.Key
-	if k == 0 || o.NoKey {
-		l.FailingNoKey.Store(true)
-		return
-	}
-	if !l.Known.Has(k) {
-		addKey(&l.FailingClients, clientKey(o.Client))
-		addKey(&l.FailingNew, k)
-	}
-	addKey(&l.Failing, k)
-}
-
-// clientKey returns a key that stands for a client. An IPv6 client has a whole /64 network.
-func clientKey(client netip.Addr) core.KeyHash {
+// hashClient returns six bits that stand for a client. An IPv6 client has a whole /64 network.
+func hashClient(client netip.Addr) uint8 {
 	b := client.As16()
 	n := binary.BigEndian.Uint64(b[:8])
 	if client.Unmap().Is4() {
 		n = binary.BigEndian.Uint64(b[8:])
 	}
-	return core.KeyHash(n*0x9e3779b97f4a7c15>>58) | 64 // the upper bits of the product are the best mixed
-}
-
-// addKey adds a key to a set. It skips the write if the key is already present, as most are, to
-// avoid invalidating other CPUs' caches.
-func addKey(to *atomic.Uint64, k core.KeyHash) {
-	if key := uint64(core.KeySetOf(k)); k != 0 && to.Load()&key == 0 {
-		to.Or(key)
-	}
+	return uint8(n * 0x9e3779b97f4a7c15 >> 58) // the upper bits of the product are the best mixed
 }

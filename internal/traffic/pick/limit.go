@@ -183,9 +183,8 @@ func HasSlot(p *core.PoolView, ref core.NodeRef, promised int64) bool {
 }
 
 // HasOpenSlot is like HasSlot, for a request that is not bound to the node. Such a request avoids
-// nodes that are unhealthy or on hold, and respects a reduced weight.
+// nodes that are unhealthy or on hold.
 func HasOpenSlot(p *core.PoolView, ref core.NodeRef, promised, now int64) bool {
 	n := &p.Nodes[ref]
-	return takesRequests(p, ref) && (n.Via != nil || n.Live.HoldUntil.Load() <= now) &&
-		(p.Settings.MaxInFlight == 0 || !atHardLimit(p, n.Live.InFlight.Load()+promised, n.Weight))
+	return takesRequests(p, ref) && (n.Via != nil || n.Live.HoldUntil.Load() <= now) && HasSlot(p, ref, promised)
 }

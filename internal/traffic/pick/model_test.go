@@ -84,13 +84,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		return !panics && p.Nodes[r].Via == nil && p.Nodes[r].Live.HoldUntil.Load() > now
 	})
 	fresh = keep(fresh, func(r core.NodeRef) bool { return !slices.Contains(held, r) })
-	room := keep(fresh, func(r core.NodeRef) bool {
-		weight := p.Nodes[r].Weight
-		if panics {
-			weight = p.Table.Roster[r].Share
-		}
-		return !hard(r, weight)
-	})
+	room := keep(fresh, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Share) })
 	relays := keep(open, func(r core.NodeRef) bool {
 		n := &p.Nodes[r]
 		return n.Via != nil && n.Weight == 0 && !p.Liveness.IsDead(r) && (!tried(r) || hasNewPath(r)) && !hard(r, p.Table.Roster[r].Share)
@@ -105,7 +99,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 	case len(room) == 0 && len(fresh) > 0:
 		return core.NoNode, 0, core.RefusedFull
 	case len(room) == 0 && len(held) > 0:
-		if held = keep(held, func(r core.NodeRef) bool { return !hard(r, p.Nodes[r].Weight) }); len(held) == 0 {
+		if held = keep(held, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Share) }); len(held) == 0 {
 			return core.NoNode, 0, core.RefusedFull
 		}
 		return held[0], core.WhyPanic, core.NotRefused

@@ -545,43 +545,6 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 }
 
 // Package health needs the keys of failed requests, because an error may be caused by the key rather than by the node.
-func TestErrorsAreRecordedByKey(t *testing.T) {
-	p := pool(t, shared, 1)
-	l := p.Nodes[0].Live
-	send := func(k *core.Key, o core.Outcome) {
-		var tried core.Tried
-		a, refusal := pick.Begin(p, k, &tried, 1, now)
-		if refusal != core.NotRefused {
-			t.Fatalf("Begin refused with %v, want a node", refusal)
-		}
-		pick.Finish(p, &a, &o, replays[post], &tried, now)
-	}
-	notFound := core.Outcome{Stage: core.StageDone, Status: 404, Sent: true}
-	for _, bad := range []core.Outcome{
-		{Stage: core.StageDone, Status: 500, Sent: true},
-		{Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true},
-		{Stage: core.StageHead, Fault: core.FaultReset, Sent: true},
-	} {
-		l.Failing.Store(0)
-		l.Served.Store(0)
-		for range 10 {
-			send(key("one"), bad)
-			send(key("another"), notFound)
-		}
-		failing, served := core.KeySet(l.Failing.Load()), core.KeySet(l.Served.Load())
-		if failing.Len() != 1 || served.Len() != 1 || failing == served {
-			t.Errorf("fault %v: Failing = %b, Served = %b; want one key in each, and different keys", bad.Fault, failing, served)
-		}
-		for range 4 { // requests without a key count as one key
-			send(nil, bad)
-			send(nil, notFound)
-		}
-		if got := core.KeySet(l.Failing.Load()).Len(); got != 1 || !l.FailingNoKey.Swap(false) || core.KeySet(l.Served.Load()) != served {
-			t.Errorf("fault %v: %d failing keys after requests without a key; want 1, FailingNoKey set and Served unchanged", bad.Fault, got)
-		}
-	}
-}
-
 func TestNodeThatWasTriedDirectlyIsRetriedThroughAPeer(t *testing.T) {
 	p, k := pool(t, shared, equal(2)...), key("k")
 	o := order(p, k)

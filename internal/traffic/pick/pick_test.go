@@ -378,16 +378,16 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 	for name, k := range map[string]*core.Key{"keyed": key("k"), "balanced": nil} {
 		p := pool(t, shared, 1, 2, 3)
 		p.Settings.MaxInFlight = 2
-		p.Nodes[1].Weight, p.Weight = 1500, p.Weight-500 // degraded health
+		p.Nodes[1].Weight, p.Weight = 1500, p.Weight-500 // a share selects keys, and leaves the limit
 		var attempts []core.Attempt
-		for range 2 + 3 + 6 {
+		for range 2 + 4 + 6 {
 			a, refusal := pick.Begin(p, k, &core.Tried{}, rand.Uint64(), now)
 			if refusal != core.NotRefused {
-				t.Fatalf("%s: Begin refused with %v after %d attempts, want room for 11", name, refusal, len(attempts))
+				t.Fatalf("%s: Begin refused with %v after %d attempts, want room for 12", name, refusal, len(attempts))
 			}
 			attempts = append(attempts, a)
 		}
-		for i, want := range []int64{2, 3, 6} {
+		for i, want := range []int64{2, 4, 6} {
 			if got := p.Nodes[i].Live.InFlight.Load(); got != want {
 				t.Errorf("%s: node %d has %d in flight, want %d", name, i, got, want)
 			}

@@ -115,7 +115,7 @@ func (s *search) available(ref core.NodeRef) bool {
 		return false
 	}
 	held := s.isHeld(ref)
-	full := s.full(n, n.Weight)
+	full := s.full(n, s.pool.Table.Roster[ref].Share)
 	switch {
 	case !held && !full:
 		return true

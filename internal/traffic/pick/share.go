@@ -10,7 +10,12 @@ import (
 // stay as the share grows, and balancers agree.
 func Admits(p *core.PoolView, ref core.NodeRef, k core.KeyHash) bool {
 	// The upper half of the hash selects the slot, and so says little among the keys of one node.
-	return uint64(uint32(k))*uint64(p.Table.Roster[ref].Share)>>32 < uint64(p.Nodes[ref].Weight)
+	n := &p.Nodes[ref]
+	return uint64(uint32(k))*uint64(p.Table.Roster[ref].Share)>>32 < uint64(n.Weight) && !avoids(n, k)
+}
+
+func avoids(n *core.NodeView, k core.KeyHash) bool {
+	return n.Avoids != 0 && n.Avoids == keyload.Tag(k)
 }
 
 // wants reports whether a node admits the key. A retry also passes nodes that refuse requests.

@@ -12,7 +12,9 @@ const (
 	grpcStatusField = "grpc-status"
 
 	grpcUnknown     core.GRPCStatus = 2 + 1
+	grpcInternal    core.GRPCStatus = 13 + 1
 	grpcUnavailable core.GRPCStatus = 14 + 1
+	grpcDataLoss    core.GRPCStatus = 15 + 1
 	grpcLastCode                    = 16
 )
 
@@ -31,6 +33,11 @@ func parseGRPCStatus[T string | []byte](value T) core.GRPCStatus {
 		}
 	}
 	return core.GRPCStatus(code + 1)
+}
+
+// blamesServer reports whether a status corresponds to HTTP's 500 or 503.
+func blamesServer(s core.GRPCStatus) bool {
+	return s == grpcUnknown || s == grpcInternal || s == grpcUnavailable || s == grpcDataLoss
 }
 
 // GRPC reports whether the request is a gRPC call.

@@ -1,8 +1,12 @@
 package proxy
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"roost/internal/core"
+	"roost/internal/traffic/h1"
 )
 
 func TestGRPCTimeout(t *testing.T) {
@@ -23,4 +27,32 @@ func FuzzGRPCTimeout(f *testing.F) {
 			t.Errorf("grpcTimeout(%q) = %v, want a duration that is not negative", value, got)
 		}
 	})
+}
+
+func TestGRPCStatusIsEvidenceAboutTheNode(t *testing.T) {
+	for code, want := range map[string]core.Result{"0": core.Succeeded, "5": core.Succeeded, "8": core.Succeeded,
+		"2": core.Failed, "13": core.Failed, "14": core.Failed, "15": core.Failed} {
+		for _, inTrailer := range []bool{false, true} {
+			s := newSite(t, core.MissingBalance)
+			s.begin("", "Content-Type: application/grpc", "TE: trailers")
+			head, body := lines("HTTP/1.1 200 OK", "Grpc-Status: "+code, "Content-Length: 0"), ""
+			if inTrailer {
+				head = lines("HTTP/1.1 200 OK", "Transfer-Encoding: chunked")
+				body = "0\r\nGrpc-Status: " + code + "\r\n\r\n"
+			}
+			parse(t, h1.Response, head, &s.res)
+			s.x.HandleResponse(&s.res, head, s.now)
+			for in := []byte(body); len(in) > 0; {
+				_, used, err := s.x.ResBody.Next(make([]byte, 0, 100), in)
+				if err != nil {
+					t.Fatal(err)
+				}
+				in = in[used:]
+			}
+			s.x.End(core.StageDone, core.NoFault, nil, s.now)
+			if got := slices.Collect(s.x.Attempt.Live.Samples.Take); len(got) != 1 || got[0].Result != want {
+				t.Errorf("status %s, in a trailer %t: samples = %+v, want one with the result %d", code, inTrailer, got, want)
+			}
+		}
+	}
 }

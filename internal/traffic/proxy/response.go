@@ -36,7 +36,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	x.headAt, x.status = now, h.Status
 	x.ResBody = Flow{Body: h1.ResponseBody(h, x.method), response: x, metadata: x.GRPC()}
 	x.ResBody.Chunked = x.ResBody.Body.Framing == h1.ByChunks && x.head.Minor > 0
-	if x.traced && x.GRPC() { // a call that fails at once has its status in the head
+	if x.GRPC() { // a call that fails at once has its status in the head
 		x.ResBody.status = parseGRPCStatus(fieldValue(h, text, grpcStatusField))
 	}
 	x.flags.busy = h.Status == 503 && h.Seen.Has(h1.RetryAfter)
@@ -47,7 +47,9 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 			}
 		}
 	}
-	pick.HeadArrived(&x.Attempt, x.status, now-x.began)
+	if !x.GRPC() { // see end
+		pick.HeadArrived(&x.Attempt, x.status, now-x.began)
+	}
 	if x.InSubrequest() {
 		return x.handleAnswer(h, text, now)
 	}
@@ -314,6 +316,12 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 	o := core.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
 		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load,
 		NoKey: x.flags.keyGenerated, Client: x.Record.Client}
+	if x.GRPC() && o.Status != 0 {
+		o.CallFailed = blamesServer(x.ResBody.status)
+		if !o.CallFailed {
+			pick.HeadArrived(&x.Attempt, x.status, o.Nanos)
+		}
+	}
 	if o.Status == 0 && x.ResetStatus != 0 {
 		o.Status = x.ResetStatus
 		if x.ResetStatus < 500 {

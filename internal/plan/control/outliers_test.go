@@ -1,0 +1,66 @@
+package control
+
+import (
+	"testing"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/keyload"
+)
+
+// respondFor gives each node that has traffic ten requests a second, each with a new key. fails selects those that fail.
+func (c *testCluster) respondFor(d time.Duration, fails func(node core.NodeID, request int) bool) {
+	for request := range int(d / tickEvery) {
+		for _, n := range c.pool("lb1").Nodes {
+			if n.Weight == 0 && !c.pool("lb1").KeepsSessions() {
+				continue
+			}
+			s := core.Sample{Key: keyload.Tag(n.Live.Requests.Add(1)), Client: 1}
+			if fails(n.ID, request) {
+				s.Result = core.Failed
+				n.Live.Errors.Add(1)
+			}
+			n.Live.Samples.Add(s)
+		}
+		c.runFor(tickEvery)
+	}
+}
+
+func newJudgedCluster(t *testing.T, keeps core.Keeps) *testCluster {
+	c := newTestCluster(t, "lb1")
+	c.gossip()
+	cfg := fleetConfig(core.Shared, "abc")
+	p := &cfg.Pools[0]
+	p.Settings.Moves = core.MoveSettings{}
+	p.Settings.Keeps = keeps
+	p.Health.Burst = 5
+	p.Health.Eject = 20 * time.Second
+	c.all(Configured{cfg})
+	c.runFor(6 * time.Second)
+	return c
+}
+
+func TestSuspectRestsAndReturns(t *testing.T) {
+	c := newJudgedCluster(t, core.KeepsCache)
+	c.respondFor(3*time.Second, func(node core.NodeID, request int) bool { return node == "a" && request%2 == 0 })
+	never := func(core.NodeID, int) bool { return false }
+	for _, want := range []uint32{0, 0, core.WeightOne} {
+		if n := c.pool("lb1").Nodes[0]; n.Weight != want || n.Health == core.Unhealthy {
+			t.Fatalf("the node is %v with weight %d, want it in service with %d", n.Health, n.Weight, want)
+		}
+		c.respondFor(15*time.Second, never)
+	}
+}
+
+func TestSessionsLeaveSoonOnlyIfTheirNodeFailsAlone(t *testing.T) {
+	for _, alone := range []bool{true, false} {
+		c := newJudgedCluster(t, core.KeepsSessions)
+		c.respondFor(time.Second, func(node core.NodeID, _ int) bool { return node == "a" })
+		for _, want := range []bool{true, !alone} {
+			c.respondFor(3*time.Second, func(node core.NodeID, _ int) bool { return node == "a" || !alone })
+			if n := c.pool("lb1").Nodes[0]; n.Health != core.Unhealthy || n.InGrace != want {
+				t.Errorf("alone %t: the node is %v, and InGrace = %t; want unhealthy and %t", alone, n.Health, n.InGrace, want)
+			}
+		}
+	}
+}
