@@ -41,7 +41,7 @@ func notSettings() []exemption {
 		{reason: "a copy of the settings before the key implied defaults", paths: "Pools.BeforeImplied Pools.BeforeImplied.* Routes.BeforeImplied Routes.BeforeImplied.*"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.ByPath.* Listeners.ByValue.* Listeners.NeedsSNI Pools.UsedPorts"},
 		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
-		{reason: "records where values came from", paths: "Variables Variables.* Listeners.Settings.Variables Listeners.Settings.Variables.*"},
+		{reason: "records where values came from", paths: "Variables Variables.* Listeners.Settings.Variables Listeners.Settings.Variables.* Pools.SlowStartWritten"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
 		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
 		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},

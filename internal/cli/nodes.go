@@ -202,7 +202,7 @@ func addNode(o *online) *cobra.Command {
 	public := cmd.Flags().String("public", "", "host to which clients are redirected (default: the host of its address)")
 	var ports listFlag
 	cmd.Flags().Var(&ports, "ports", "its named ports, for routes and health checks, e.g. mqtt=1883,web=8080")
-	w.register(cmd.Flags(), "the node is healthy")
+	w.register(cmd.Flags(), "the node is healthy and gets traffic")
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) (err error) {
 		if n, err = config.NodeWithPorts(args[0]); err != nil {
 			return usage("%w", err)
@@ -324,7 +324,7 @@ func undrain(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	w.register(cmd.Flags(), "the node is healthy")
+	w.register(cmd.Flags(), "the node is healthy and gets traffic")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return w.check(cmd) }
 	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		done, err := c.Undrain(cmd.Context(), pool, core.NodeID(args[0]))

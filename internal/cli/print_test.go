@@ -380,6 +380,9 @@ func TestWaitFailsWhenConditionBecomesImpossible(t *testing.T) {
 	if got := call(t.Context(), withSocket(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, "a is healthy, after ") {
 		t.Errorf("roost nodes add --wait for a healthy node: want exit 0 and \"a is healthy\", got %s", got)
 	}
+	if missing, _ := (untilHealthy{}).missing(&core.NodeStatus{ID: "a", Verdict: core.Healthy.Verdict(), Phase: "waiting"}); missing != "a to get its keys" {
+		t.Errorf("--wait for a healthy node without keys waits for %q, want its keys", missing)
+	}
 	n.Verdict, n.Reason = "dead", "connection refused"
 	rec["GET /pools/fn/nodes/a"] = n
 	got = call(t.Context(), withSocket(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait", "--timeout", "2s")...)

@@ -185,14 +185,16 @@ func (u untilIdle) timeoutNote(node core.NodeID) string {
 	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.state, node)
 }
 
-// untilHealthy waits until a node is healthy. undo is the subcommand that takes it out again.
+// untilHealthy waits until a node is healthy and gets traffic. undo is the subcommand that takes it out again.
 type untilHealthy struct{ undo string }
 
 func (untilHealthy) missing(n *core.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
 		return "", errors.New("the node was removed from the pool during the wait")
-	case n.Verdict == core.Healthy.Verdict() && n.Phase != core.PhaseStarting.String():
+	case n.Phase == core.PhaseWaiting.String():
+		return fmt.Sprintf("%s to get its keys", n.ID), nil
+	case n.Verdict == core.Healthy.Verdict() && n.Phase != core.PhaseStarting.String() && n.Phase != core.PhaseFailed.String():
 		return "", nil
 	case n.Reason == "":
 		return fmt.Sprintf("%s to be healthy (now %s)", n.ID, core.HealthOf(n.Verdict)), nil

@@ -136,6 +136,10 @@ func (p *poolDraft) read(d *decoder, v value) {
 	s.NoSpread = !spread
 	p.block = v
 	p.written = writtenKeepsDefaults(v)
+	p.conf.SlowStartWritten = v.contains("health.slow_start")
+	if !p.conf.SlowStartWritten {
+		v.detachEffective("health.slow_start").clearEffective() // written out, the default would apply to more nodes
+	}
 	s.Protocol = map[string]core.NodeProtocol{"http1": core.ProtocolHTTP1, "h2c": core.ProtocolH2C, "h2": core.ProtocolH2C}[protocolName]
 	switch {
 	case protocolName == "h2c" && s.TLS != nil:

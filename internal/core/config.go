@@ -265,6 +265,10 @@ type Pool struct {
 	Ports     map[string]uint16 `setting:"ports"` // named ports for nodes that do not define their own
 	UsedPorts []string          `setting:"-"`     // ports that routes and health checks use, sorted; nodes lacking one are left out
 
+	// SlowStartWritten is set if Health.SlowStart is not a default, and so applies to every node that
+	// starts. Releases do not tell the two apart, so it is not in the digest.
+	SlowStartWritten bool `setting:"-"`
+
 	BeforeImplied *PoolBasis `setting:"-"` // nil if the key implies nothing
 }
 

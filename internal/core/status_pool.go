@@ -103,7 +103,7 @@ type NodeStatus struct {
 	// it passes its health checks. Such a node gets only the share Effective/Weight of its keys.
 	Suspicion string `json:"suspicion,omitempty"`
 
-	Phase string `json:"phase,omitempty"` // starting, warming, serving, draining, gone
+	Phase string `json:"phase,omitempty"` // starting, waiting, warming, serving, limited, failed, draining, gone
 }
 
 // WarmFor is how long a key counts as warm on a node that served it.

@@ -192,12 +192,38 @@ func forEachKeeps(t *testing.T, balancers int, test func(*cluster)) {
 	}
 }
 
-// The first step looks like a scale-out, and so costs up to one node's keys more.
-func TestSlowRolloutMovesExtraKeysOnlyInItsFirstStep(t *testing.T) {
+// Each step looks like a scale-out and a scale-in. Release eb468b0b moves a cache's keys 1.607 times.
+func TestSlowRolloutMovesOnlyTheKeysOfACacheTwice(t *testing.T) {
 	forEachKeeps(t, 1, func(c *cluster) {
+		most := bounds{1 + 1.0/4, maxFullest}
+		if c.cfg.Pools[0].Settings.Keeps == core.KeepsCache {
+			most.moves = 1.607
+		}
 		c.replace(c.names(), 30*time.Second)
-		c.check(bounds{1 + 1.0/4, maxFullest})
+		c.check(most)
 	})
+}
+
+func TestScaleOutAfterSlowReplacementHelpsWithinSeconds(t *testing.T) {
+	c := newCluster(t, "cache", 4, 1)
+	c.replace(c.names()[:1], 40*time.Second)
+	added := c.newNames(2)
+	c.start(added, 15*time.Second)
+	got := len(slices.DeleteFunc(slices.Clone(c.keys), func(id core.NodeID) bool { return !slices.Contains(added, id) }))
+	if want := len(c.keys) * 3 / 10; got < want {
+		t.Errorf("after 15 s, two added nodes of six have %d keys, want at least %d", got, want)
+	}
+}
+
+// Two old pods stop at once, and another one whenever a new pod is ready. The keys of the first two need
+// an interim node, and the last two new pods take a share from all.
+func TestDefaultDeployment(t *testing.T) {
+	c := newCluster(t, "cache", 8, 1)
+	old := c.names()
+	c.stop(old[:2])
+	c.replace(old[2:], reaction)
+	c.start(c.newNames(2), reaction)
+	c.check(bounds{1.55, maxFullest})
 }
 
 func TestScaleOutGivesNewNodesTheirShare(t *testing.T) {
@@ -210,7 +236,6 @@ func TestScaleOutGivesNewNodesTheirShare(t *testing.T) {
 	}
 }
 
-// An heir gets the share of a node in the larger pool, which is too small if no other node follows.
 func TestScaleOutAfterScaleInEndsEven(t *testing.T) {
 	for _, left := range []int{2, 4} {
 		c := newCluster(t, "cache", 12, 1)

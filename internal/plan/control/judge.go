@@ -33,6 +33,7 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 	if r.OK {
 		n.passedAt = now
 	}
+	n.unproven = n.unproven && n.health.State == core.Unhealthy
 	n.memory = r.Memory
 	n.trackSilence(r, now)
 	n.fault.noteProbe(now, r, before.State)

@@ -4,21 +4,38 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/plan/place"
 )
 
-// phase returns the place of n in its life cycle.
-func (p *pool) phase(now int64, n *node) core.Phase {
+// phase returns the place of a node in its life cycle. u is nil unless the node's source lists it as
+// not ready, and then n is nil if it has never been ready.
+func (p *pool) phase(now int64, n *node, u *core.UnreadyNode) core.Phase {
+	switch {
+	case u != nil && u.Terminating:
+		return core.PhaseDraining
+	case u != nil && n == nil:
+		return core.PhaseStarting
+	case u != nil:
+		return core.PhaseFailed
+	}
+	placed := &p.table.Roster[n.ref]
 	switch state := core.AdminStateOf(n.conf.Holds); {
 	case !n.listed || state == core.AdminDown:
 		return core.PhaseGone
 	case state == core.AdminDraining:
 		return core.PhaseDraining
-	case p.awaitsCheck(n) || n.health.State == core.Unhealthy && n.via == nil:
+	case p.awaitsCheck(n) || n.unproven && n.health.State == core.Unhealthy && n.via == nil:
 		return core.PhaseStarting
+	case n.dead || n.health.State == core.Unhealthy && n.via == nil:
+		return core.PhaseFailed
+	case !place.IsOpen(placed) || p.rollout.IsWaiting(n.conf.ID):
+		return core.PhaseWaiting
+	case p.weight(now, n) >= placed.Share:
+		return core.PhaseServing
 	case n.health.Warming(p.healthSettings(n), now):
 		return core.PhaseWarming
 	}
-	return core.PhaseServing
+	return core.PhaseLimited
 }
 
 // isFoundAtStartup reports whether a node that is listed for the first time may have been serving
@@ -35,6 +52,7 @@ func (p *pool) start(now int64, n *node) {
 	}
 	n.health.Recheck(now)
 	n.startedAt = now
+	n.unproven = true
 	n.withheld = p.upUntil == never && p.table.Policy.Owner == core.Shared
 }
 

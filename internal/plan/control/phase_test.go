@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/plan/intent"
@@ -111,8 +112,104 @@ func TestRequestsWaitOnlyForAPoolThatWasUp(t *testing.T) {
 	for range 3 {
 		d.check("x", false)
 	}
-	d.want("x=starting y=starting")
+	d.want("x=failed y=failed")
 	want("just after the last node failed", true)
 	d.run(int(core.NodeWait / tickEvery))
 	want("after NodeWait", false)
+}
+
+func TestPhaseFollowsHealth(t *testing.T) {
+	d := newDeployment(t)
+	d.check("x", true)
+	d.check("y", true)
+	d.list("x", "y", "z")
+	d.check("z", false)
+	d.w.pools[0].conf.Health.Fall = 3
+	d.check("x", false)
+	d.want("x=limited+ y=serving+ z=starting")
+	d.check("x", false)
+	d.check("x", false)
+	d.want("x=failed y=serving+ z=starting")
+	err := d.change(core.SetHold{Pool: d.snap.Pools[0].ID, Node: "y", Hold: core.Hold{Kind: core.Draining}})
+	if e, ok := errors.AsType[*core.ChangeError](err); !ok || e.Code != core.CodeLastNode {
+		t.Errorf("drain of the only healthy node = %v, want %s", err, core.CodeLastNode)
+	}
+	for _, ok := range []bool{true, true, false, false, false} {
+		d.check("z", ok)
+	}
+	d.want("x=failed y=serving+ z=failed")
+}
+
+func TestPhaseOfNodesThatAreNotReady(t *testing.T) {
+	p := newDeployment(t).w.pools[0]
+	for want, u := range map[string]core.UnreadyNode{
+		"starting": {Node: core.Node{ID: "new"}},
+		"failed":   {Node: core.Node{ID: "x"}},
+		"draining": {Node: core.Node{ID: "x"}, Terminating: true},
+	} {
+		if got := p.unreadyStatus(&u).Phase; got != want {
+			t.Errorf("phase of %+v = %s, want %s", u, got, want)
+		}
+	}
+}
+
+func TestSlowStartOfNewcomers(t *testing.T) {
+	const waits, warms, serves = "waiting+", "warming+", "serving+"
+	for _, c := range []struct {
+		name                             string
+		keeps                            core.Keeps
+		remember                         time.Duration
+		written                          bool
+		joined, heir, undrained, scaleUp string
+	}{
+		{"default", core.KeepsCache, 0, false, waits, serves, serves, warms},
+		{"written", core.KeepsCache, 0, true, waits, warms, warms, warms},
+		{"sessions", core.KeepsSessions, time.Hour, false, serves, serves, serves, serves},
+		{"sessions, written", core.KeepsSessions, time.Hour, true, warms, warms, warms, warms},
+		{"sessions by the table", core.KeepsSessions, 0, false, waits, serves, serves, warms},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d := newDeployment(t)
+			list := func(ids ...core.NodeID) {
+				cfg := *d.w.cfg
+				p := cfg.Pools[0]
+				p.Health.SlowStart = 8 * time.Second
+				p.SlowStartWritten = c.written
+				p.Settings.Keeps = c.keeps
+				p.Settings.Remember = c.remember
+				n := p.Intent.Nodes[0]
+				p.Intent.Nodes = nil
+				for _, id := range ids {
+					n.ID = id
+					n.Addr = string(id) + ":80"
+					p.Intent.Nodes = append(p.Intent.Nodes, n)
+				}
+				cfg.Pools = []core.Pool{p}
+				d.step("a", Configured{&cfg})
+				for _, id := range ids {
+					d.check(id, true)
+				}
+			}
+			wait := func(seconds time.Duration) { d.run(int(seconds * time.Second / tickEvery)) }
+			d.snap.Pools[0].Nodes[0].Live.Requests.Add(1)
+			list("x", "y")
+			list("x", "y", "z")
+			d.want("x=serving+ y=serving+ z=" + c.joined)
+			list("x", "z")
+			d.want("x=serving+ z=" + c.heir)
+			wait(9)
+			d.want("x=serving+ z=serving+")
+
+			pool := d.snap.Pools[0].ID
+			if err := errors.Join(d.change(core.SetHold{Pool: pool, Node: "x", Hold: core.Hold{Kind: core.Draining}}), d.change(core.LiftHold{Pool: pool, Node: "x"})); err != nil {
+				t.Fatal(err)
+			}
+			d.check("x", true)
+			d.want("x=" + c.undrained + " z=serving+")
+			wait(9)
+			list("x", "z", "w")
+			wait(4)
+			d.want("x=serving+ z=serving+ w=" + c.scaleUp)
+		})
+	}
 }

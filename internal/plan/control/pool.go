@@ -59,6 +59,7 @@ type node struct {
 	health          health.Node
 	inFirstTable    bool           // had a share in the first table that this process used
 	startedAt       int64          // see core.Target
+	unproven        bool           // has not been healthy since startedAt
 	withheld        bool           // gets no traffic while it awaits a check
 	passive         health.Passive // outcomes of the requests in the current tick
 	outlier         outlier.Node
@@ -208,7 +209,11 @@ func (w *World) updatePool(now int64, p *pool, notes []string) {
 }
 
 func (p *pool) configure(conf *core.Pool) {
-	p.conf, p.unprobedHealth = *conf, conf.Health
+	p.conf = *conf
+	if placesSessions(conf) && !conf.SlowStartWritten {
+		p.conf.Health.SlowStart = 0
+	}
+	p.unprobedHealth = p.conf.Health
 	p.unprobedHealth.Kind = core.HealthNone
 }
 
@@ -235,8 +240,8 @@ func (w *World) updateNodes(now int64, p *pool) {
 			n.placedAt = p.tableAt
 		}
 		joins := !n.listed && listed[id] != nil
-		w.updateNode(now, p, n, listed[id])
-		p.warmUp(now, n, joins, inUse)
+		restarts := w.updateNode(now, p, n, listed[id])
+		p.warmUp(now, n, joins || restarts && conf.SlowStartWritten, inUse)
 		p.nodes[i] = n
 	}
 	p.dropUnusedNodes() // their NodeRefs are no longer valid
@@ -246,11 +251,12 @@ func (w *World) updateNodes(now int64, p *pool) {
 	}
 }
 
-// updateNode applies the listed settings c to n. c is nil if no source lists the node.
-func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
+// updateNode applies the listed settings c to n. c is nil if no source lists the node. It reports
+// whether n was added, undrained or given another address.
+func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) (starts bool) {
 	if c == nil {
 		n.listed = false
-		return
+		return false
 	}
 	was := core.AdminUp
 	if n.listed {
@@ -260,7 +266,8 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 		n.ports = ports
 	}
 	isNew := !n.listed || n.conf.Addr != c.Addr
-	starts := isNew && !w.isFoundAtStartup(now, p, n)
+	state := core.AdminStateOf(c.Holds)
+	starts = state < core.AdminDraining && (isNew && !w.isFoundAtStartup(now, p, n) || was >= core.AdminDraining)
 	if isNew {
 		n.reset(now)
 	}
@@ -271,12 +278,11 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 		heldSince = n.hold.Since
 	}
 	n.hold = decidingHold(c.Holds, heldSince)
-	state := core.AdminStateOf(c.Holds)
-	if state < core.AdminDraining && (starts || was >= core.AdminDraining) {
+	if starts {
 		p.start(now, n)
 	}
 	if state == was {
-		return
+		return starts
 	}
 	attrs := append(n.logAttrs(p), slog.String("admin_state", state.String()))
 	if n.hold != nil {
@@ -285,6 +291,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) {
 		}
 	}
 	w.log(slog.LevelInfo, "node is "+state.String(), attrs...)
+	return starts
 }
 
 // reset clears n's health state, because the node is now a different process.
@@ -428,8 +435,8 @@ func (p *pool) checkView(now int64, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
 	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace || n.outlier.Avoids() != v.Avoids
-	phase := p.phase(now, n)
-	p.urgent = p.urgent || (phase == core.PhaseStarting) != (v.Phase == core.PhaseStarting)
+	phase := p.phase(now, n, nil)
+	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
 	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.Weight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
 }
 
@@ -459,7 +466,7 @@ func (p *pool) buildView(now int64) {
 		x.Weight = p.weight(now, n)
 		x.InGrace = p.inGrace(n)
 		x.Avoids = n.outlier.Avoids()
-		x.Phase = p.phase(now, n)
+		x.Phase = p.phase(now, n, nil)
 		x.Newcomer = p.rollout.IsNewcomer(x.ID) && n.outlier.Evidence == ""
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns

@@ -20,7 +20,7 @@ func (w *World) handover(now int64, p *pool, prev *core.Table) (h *place.Handove
 		return now
 	}, now)
 	if h != nil {
-		h.ReservesNew = p.conf.Health.SlowStart > 0 && w.isInUse(now, p)
+		h.ReservesNew = p.conf.Health.SlowStart > 0 && !placesSessions(&p.conf) && w.isInUse(now, p)
 	}
 	return h, due
 }
@@ -38,13 +38,19 @@ func (w *World) isInUse(now int64, p *pool) bool {
 
 func (n *node) hasServed() bool { return n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0 }
 
-// warmUp begins a node's slow start when it joins, and again when it takes slots from other nodes. An
-// heir has none, because its keys have no other node that is warm.
+// warmUp begins a node's slow start when it joins, and again when it takes slots from other nodes. The
+// default spares an heir and a node that restarts in place, whose keys would move twice.
 func (p *pool) warmUp(now int64, n *node, joins, inUse bool) {
 	switch isHeir, gains := p.gains[n.conf.ID]; {
-	case isHeir:
+	case isHeir && !p.conf.SlowStartWritten:
 		n.health.StartSlowly(0)
 	case inUse && (joins || gains):
 		n.health.StartSlowly(now)
 	}
+}
+
+// placesSessions reports whether a pool remembers the node of each session, so that a new table moves
+// none. A node that joins gets only new sessions, and needs neither a wait nor, by default, a slow start.
+func placesSessions(conf *core.Pool) bool {
+	return conf.Settings.Keeps == core.KeepsSessions && conf.Settings.Remember > 0
 }

@@ -95,19 +95,18 @@ func (p *pool) newFacts(overridden intent.Overridden) *poolFacts {
 		f.status.Nodes[i], f.nodes[i], f.removed[i] = s, n.live, !n.listed
 	}
 	for i := range p.conf.Unready {
-		f.status.NotReady = append(f.status.NotReady, unreadyStatus(&p.conf.Unready[i]))
+		f.status.NotReady = append(f.status.NotReady, p.unreadyStatus(&p.conf.Unready[i]))
 	}
 	return f
 }
 
-func unreadyStatus(u *core.UnreadyNode) core.NodeStatus {
+func (p *pool) unreadyStatus(u *core.UnreadyNode) core.NodeStatus {
 	n := &u.Node
 	s := core.NodeStatus{ID: n.ID, Address: n.Addr, Label: n.Label, Zone: n.Zone, Sources: sourceKinds(n.Sources),
 		AdminState: core.NotReadyState, Duty: core.NotReadyState, Health: core.Checking.String(), Verdict: core.Checking.Verdict(),
 		Since: time.Unix(0, u.Since).UTC(), Weight: float64(n.Weight) / core.WeightOne}
-	s.Phase = core.PhaseStarting.String()
+	s.Phase = p.phase(p.viewedAt, p.allNodes[n.ID], u).String()
 	if u.Terminating {
-		s.Phase = core.PhaseDraining.String()
 		s.Reason = core.CauseTerminating
 	}
 	return s

@@ -48,8 +48,9 @@ func (w *World) fork(now int64, c core.Change) *fork {
 	f.cfg, f.sources = w.ClusterConfig()
 	f.base = w.tableBase(now, id, place.HashFor(w.cfg.Cluster))
 	if h := f.base.handover; h != nil {
-		_, adds := c.(core.AddNode)
-		f.delayed = adds && h.ReservesNew && len(h.Vacancies) == 0 && f.base.prev.Policy.Owner == core.Shared
+		add, adds := c.(core.AddNode)
+		returns := slices.ContainsFunc(h.Vacancies, func(v place.Vacancy) bool { return v.Node == add.Node.ID })
+		f.delayed = adds && h.ReservesNew && !returns && f.base.prev.Policy.Owner == core.Shared
 		h.ReservesNew = false // show the keys that a new node will get
 	}
 	f.pool.allNodes = map[core.NodeID]*node{}

@@ -42,7 +42,7 @@ const (
 	// slackTrim is how far a node may exceed its share, plus one slot, before it loses slots merely
 	// because shares have shrunk. It is larger than slackFill so that rounding moves nothing.
 	slackTrim = 5
-	// slackVacant is added to slackTrim while a vacancy waits for an heir, which will even out the nodes.
+	// slackVacant is added to slackTrim while a vacancy is open, because the next join will even out the nodes.
 	slackVacant = 20
 )
 

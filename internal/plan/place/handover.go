@@ -11,7 +11,8 @@ import (
 // rollout moves each key once. A slot's previous home also becomes its second home, and so keeps the
 // keys that a warming node does not admit yet.
 type Handover struct {
-	// Vacancies are those of earlier tables. Build adds the nodes that leave now.
+	// Vacancies are those of earlier tables, and return only to their own nodes. A newcomer that took one
+	// would have no room for the slots of the next node to leave.
 	Vacancies []Vacancy
 	// Reserved lists nodes without slots that get some only by inheriting, in their order for that.
 	Reserved []core.NodeID
@@ -74,8 +75,8 @@ func Vacated(prev *core.Table, roster []core.RosterNode, earlier []Vacancy) (out
 	return slices.DeleteFunc(out, func(v Vacancy) bool { return len(v.slots) == 0 })
 }
 
-// handOver gives each vacancy to an open node without slots, and marks the nodes that rebalance must
-// leave as they are.
+// handOver gives a node that returns its vacancy, and the slots of each node that leaves now to an open
+// node without slots. It marks the nodes that rebalance must leave as they are.
 func (d *draft) handOver(prev *core.Table, h *Handover) {
 	d.keepsSecond = true
 	refs := make(map[core.NodeID]core.NodeRef, len(d.nodes))
@@ -106,20 +107,22 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 		d.settled[ref] = d.roster[ref].Share <= v.Share
 		d.shrinks = d.shrinks || d.roster[ref].Share < v.Share
 	}
-	vacancies := slices.Concat(h.Vacancies, Vacated(prev, d.roster, h.Vacancies))
-	vacancies = slices.DeleteFunc(vacancies, func(v Vacancy) bool {
-		ref, returns := refs[v.Node]
-		if returns && d.slots[ref] == 0 {
+	var vacancies []Vacancy
+	for _, v := range h.Vacancies {
+		if ref, returns := refs[v.Node]; !returns {
+			vacancies = append(vacancies, v)
+		} else if d.slots[ref] == 0 {
 			inherit(ref, &v)
 		}
-		return returns
-	})
+	}
+	leaving := Vacated(prev, d.roster, nil)
 	for _, ref := range heirs {
-		if len(vacancies) > 0 && d.slots[ref] == 0 && !d.roster[ref].Closed {
-			inherit(ref, &vacancies[0])
-			vacancies = vacancies[1:]
+		if len(leaving) > 0 && d.slots[ref] == 0 && !d.roster[ref].Closed {
+			inherit(ref, &leaving[0])
+			leaving = leaving[1:]
 		}
 	}
+	vacancies = append(vacancies, leaving...)
 	d.vacant = len(vacancies) > 0
 	for i := range vacancies {
 		d.lend(prev, &vacancies[i])

@@ -26,6 +26,77 @@ func changeSome(r *rand.Rand, nodes []core.Node) []core.Node {
 	return nodes
 }
 
+// slotsOf returns the slots whose first home is a node.
+func slotsOf(t *core.Table, id core.NodeID) (slots []uint32) {
+	for slot := range uint32(t.Slots()) {
+		if t.Roster[t.Row(slot)[0]].ID == id {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
+}
+
+// handovers builds successive tables, and collects their vacancies.
+type handovers struct {
+	t         *testing.T
+	table     *core.Table
+	vacancies []Vacancy
+}
+
+func (h *handovers) build(nodes ...core.Node) *core.Table {
+	next, err := Build(h.table, Input{Pool: "p", Hash: HashFor("test"), Policy: core.Policy{Homes: 3}, Nodes: nodes,
+		Handover: &Handover{Vacancies: h.vacancies, ReservesNew: true}})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	if h.table != nil {
+		h.vacancies = append(h.vacancies, Vacated(h.table, next.Roster, h.vacancies)...)
+	}
+	h.table = next
+	return next
+}
+
+func TestLentSlotsReturnOnlyToTheirOwnNode(t *testing.T) {
+	n := nodeRange(0, 6)
+	h := handovers{t: t}
+	first := h.build(n[:5]...)
+	h.build(n[1:5]...)
+	h.build(n[2:5]...) // node 1 leaves with some slots of node 0
+	if got := slotsOf(h.build(n[2:]...), n[5].ID); len(got) > 0 {
+		t.Errorf("a newcomer took %d slots of earlier vacancies, want 0", len(got))
+	}
+	last := h.build(n[:5]...)
+	for _, node := range n[:2] {
+		if got, want := slotsOf(last, node.ID), slotsOf(first, node.ID); !slices.Equal(got, want) {
+			t.Errorf("node %s returned to %d slots, want exactly its own %d", node.ID, len(got), len(want))
+		}
+	}
+}
+
+func TestHeirGetsAllSlotsOfTheLeaver(t *testing.T) {
+	n := nodeRange(0, 6)
+	h := handovers{t: t}
+	h.build(n[:5]...)
+	want := slotsOf(h.build(n[1:5]...), n[1].ID)
+	if got := slotsOf(h.build(n[2:]...), n[5].ID); !slices.Equal(got, want) {
+		t.Errorf("the heir has %d slots, want exactly the leaver's %d, including the lent ones", len(got), len(want))
+	}
+}
+
+func TestHeirOfAnotherWeightGetsItsOwnShare(t *testing.T) {
+	for _, weight := range []uint32{core.WeightOne * 9 / 10, core.WeightOne * 11 / 10, 3 * core.WeightOne} {
+		n := nodeRange(0, 5)
+		n[4].Weight = weight
+		h := handovers{t: t}
+		h.build(n[:4]...)
+		table := h.build(n[1:]...)
+		want := table.Slots() * int(weight) / int(3*core.WeightOne+weight)
+		if got := len(slotsOf(table, n[4].ID)); got < want || got > want*105/100+2 {
+			t.Errorf("an heir of weight %d has %d slots, want %d", weight, got, want)
+		}
+	}
+}
+
 func TestRandomHandoversEndWithFairShares(t *testing.T) {
 	seeds := uint64(25)
 	if testing.Short() {

@@ -1,12 +1,11 @@
 // Package rollout recognizes from a pool's successive tables that its nodes are being replaced.
 //
-// A node that joins is reserved for a moment: it gets no slots, in case another node is about to
-// leave. A node that leaves is remembered as a vacancy, in case another is about to join. Package
-// place gives vacancies to newcomers. If a node leaves too late for that, the next newcomers wait
-// longer, so a slow rollout moves extra keys only in its first step.
+// A node that joins waits for a moment without slots, and inherits those of a node that leaves
+// meanwhile. A node that leaves without an heir is remembered as a vacancy, and gets its slots back if
+// it returns. Package place moves the slots.
 //
 // Every balancer follows the tables, so a new leader continues a rollout. Nothing is stored: after a
-// restart, reserved nodes get their shares.
+// restart, waiting nodes get their shares.
 package rollout
 
 import (
@@ -21,13 +20,12 @@ import (
 )
 
 const (
-	// firstHold is how long a node is reserved once it is ready. Kubernetes and scripts stop the next
-	// node within a second.
-	firstHold = int64(3 * time.Second)
-	// maxGap is the longest time from a join to a departure that counts as a replacement. A longer one
-	// would mistake autoscaling for a rollout.
+	// hold is how long a node waits once it is ready. Kubernetes and scripts stop the next node within
+	// a second.
+	hold = int64(3 * time.Second)
+	// maxGap is how long a newcomer stays one although another newcomer leaves.
 	maxGap = int64(time.Minute)
-	// window is how long vacancies and a longer hold last. It covers the start of a slow server.
+	// window is how long a departure is remembered. It covers the restart of a slow server.
 	window = int64(10 * time.Minute)
 	// newFor is how long after the last join nodes count as newcomers. A drain of sessions can take an hour.
 	newFor = int64(2 * time.Hour)
@@ -38,11 +36,9 @@ type State struct {
 	table     *core.Table
 	waiting   map[core.NodeID]int64 // open nodes without slots, with the time of their join
 	vacancies []vacancy             // oldest first
-	unmatched []int64               // join times of nodes that have waited in vain
-	hold      int64                 // added to firstHold until holdUntil
-	holdUntil int64
 
 	newcomers map[core.NodeID]int64 // by time of their join
+	leavers   map[core.NodeID]int64 // by time of their departure
 	lastJoin  int64
 }
 
@@ -55,8 +51,8 @@ type vacancy struct {
 // Gains lists the nodes that got their first slots in a table. The value is true for an heir.
 type Gains map[core.NodeID]bool
 
-// standing is a node's part in a table.
-type standing struct{ open, hasSlots bool }
+// standing is a node's part in a table. owed is false if its weight is too small for a slot.
+type standing struct{ open, hasSlots, owed bool }
 
 func standings(t *core.Table) map[core.NodeID]standing {
 	hasSlots := make([]bool, len(t.Roster))
@@ -65,9 +61,13 @@ func standings(t *core.Table) map[core.NodeID]standing {
 			hasSlots[home] = true
 		}
 	}
+	var shares uint64
+	for _, n := range t.Roster {
+		shares += uint64(n.Share)
+	}
 	all := make(map[core.NodeID]standing, len(t.Roster))
 	for ref, n := range t.Roster {
-		all[n.ID] = standing{place.IsOpen(&n), hasSlots[ref]}
+		all[n.ID] = standing{place.IsOpen(&n), hasSlots[ref], uint64(n.Share)*uint64(t.Slots()) >= shares}
 	}
 	return all
 }
@@ -81,7 +81,7 @@ func (s State) Next(t *core.Table, inUse bool, now int64) (State, Gains) {
 	}
 	was := standings(prev)
 	is := standings(t)
-	next := State{table: t, hold: s.hold, holdUntil: s.holdUntil, waiting: map[core.NodeID]int64{}}
+	next := State{table: t, waiting: map[core.NodeID]int64{}}
 	if inUse {
 		next.trackNewcomers(&s, was, is, now)
 	}
@@ -89,49 +89,40 @@ func (s State) Next(t *core.Table, inUse bool, now int64) (State, Gains) {
 	for id, n := range is {
 		joinedAt, waited := s.waiting[id]
 		switch {
-		case n.open && n.hasSlots && !was[id].hasSlots:
+		case !n.open:
+		case n.hasSlots && !was[id].hasSlots:
 			gains[id] = false
-		case n.open && !n.hasSlots && waited:
+		case n.hasSlots || !n.owed:
+		case waited:
 			next.waiting[id] = joinedAt
-		case n.open && !n.hasSlots && !was[id].open:
+		case !was[id].open:
 			next.waiting[id] = now
 		}
 	}
-	next.unmatched = slices.DeleteFunc(slices.Clone(s.unmatched), func(at int64) bool { return now-at > maxGap })
-	for _, v := range s.vacancies {
-		if now-v.at < window && !next.findHeir(&v.Vacancy, gains, now) && !is[v.Node].open {
+	for _, v := range s.Expire(now).vacancies {
+		if is[v.Node].open {
+			gains.findHeirs(t, &v.Vacancy)
+		} else {
 			next.vacancies = append(next.vacancies, vacancy{v.Vacancy, v.at, !is[v.Node].hasSlots})
 		}
 	}
 	for _, v := range place.Vacated(prev, t.Roster, s.open(now)) {
-		switch {
-		case next.findHeir(&v, gains, now):
-		case len(next.unmatched) > 0: // its replacement has already taken a share
-			next.hold = (now - next.unmatched[0]) * 3 / 2
-			next.holdUntil = now + window
-			next.unmatched = next.unmatched[1:]
-		default:
+		if !gains.findHeirs(t, &v) {
 			next.vacancies = append(next.vacancies, vacancy{v, now, !is[v.Node].hasSlots})
 		}
 	}
-	for id, isHeir := range gains {
-		if joinedAt, waited := s.waiting[id]; waited && !isHeir {
-			next.unmatched = append(next.unmatched, joinedAt)
-		}
-	}
-	slices.Sort(next.unmatched)
 	return next, gains
 }
 
-// findHeir reports whether most slots of a vacancy have gone to nodes that had none, and marks those.
-func (s *State) findHeir(v *place.Vacancy, gains Gains, now int64) bool {
+// findHeirs reports whether most slots of a vacancy have gone to nodes that had none, and marks those.
+func (g Gains) findHeirs(t *core.Table, v *place.Vacancy) bool {
 	var heirs []core.NodeID
 	others := 0
-	for slot := range v.Slots(s.table.SlotBits) {
+	for slot := range v.Slots(t.SlotBits) {
 		others++
-		if home := s.table.Row(slot)[0]; home != core.NoNode {
-			if _, gained := gains[s.table.Roster[home].ID]; gained {
-				heirs = append(heirs, s.table.Roster[home].ID)
+		if home := t.Row(slot)[0]; home != core.NoNode {
+			if _, gained := g[t.Roster[home].ID]; gained {
+				heirs = append(heirs, t.Roster[home].ID)
 				others--
 			}
 		}
@@ -140,22 +131,21 @@ func (s *State) findHeir(v *place.Vacancy, gains Gains, now int64) bool {
 		return false
 	}
 	for _, id := range heirs {
-		gains[id] = true
-	}
-	if now < s.holdUntil {
-		s.holdUntil = now + window // the rollout goes on
+		g[id] = true
 	}
 	return true
 }
 
-// trackNewcomers adds the nodes that have joined. When a newcomer leaves, the next rollout has begun,
-// and those of the last one are old.
+// trackNewcomers adds the nodes that have joined or left. When a newcomer leaves, the next rollout has
+// begun, and the nodes of the last one are forgotten.
 func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, now int64) {
 	s.newcomers = map[core.NodeID]int64{}
+	s.leavers = map[core.NodeID]int64{}
 	s.lastJoin = last.lastJoin
 	if now-last.lastJoin < newFor {
 		maps.Copy(s.newcomers, last.newcomers)
 	}
+	maps.Copy(s.leavers, last.leavers)
 	oldUntil := int64(math.MinInt64)
 	for id, at := range last.newcomers {
 		if !is[id].open {
@@ -163,26 +153,36 @@ func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, no
 		}
 	}
 	maps.DeleteFunc(s.newcomers, func(_ core.NodeID, at int64) bool { return at <= oldUntil })
+	maps.DeleteFunc(s.leavers, func(_ core.NodeID, at int64) bool { return at <= max(oldUntil, now-window) })
 	for id, n := range is {
 		if n.open && !was[id].open {
 			s.newcomers[id] = now
 			s.lastJoin = now
 		}
 	}
+	for id, n := range was {
+		if n.open && !is[id].open {
+			s.leavers[id] = now
+		}
+	}
 }
 
 // IsNewcomer reports whether a node should get the sessions and conversations of nodes that leave.
-// None should while far more nodes have left than joined.
+// None should while more than twice as many nodes have left as joined.
 func (s *State) IsNewcomer(id core.NodeID) bool {
 	_, ok := s.newcomers[id]
-	return ok && len(s.vacancies) <= len(s.newcomers)
+	return ok && len(s.leavers) <= 2*len(s.newcomers)
+}
+
+// IsWaiting reports whether a node has joined, and has yet to get its slots.
+func (s *State) IsWaiting(id core.NodeID) bool {
+	_, ok := s.waiting[id]
+	return ok
 }
 
 func (s *State) open(now int64) (all []place.Vacancy) {
-	for _, v := range s.vacancies {
-		if now-v.at < window {
-			all = append(all, v.Vacancy)
-		}
+	for _, v := range s.Expire(now).vacancies {
+		all = append(all, v.Vacancy)
 	}
 	return all
 }
@@ -197,10 +197,6 @@ func (s *State) Handover(prev *core.Table, readyAt func(core.NodeID) int64, now 
 	h = &place.Handover{Vacancies: s.open(now)}
 	if i := slices.IndexFunc(s.vacancies, func(v vacancy) bool { return v.lent && now-v.at < window }); i >= 0 {
 		due = s.vacancies[i].at + window
-	}
-	hold := firstHold
-	if now < s.holdUntil {
-		hold += s.hold
 	}
 	for id, joinedAt := range s.waiting {
 		if end := min(max(joinedAt, readyAt(id)), joinedAt+window) + hold; now < end {
