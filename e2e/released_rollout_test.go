@@ -15,13 +15,13 @@ func TestMixedClusterAgreesAfterARollout(t *testing.T) {
 		for name, releaseLeads := range map[string]bool{"release leads": true, "release follows": false} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				testMixedRollout(t, old, releaseLeads)
+				testReplacementsBesideRelease(t, old, releaseLeads)
 			})
 		}
 	})
 }
 
-func testMixedRollout(t *testing.T, old string, releaseLeads bool) {
+func testReplacementsBesideRelease(t *testing.T, old string, releaseLeads bool) {
 	nodes := echoes(t, 6)
 	ms := newMembers(t, "sqlite", nodeList(nodes[:3]...))
 	for i, m := range ms {
