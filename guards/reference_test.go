@@ -287,7 +287,7 @@ func accessLogFields(t *testing.T) string {
 		"node":           "the node of the last attempt",
 		"via":            "the balancer that relayed that attempt",
 		"why":            "why that node was chosen: " + names(core.WhyNone, core.WhyAll) + ". `spill` is an overflow, and `panic` means that no node was healthy",
-		"tries":          "the number of attempts",
+		"tries":          "the number of attempts, including those of a wait during an outage, up to 255",
 		"retried_from":   "the first node that the request left for a retry on another",
 		"retried_status": "that node's response status, such as 503",
 		"retried_fault":  "how the attempt at that node failed, if it sent no response; the values are those of `fault`",

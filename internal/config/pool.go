@@ -129,7 +129,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 			)
 		}, doc: "The queue for requests when every node is full. Sessions and [conversations](uses/language-models.md#full-servers) also wait there for their own node, and requests wait during a short outage of all nodes."},
 		setting{name: "retry", kind: "a block of settings", nested: true, read: func(v value) { readRetry(d, v, s) },
-			doc: "Which requests are retried on another node. A request is retried only if the node has certainly not started it, or if it may be repeated. Retries are limited to a tenth of all requests, plus ten after a start; those after a failed connection or a stale idle one do not count, nor do those after a refusal while another node accepts requests. If two nodes break the connection on the same request, no third one gets it. Nothing is retried for a client that has left."},
+			doc: "Which requests are retried on another node. A request is retried only if the node has certainly not started it, or if it may be repeated. Retries are limited to a tenth of all requests, plus ten after a start; those after a failed connection or a stale idle one do not count, nor do those after a refusal while another node accepts requests. If two nodes break the connection on the same request, no third one gets it, even after a wait in the queue. Nothing is retried for a client that has left."},
 		setting{name: "pins", kind: "pins by key", nested: true, read: func(v value) { p.readPins(d, v) },
 			doc: "Keys that you pin. Each entry names a key, and gives either its homes or their number. A pin takes precedence over the table."},
 	)
@@ -231,7 +231,7 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 func readRetry(d *decoder, v value, s *core.PoolSettings) {
 	body := int64(s.ReplayBody)
 	d.section(v,
-		d.count("tries", "3", 1, core.MaxTries, &s.MaxTries, "The number of nodes that one request may try, including the first. If three in a row fail, the problem is the pool, not the node."),
+		d.count("tries", "3", 1, core.MaxTries, &s.MaxTries, "The number of nodes that one request may try, including the first. Nodes that are down do not count in a pool that [waits out short outages](guide/operating.md#short-outages). If three in a row fail, the problem is the pool, not the node."),
 		d.size("body", "64KiB", 0, 1<<20, false, &body, "How much of a request body is held until the response begins, so that the request can be sent again. API calls fit; uploads are not held."),
 		choice(d, "on_503", "idempotent", []string{"idempotent", "true", "false"}, []core.BusyRetry{core.RetryIdempotent, core.RetryAll, core.RetryNone}, &s.RetryOn503,
 			"Which requests are retried after a 503 with `Retry-After`. `idempotent`: those that may be repeated, such as GET and PUT, because the application may have done half of the work. `true`: POSTs too. Use it for servers that send this response only if they have not started. If the response is from an Fn server, a POST is retried only under `/invoke/`. `false`: none."),

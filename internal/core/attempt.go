@@ -1,7 +1,9 @@
 package core
 
 import (
+	"math"
 	"net/netip"
+	"slices"
 
 	"roost/internal/core/keyload"
 )
@@ -41,8 +43,8 @@ type Attempt struct {
 	Pool   *PoolLive
 	Node   NodeRef
 	Why    Why
-	Try    uint8 // 0 for the first attempt
-	Fresh  bool  // dial anew; the last attempt hit a stale pooled connection
+	Try    uint8 // the number of earlier attempts
+	Fresh  bool  // dial anew; an earlier attempt's connection broke
 	Ended  bool
 	NewKiB uint16 // this attempt's part of Live.NewBytes
 	ID     NodeID
@@ -55,21 +57,40 @@ type Attempt struct {
 	KeyCounter *keyload.Counter // counter in Pool that includes this attempt for Key, or nil
 }
 
-// Tried records the nodes that an exchange has already tried. The zero value is empty.
+// Tried is the history of a request, which decides its retries. The zero value is empty.
 type Tried struct {
-	Via  *RelayPath // relaying peer of the last attempt, or nil
+	Via *RelayPath // relaying peer of the last attempt, or nil
+	// Refs[:N] are the nodes that the next attempt avoids. They become eligible again when the request
+	// rests during an outage. The facts below are kept.
 	Refs [MaxTries]NodeRef
 	// QueuedAt is when the request began to wait in the queue, in Unix nanoseconds, or 0.
 	QueuedAt int64
 	// Full is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
-	Full     NodeRef
-	N        uint8 // number of attempts made
-	WasReset bool  // a node reset the connection after it was sent the request
-	Session  bool  // the request belongs to a session, which another node does not have
-	Binds    bool  // the key moves to the node of the last attempt if that accepts the request
-	Kind     RequestKind
-	Unacked  uint8 // attempts that the node's host did not acknowledge
+	Full    NodeRef
+	N       uint8
+	Session bool // the request belongs to a session, which another node does not have
+	Binds   bool // the key moves to the node of the last attempt if that accepts the request
+	Kind    RequestKind
+
+	Attempts  uint8   // all attempts, up to 255
+	Failures  uint8   // attempts that count toward PoolSettings.MaxTries
+	Unacked   uint8   // attempts that the node's host did not acknowledge
+	Down      bool    // an attempt has found its node down
+	Redial    bool    // a connection has broken, so later attempts do not reuse one
+	Drop      Drop    // the surest drop so far
+	DroppedBy NodeRef // the node of that drop
 }
+
+// Drop describes a connection that broke after the request was sent, and before its response began.
+// The request may have crashed the node.
+type Drop uint8
+
+const (
+	NoDrop Drop = iota
+	// StaleDrop is a drop of a reused connection, which the node may have closed while it was idle.
+	StaleDrop
+	CertainDrop
+)
 
 // RequestKind decides how a request waits in a pool that keeps conversations.
 type RequestKind uint8
@@ -84,8 +105,8 @@ const (
 	Query
 )
 
-// MaxTries is the maximum number of attempts for one exchange: the first and three retries. More
-// would only add latency, because four failed nodes in a row are a matter for health checking.
+// MaxTries is the maximum number of nodes that an exchange tries in a row. More would only add
+// latency, because four failed nodes are a matter for health checking.
 const MaxTries = 4
 
 // Has reports whether r was tried.
@@ -98,24 +119,20 @@ func (t *Tried) Has(r NodeRef) bool {
 	return false
 }
 
-// Add records r. Beyond MaxTries it does nothing, because no further attempt follows.
+// Add records an attempt at r. If Refs is full, r replaces the oldest entry.
 func (t *Tried) Add(r NodeRef) {
-	if int(t.N) < len(t.Refs) {
-		t.Refs[t.N] = r
-		t.N++
+	if t.N == MaxTries {
+		t.Allow(t.Refs[0])
 	}
+	t.Refs[t.N] = r
+	t.N++
+	t.Attempts = min(t.Attempts, math.MaxUint8-1) + 1
 }
 
-// AllowRepeat allows the node of the last attempt to be tried again, because the failure was not the
-// node's fault. The attempt still counts towards the limit.
-func (t *Tried) AllowRepeat() {
-	if t.N > 0 {
-		t.Refs[t.N-1] = NoNode
-	}
+// Allow makes r eligible for the next attempt again.
+func (t *Tried) Allow(r NodeRef) {
+	t.N = uint8(len(slices.DeleteFunc(t.Refs[:t.N], func(x NodeRef) bool { return x == r })))
 }
-
-// RepeatAllowed reports whether AllowRepeat was called for the last attempt.
-func (t *Tried) RepeatAllowed() bool { return t.N > 0 && t.Refs[t.N-1] == NoNode }
 
 // Stage is how far an attempt progressed.
 type Stage uint8

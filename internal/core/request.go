@@ -85,7 +85,7 @@ type Record struct {
 	Via        MemberID // peer that relayed the last attempt; "" if direct
 	Left       LeftNode
 	Why        Why
-	Tries      uint8 // number of attempts made
+	Tries      uint8 // number of attempts made, up to 255
 	Spilled    bool
 	Panic      bool
 	Upgraded   bool
@@ -201,7 +201,7 @@ type Trace struct {
 	Flags    byte       // trace flags of traceparent
 	GRPC     GRPCStatus // set if Roost itself ended a gRPC response; otherwise the last attempt has the status
 	Key      KeyHash
-	Attempts [MaxTries]AttemptSpan // the first Record.Tries entries are valid
+	Attempts [MaxTries]AttemptSpan // the first Record.Tries are valid; of more attempts, the last replaces the others
 }
 
 // AttemptSpan is one attempt of a sampled exchange.

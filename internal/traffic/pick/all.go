@@ -25,12 +25,10 @@ func BeginAt(p *core.PoolView, ref core.NodeRef, t *core.Tried) (a core.Attempt)
 
 // FinishAt is like Finish, for an attempt of BeginAt. It reports whether the node should be tried
 // again, because it had closed an idle connection. mayRepeat is false if that must not happen.
-func FinishAt(p *core.PoolView, a *core.Attempt, o *core.Outcome, mayRepeat bool, t *core.Tried, now int64) (repeat bool) {
+func FinishAt(p *core.PoolView, a *core.Attempt, o *core.Outcome, mayRepeat bool, t *core.Tried, now int64) bool {
 	countOutcome(p, a, o, now)
 	Release(a)
-	repeat = mayRepeat && closedWhileIdle(o) && t.N == 1
-	if repeat {
-		t.AllowRepeat()
-	}
-	return repeat
+	t.Allow(a.Node)
+	t.Redial = mayRepeat && closedWhileIdle(o) && !t.Redial
+	return t.Redial
 }

@@ -97,7 +97,7 @@ func (s *search) full(n *core.NodeView, weight uint32) bool {
 	if n.Live == s.ending {
 		in--
 	}
-	if s.tried.QueuedAt == 0 && s.tried.N == 0 && s.tried.Kind != core.Query {
+	if s.tried.QueuedAt == 0 && s.tried.Attempts == 0 && s.tried.Kind != core.Query {
 		in += n.Live.Waiting.Load() // their event loops may not have woken up yet
 	}
 	return atHardLimit(s.pool, in-s.reserve(), weight) || s.tried.Kind == core.Generation && s.mustLeaveSlot(n)

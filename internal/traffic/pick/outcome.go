@@ -30,14 +30,7 @@ func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Repl
 	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
 		t.Unacked++
 	}
-	if a.Fresh && FoundDown(a, o.Fault) && !t.Session {
-		// The last connection was not merely stale: its node has stopped.
-		if t.WasReset {
-			Release(a)
-			return core.StepFail
-		}
-		t.WasReset = true
-	}
+	t.Down = t.Down || foundDown(a, o.Fault)
 	if !IsOutage(p, a, t, o, replay) {
 		step := FinishExcused(p, a, o, replay, t, now)
 		if o.Busy && step != core.StepRetry {
@@ -64,68 +57,80 @@ func IsOutage(p *core.PoolView, a *core.Attempt, t *core.Tried, o *core.Outcome,
 		return t.Kind == core.Generation && o.Status == 503 && o.Stage == core.StageHead && a.Why == core.WhyPanic &&
 			replay.Replayable && p.Settings.RetryOn503 != core.RetryNone
 	}
-	return o.Stage == core.StageConnect && FoundDown(a, o.Fault)
+	return o.Stage == core.StageConnect && foundDown(a, o.Fault)
 }
 
 // FinishExcused is like Finish, for a failure caused by the client. The failure does not count
 // against the node's health.
 func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
 	Release(a)
-	step := nextStep(p, a, o, replay, t, now)
-	if step == core.StepRetry {
-		p.Live.Retries.Add(1)
+	switch {
+	case o.Fault == core.NoFault && !(o.Busy && retriesBusy(p, a, o, replay, t, now)):
+		return core.StepDone // a busy node's own response best tells the client when to retry
+	case o.Fault != core.NoFault && !retriesFault(p, a, o, replay, t):
+		return core.StepFail
 	}
-	return step
+	p.Live.Retries.Add(1)
+	return core.StepRetry
 }
 
-// nextStep decides what to do after an attempt has ended.
-func nextStep(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
-	most := maxTries(p, o.Fault)
-	mayTry := !replay.EarlyData && (int(t.N) < most || BrokeInOutage(p, t, o.Fault, now))
-	// Even an unsent request may not be replayable: its body can be read and discarded before the
-	// node reports that it did not process the request.
-	safe := replay.Replayable && (!o.Sent || replay.Idempotent)
+func retriesBusy(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) bool {
+	may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
+	elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session && !hasTriedItsHomes(p, a, t)
+	return may && elsewhere && mayResend(p, replay, false) && !o.ResponseStarted &&
+		useTry(p, t, o.Fault) && (anotherAccepts(p, t, now) || p.Live.Budget.Withdraw())
+}
+
+func retriesFault(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried) bool {
 	switch {
-	case unacknowledged(o.Fault) && o.Stage == core.StageHead && !o.ResponseStarted && safe && !replay.EarlyData && most > 1:
+	case replay.EarlyData || o.ResponseStarted || o.Stage > core.StageHead || !isNodeFault(o.Fault) && o.Fault != core.FaultRelay:
+		return false
+	case o.Stage == core.StageConnect:
+		return useTry(p, t, o.Fault)
+	case !mayResend(p, replay, o.Sent):
+		return false
+	case unacknowledged(o.Fault) && o.Stage == core.StageHead:
 		// HasAlternative has found another node or path. This retry does not use a try, because a
 		// second has already passed. Nor does it spend the budget, because it adds no load to the
 		// unreachable host.
-		if int(t.N) >= most {
-			t.N = uint8(copy(t.Refs[:], t.Refs[1:t.N])) // drop the oldest entry
+		if t.N == core.MaxTries {
+			t.Allow(t.Refs[0]) // so that the request need not rest
 		}
-		return core.StepRetry
-	case o.Fault == core.NoFault && o.Busy && !o.ResponseStarted:
-		// Retry on another node if possible. Otherwise forward the node's response, which best
-		// tells the client when to retry.
-		elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session && !hasTriedItsHomes(p, a, t)
-		may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
-		if mayTry && elsewhere && may && replay.Replayable && (anotherAccepts(p, t, now) || p.Live.Budget.Withdraw()) {
-			return core.StepRetry
+		return true
+	case o.Fault == core.FaultReset:
+		return retriesBroken(p, a, o, t)
+	}
+	// A node that timed out is still working on the request.
+	return (!o.Sent || o.Fault == core.FaultTimeout && p.Settings.RetryOnTimeout) && useTry(p, t, o.Fault) && p.Live.Budget.Withdraw()
+}
+
+// retriesBroken decides after a connection has broken. One node that drops a request may have been
+// restarted. After a second drop the request is the likely cause, and must not crash every node in turn.
+// Only a stale drop is excused, and only by the node that made it. Later attempts dial anew, so that
+// their drops are certain.
+func retriesBroken(p *core.PoolView, a *core.Attempt, o *core.Outcome, t *core.Tried) bool {
+	stale := closedWhileIdle(o) && !t.Redial
+	t.Redial = true
+	if o.Sent {
+		if t.Drop == core.CertainDrop || t.Drop == core.StaleDrop && t.DroppedBy != a.Node {
+			return false
 		}
-		return core.StepDone
-	case o.Fault == core.NoFault:
-		return core.StepDone
-	case !mayTry || o.ResponseStarted || o.Stage > core.StageHead || !isNodeFault(o.Fault) && o.Fault != core.FaultRelay:
-		return core.StepFail
-	case o.Stage == core.StageConnect:
-		return core.StepRetry
-	}
-	if safe && closedWhileIdle(o) && !t.Has(core.NoNode) && t.N < core.MaxTries {
-		t.AllowRepeat() // not the node's fault, so the key stays on its home
-		return core.StepRetry
-	}
-	// A node that timed out is still working on the request. A node that broke the connection may
-	// have been restarted. But if the next node breaks it too, the request is the likely cause and
-	// must not be sent to every node in turn.
-	ended := o.Fault == core.FaultReset && !t.WasReset || o.Fault == core.FaultTimeout && p.Settings.RetryOnTimeout
-	t.WasReset = t.WasReset || o.Fault == core.FaultReset && o.Sent
-	if safe && (ended || !o.Sent) && p.Live.Budget.Withdraw() {
-		if t.Session && o.Fault == core.FaultReset {
-			t.AllowRepeat() // one of the node's workers may have crashed; if the node is gone, the next connect fails
+		t.DroppedBy = a.Node
+		t.Drop = core.CertainDrop
+		if stale {
+			t.Drop = core.StaleDrop
 		}
-		return core.StepRetry
 	}
-	return core.StepFail
+	if stale || t.Session {
+		t.Allow(a.Node) // at most one of its workers has crashed, or else the next connect fails
+	}
+	return stale || useTry(p, t, o.Fault) && p.Live.Budget.Withdraw()
+}
+
+// mayResend reports whether a request may be retried once it has had a connection. Even an unsent one
+// may not be replayable: its body can be discarded before the node reports that it did not process it.
+func mayResend(p *core.PoolView, replay core.Replay, sent bool) bool {
+	return p.Settings.MaxTries > 1 && !replay.EarlyData && replay.Replayable && (!sent || replay.Idempotent)
 }
 
 func hold(p *core.PoolView, l *core.Live, now int64) {
@@ -148,8 +153,7 @@ func CountUnacked(p *core.PoolView, a *core.Attempt, began, now int64) {
 // another path to the same node. Otherwise it is better to keep waiting, because the kernel keeps
 // retransmitting. The entries of t must refer to the nodes of p.
 func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, t *core.Tried, rnd uint64, now int64) bool {
-	most := maxTries(p, core.FaultConnect)
-	if replay.EarlyData || most <= 1 || !replay.Replayable || sent && !replay.Idempotent {
+	if !mayResend(p, replay, sent) {
 		return false
 	}
 	s := search{pool: p, tried: t, now: now, total: nextLoad(p), ending: a.Live}
@@ -158,14 +162,16 @@ func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, r
 	return c.refusal == core.NotRefused && c.why != core.WhyPanic
 }
 
-// maxTries returns the maximum number of attempts for a request. For unreachable hosts it is the
-// full capacity of Tried, because the first candidates may all be nodes that this balancer has not
-// yet found to be unreachable.
-func maxTries(p *core.PoolView, f core.Fault) int {
-	if p.Settings.MaxTries > 1 && unacknowledged(f) {
-		return core.MaxTries
+// useTry counts an attempt that ended with f, and reports whether a try is left. Unreachable hosts have
+// the highest limit, because the first candidates may all be nodes that this balancer has not yet found
+// to be unreachable.
+func useTry(p *core.PoolView, t *core.Tried, f core.Fault) bool {
+	most := min(p.Settings.MaxTries, core.MaxTries)
+	if most > 1 && unacknowledged(f) {
+		most = core.MaxTries
 	}
-	return min(p.Settings.MaxTries, core.MaxTries)
+	t.Failures++
+	return int(t.Failures) < most
 }
 
 // unacknowledged reports whether f means that a host acknowledged nothing, either the node's host

@@ -3,6 +3,7 @@ package pick_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -115,6 +116,87 @@ func TestRequestThatBrokeTwoNodesIsNotRetriedOnAThird(t *testing.T) {
 		a, _ := pick.Begin(p, key("k"), &tried, 1, now)
 		if got := pick.Finish(p, &a, &c.o, replays[get], &tried, now); got != c.want {
 			t.Errorf("attempt %d: Finish = %v, want %v", i+1, got, c.want)
+		}
+	}
+}
+
+// Each case lists the outcomes of a request's attempts, each with the place of its node in the key's
+// order. Only the last attempt is final.
+func TestHistoryDecidesRetries(t *testing.T) {
+	outcomes := map[string]core.Outcome{
+		"stale":   {Stage: core.StageHead, Fault: core.FaultReset, Sent: true, Reused: true},
+		"drop":    {Stage: core.StageHead, Fault: core.FaultReset, Sent: true},
+		"unsent":  {Stage: core.StageSend, Fault: core.FaultReset},
+		"down":    {Stage: core.StageConnect, Fault: core.FaultRefused},
+		"silent":  {Stage: core.StageConnect, Fault: core.FaultConnect},
+		"timeout": {Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true},
+	}
+	for _, c := range []struct {
+		attempts       string
+		tries          int
+		session, waits bool
+	}{
+		{attempts: "stale:0", tries: 1},
+		{attempts: "silent:0", tries: 1},
+		{attempts: "silent:0 silent:1 silent:2 silent:3", tries: 2},
+		{attempts: "stale:0 drop:0 drop:1", tries: 4},
+		{attempts: "stale:0 down:0 drop:1", tries: 4},
+		{attempts: "stale:0 down:0 down:1 down:2", tries: 3},
+		{attempts: "drop:0 stale:1", tries: 4},
+		{attempts: "unsent:0 drop:1 drop:2", tries: 4},
+		{attempts: "unsent:0 unsent:1", tries: 2},
+		{attempts: "drop:0 drop:0", tries: 4, session: true},
+		{attempts: "stale:0 drop:0 drop:0", tries: 4, session: true},
+		{attempts: "stale:0 down:0 drop:1", tries: 4, session: true},
+		{attempts: "unsent:0 unsent:0 unsent:0", tries: 3, session: true},
+		{attempts: "down:0 down:1 drop:2 drop:3", tries: 2, waits: true},
+		{attempts: "drop:0 down:1 rest drop:0", tries: 4, waits: true},
+		{attempts: "timeout:0 down:1 rest timeout:0", tries: 2, waits: true},
+	} {
+		p, k := pool(t, shared, equal(5)...), key("k")
+		o := order(p, k)
+		k.Stays = c.session
+		p.RecentlyUp = c.waits
+		p.Settings.QueueLen = 1
+		p.Settings.MaxTries = c.tries
+		p.Settings.RetryOnTimeout = true
+		var tried core.Tried
+		broke, made := false, 0
+		attempts := strings.Fields(c.attempts)
+		for i, attempt := range attempts {
+			if attempt == "rest" {
+				if first, second := pick.Rest(&tried), pick.Rest(&tried); first != 250*time.Millisecond || second != 0 {
+					t.Errorf("%+v: Rest = %v and then %v, want 250ms and 0", c, first, second)
+				}
+				continue
+			}
+			name, place, _ := strings.Cut(attempt, ":")
+			a, _ := pick.Begin(p, k, &tried, 1, now)
+			if want := o[place[0]-'0']; a.Node != want || a.Fresh != broke || int(a.Try) != made {
+				t.Fatalf("%+v, step %d: node %d, Fresh = %t, Try = %d; want %d, %t, %d", c, i, a.Node, a.Fresh, a.Try, want, broke, made)
+			}
+			outcome := outcomes[name]
+			if step := pick.Finish(p, &a, &outcome, replays[get], &tried, now); (step == core.StepFail) != (i == len(attempts)-1) {
+				t.Fatalf("%+v, step %d: Finish = %v, want StepFail only at the end", c, i, step)
+			}
+			broke = broke || outcome.Fault == core.FaultReset
+			made++
+		}
+		if want := strings.Contains(c.attempts, "down") || strings.Contains(c.attempts, "silent"); tried.Down != want {
+			t.Errorf("%+v: Down = %t, want %t", c, tried.Down, want)
+		}
+	}
+}
+
+func TestRequestForAllNodesIsRepeatedOnceAtEach(t *testing.T) {
+	p := pool(t, shared, 1, 1)
+	stale := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}
+	var tried core.Tried
+	for i := range 4 {
+		a := pick.BeginAt(p, core.NodeRef(i/2), &tried)
+		second := i%2 == 1
+		if repeat := pick.FinishAt(p, &a, &stale, true, &tried, now); repeat == second || a.Fresh != second || int(a.Try) != i {
+			t.Errorf("attempt %d: repeat = %t, Fresh = %t, Try = %d; want %t, %t, %d", i, repeat, a.Fresh, a.Try, !second, second, i)
 		}
 	}
 }

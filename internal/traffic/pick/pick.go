@@ -84,21 +84,20 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 // that stalls the CPU.
 func (s *search) startAttempt(a *core.Attempt, c choice) {
 	p, n := s.pool, &s.pool.Nodes[c.node]
-	fresh := s.tried.RepeatAllowed()
 	switch {
 	case c.why == core.WhyPanic:
 		p.Live.Panics.Add(1)
-	case s.tried.N > 0:
+	case s.tried.N > 0 || s.tried.Redial:
 		c.why = core.WhyRetry
 	}
-	if s.tried.N == 0 {
+	if s.tried.Attempts == 0 {
 		p.Live.Budget.Deposit()
 	}
 	if c.spilled {
 		p.Live.Spills.Add(1)
 	}
 	a.Live, a.Pool, a.Node, a.ID, a.Addr, a.Via = n.Live, p.Live, c.node, n.ID, n.Addr, n.Via
-	a.Why, a.Try, a.Fresh, a.Epoch = c.why, s.tried.N, fresh, p.Table.Epoch
+	a.Why, a.Try, a.Fresh, a.Epoch = c.why, s.tried.Attempts, s.tried.Redial, p.Table.Epoch
 	s.tried.Add(c.node)
 	s.tried.Via = n.Via
 }

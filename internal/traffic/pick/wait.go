@@ -2,7 +2,6 @@ package pick
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -64,36 +63,28 @@ func (s *search) avoidsHeld() bool {
 	return s.tried.Kind == core.Generation && s.pool.Settings.MaxTries > 1 && WaitsForOutage(s.pool, s.tried)
 }
 
-// WaitsForOutage reports whether a request should join the queue after RefusedEmpty. It must rest
-// there for [RestFor], and its list of tried nodes must be emptied. A generation outwaits
-// PoolView.RecentlyUp, because loading a model takes minutes.
+// WaitsForOutage reports whether a request should join the queue after RefusedEmpty, and [Rest] there.
+// A generation outwaits PoolView.RecentlyUp, because loading a model takes minutes.
 func WaitsForOutage(p *core.PoolView, t *core.Tried) bool {
 	set := &p.Settings
 	return set.QueueLen > 0 && set.Fallback == "" &&
-		(p.RecentlyUp && t.N == 0 || set.MaxTries > 1 && (p.RecentlyUp || t.Kind == core.Generation))
+		(p.RecentlyUp && t.Attempts == 0 || set.MaxTries > 1 && (p.RecentlyUp || t.Kind == core.Generation))
 }
 
-// FoundDown reports whether an attempt that ended with f could not connect to its node.
-func FoundDown(a *core.Attempt, f core.Fault) bool {
+// foundDown reports whether an attempt that ended with f could not connect to its node.
+func foundDown(a *core.Attempt, f core.Fault) bool {
 	return f >= core.FaultRefused && f <= core.FaultResolve && a.Addr != ""
 }
 
-// BrokeInOutage reports whether f is a broken connection of a request that has also found a node down.
-// The nodes are then probably stopping together. A request that may be repeated goes on as it would
-// after a refused connection, so that the order in which it met them does not matter.
-func BrokeInOutage(p *core.PoolView, t *core.Tried, f core.Fault, now int64) bool {
-	if f != core.FaultReset || !WaitsForOutage(p, t) {
-		return false
+// Rest makes all nodes eligible again for a request that waits for one to come up. It returns the least
+// time until the next attempt.
+func Rest(t *core.Tried) time.Duration {
+	if t.N == 0 {
+		return 0
 	}
-	s := search{pool: p, now: now}
-	return slices.ContainsFunc(t.Refs[:t.N], func(ref core.NodeRef) bool {
-		return ref != core.NoNode && (int(ref) >= len(p.Nodes) || s.isHeld(ref)) // removed, or down
-	})
+	t.N = 0
+	return 250 * time.Millisecond
 }
-
-// RestFor is the least time between two rounds of attempts of a request that waits for a node to
-// come up.
-const RestFor = 250 * time.Millisecond
 
 // mustLeaveSlot reports whether a generation may not take a free slot of n yet.
 func (s *search) mustLeaveSlot(n *core.NodeView) bool {

@@ -72,6 +72,7 @@ type attempts struct {
 	Sent    bool // set by the engine once client data was sent to the node; cleared by Choose
 	Carried bool // set by the engine if the route redirects new clients, but this one is proxied
 
+	interims   uint8  // 1xx responses so far; here to fill padding
 	retryAfter uint32 // milliseconds until a rate limit would admit the request
 }
 
@@ -177,7 +178,7 @@ func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	}
 	a, refused := pick.Begin(x.Pool, k, &x.tried, rnd, now)
 	if refused != core.NotRefused {
-		return x.asOutage(refused, now)
+		return x.asOutage(refused)
 	}
 	if r := &x.Record; r.Tries > 0 && r.Left.Node == "" && r.Node != a.ID {
 		r.Left = core.LeftNode{Node: r.Node, Status: x.status, Fault: x.fault}
@@ -194,7 +195,7 @@ func (x *attempts) start(a core.Attempt, now int64) {
 	}
 	x.Attempt, x.Sent, x.began, x.fault = a, false, now, core.NoFault
 	r := &x.Record
-	r.Node, r.Via, r.Why, r.Tries = a.ID, "", a.Why, x.tried.N
+	r.Node, r.Via, r.Why, r.Tries = a.ID, "", a.Why, x.tried.Attempts
 	if a.Via != nil {
 		r.Via = a.Via.Member
 	}
@@ -212,25 +213,28 @@ func (x *attempts) Refresh(s *core.Snapshot) {
 	}
 }
 
-// translateTried rewrites the node references in t from one pool view to another. Nodes are matched
-// by their Live pointers.
+// translateTried rewrites the node references in t from one pool view to another.
 func translateTried(t *core.Tried, from, to *core.PoolView) {
 	if from.Table == to.Table {
 		return
 	}
 	for i, ref := range t.Refs[:t.N] {
-		if ref == core.NoNode {
-			continue
-		}
-		t.Refs[i] = core.NodeRef(len(to.Nodes)) // out of range, for a node that is gone now or was already gone
-		if int(ref) >= len(from.Nodes) {
-			continue
-		}
+		t.Refs[i] = translate(ref, from, to)
+	}
+	if t.Drop != core.NoDrop {
+		t.DroppedBy = translate(t.DroppedBy, from, to)
+	}
+}
+
+// translate finds a node by its Live pointer. It returns NoNode if the node is gone.
+func translate(ref core.NodeRef, from, to *core.PoolView) core.NodeRef {
+	if ref != core.NoNode {
 		live := from.Nodes[ref].Live
 		if at := slices.IndexFunc(to.Nodes, func(n core.NodeView) bool { return n.Live == live }); at >= 0 {
-			t.Refs[i] = core.NodeRef(at)
+			return core.NodeRef(at)
 		}
 	}
+	return core.NoNode
 }
 
 // Abandon ends an attempt without an outcome, because the engine failed or is handing it off.

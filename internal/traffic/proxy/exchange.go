@@ -49,15 +49,14 @@ type Exchange struct {
 
 	auth *authentication // valid if flags.hasAuth; reused for later requests
 
-	head     *h1.Head
-	text     string
-	report   report
-	pool     core.PoolView // target of Pool once the response is being forwarded
-	headAt   int64         // arrival time of the response head; 0 until then
-	reason   h1.Reason     // the parse error, for FaultClientFrames
-	interims uint8
-	fanOut   fanOut
-	flags    flags
+	head   *h1.Head
+	text   string
+	report report
+	pool   core.PoolView // target of Pool once the response is being forwarded
+	headAt int64         // arrival time of the response head; 0 until then
+	fanOut fanOut
+	reason h1.Reason // the parse error, for FaultClientFrames
+	flags  flags
 
 	// The following fields are here to fill what would be padding.
 

@@ -66,7 +66,7 @@ func TestRequestThatOneStoppingNodeBrokeWaitsOutTheOutage(t *testing.T) {
 		"refused reset reset":           false,
 		"stale refused stale":           false,
 		"stale refused refused reset":   false,
-		"reset stale refused":           false,
+		"reset stale":                   false,
 	} {
 		t.Run(attempts, func(t *testing.T) {
 			s := newSite(t, core.MissingBalance)

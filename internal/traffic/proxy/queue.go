@@ -44,11 +44,10 @@ func (x *Exchange) Enqueued(r core.Refusal, now int64) (timeout, rest time.Durat
 
 // StillQueued is like Enqueued, for a request that is refused while it is in the queue.
 func (x *Exchange) StillQueued(r core.Refusal) (rest time.Duration) {
-	if r != core.RefusedEmpty || x.tried.N == 0 {
+	if r != core.RefusedEmpty {
 		return 0
 	}
-	x.tried.N = 0
-	return pick.RestFor
+	return pick.Rest(&x.tried)
 }
 
 // QueuedAt returns when the request began to wait, in Unix nanoseconds.
@@ -63,8 +62,8 @@ func (x *attempts) awaitsNodes(r core.Refusal) bool {
 }
 
 // asOutage returns RefusedEmpty in place of r if the nodes are down and the client may wait for them.
-func (x *attempts) asOutage(r core.Refusal, now int64) core.Refusal {
-	down := pick.FoundDown(&x.Attempt, x.fault) || pick.BrokeInOutage(x.Pool, &x.tried, x.fault, now)
+func (x *attempts) asOutage(r core.Refusal) core.Refusal {
+	down := x.tried.Down || x.tried.Redial && x.Pool.ActiveNodes == 0
 	noOwner := r == core.RefusedOwner && x.Pool.ActiveNodes == 0 && !x.Pool.Minority
 	if (r == core.RefusedTried && down || noOwner && (down || x.tried.N == 0)) && x.awaitsNodes(core.RefusedEmpty) {
 		return core.RefusedEmpty

@@ -71,8 +71,8 @@ func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n2" {
 		t.Errorf("Choose after Refresh = %v with node %q, want node n2", r, w.x.Attempt.ID)
 	}
-	if w.x.tried.RepeatAllowed() {
-		t.Error("RepeatAllowed() = true after the tried node was removed, want false")
+	if w.x.Attempt.Fresh {
+		t.Error("Fresh = true after the tried node was removed, want false")
 	}
 }
 

@@ -41,11 +41,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	}
 	x.flags.busy = h.Status == 503 && h.Seen.Has(h1.RetryAfter)
 	if h.Seen&loadFields != 0 {
-		for i := range h.Fields {
-			if f := &h.Fields[i]; loadFields.Has(f.ID) {
-				x.report.add(f.ID, f.Value.In(text))
-			}
-		}
+		x.readLoad(h, text)
 	}
 	if !x.GRPC() { // see end
 		pick.HeadArrived(&x.Attempt, x.status, now-x.began)
@@ -63,18 +59,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		}
 	}
 	if h.Status == 101 {
-		if !x.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
-			x.status = 0   // do not count this as a response
-			return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
-		}
-		if x.Pool.KeepsSessions() {
-			x.keepSession(h, text, now)
-		}
-		x.end(core.StageDone, core.NoFault, now)
-		x.Record.Upgraded = true
-		x.Close = true
-		x.dropSnapshot()
-		return Switch
+		return x.switchProtocols(h, text, now)
 	}
 	// A close-delimited body cannot be verified as complete, so it is forwarded close-delimited
 	// too. A last chunk would claim that it is complete.
@@ -90,6 +75,30 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	}
 	x.dropSnapshot()
 	return Forward
+}
+
+func (x *Exchange) readLoad(h *h1.Head, text string) {
+	for i := range h.Fields {
+		if f := &h.Fields[i]; loadFields.Has(f.ID) {
+			x.report.add(f.ID, f.Value.In(text))
+		}
+	}
+}
+
+// switchProtocols handles a 101.
+func (x *Exchange) switchProtocols(h *h1.Head, text string, now int64) Action {
+	if !x.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
+		x.status = 0   // do not count this as a response
+		return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
+	}
+	if x.Pool.KeepsSessions() {
+		x.keepSession(h, text, now)
+	}
+	x.end(core.StageDone, core.NoFault, now)
+	x.Record.Upgraded = true
+	x.Close = true
+	x.dropSnapshot()
+	return Switch
 }
 
 // retryBusy ends the attempt if the node is busy and the pool retries busy responses. It reports

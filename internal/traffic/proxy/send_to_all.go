@@ -27,8 +27,6 @@ func (x *Exchange) chooseNext(now int64) core.Refusal {
 		return core.RefusedEmpty
 	case ref == core.NoNode:
 		return core.RefusedTried
-	case !x.tried.RepeatAllowed():
-		x.tried = core.Tried{}
 	}
 	x.start(pick.BeginAt(x.Pool, ref, &x.tried), now)
 	return core.NotRefused

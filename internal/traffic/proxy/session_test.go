@@ -23,6 +23,10 @@ type site struct {
 }
 
 func newSite(t testing.TB, onMissing core.OnMissing) *site {
+	return newSiteOf(t, onMissing, "a", "b", "c")
+}
+
+func newSiteOf(t testing.TB, onMissing core.OnMissing, ids ...core.NodeID) *site {
 	s := &site{world: newWorld(t), now: noon}
 	s.pool = &s.snap.Pools[0]
 	s.pool.Settings.Keeps = core.KeepsSessions
@@ -30,7 +34,7 @@ func newSite(t testing.TB, onMissing core.OnMissing) *site {
 	s.pool.Settings.Remember = sessionIdle
 	choices.Configure(s.pool.Live, sessionIdle, false, noon)
 	in := place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}}
-	for _, id := range []core.NodeID{"a", "b", "c"} {
+	for _, id := range ids {
 		in.Nodes = append(in.Nodes, core.Node{ID: id, Weight: core.WeightOne})
 	}
 	table, err := place.Build(nil, in)
@@ -42,8 +46,8 @@ func newSite(t testing.TB, onMissing core.OnMissing) *site {
 	for _, n := range table.Roster {
 		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: core.WeightOne, Live: &core.Live{}, Tag: table.CookieTag(n.ID)})
 	}
-	s.pool.ActiveNodes = 3
-	s.pool.Weight = 3 * core.WeightOne
+	s.pool.ActiveNodes = len(ids)
+	s.pool.Weight = uint64(len(ids)) * core.WeightOne
 	s.snap.Listeners[0].FieldNames = []string{"cookie"}
 	rt := s.route()
 	rt.Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "s"}}}}

@@ -97,7 +97,7 @@ func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rate
 func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal {
 	r := x.choose(rnd, now)
 	if x.awaitsNodes(r) && now-x.began >= int64(pick.HoldFor) {
-		x.tried.N = 0 // the next call begins another round of attempts
+		pick.Rest(&x.tried) // the connection has rested already
 	}
 	return r
 }

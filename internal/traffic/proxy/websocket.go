@@ -111,7 +111,9 @@ func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now int64) Action 
 		x.end(core.StageDone, core.NoFault, now)
 	}
 	if upgraded && !x.flags.oneSubprotocol && x.Subprotocol != "" {
-		x.flags.oneSubprotocol, x.tried, x.step = true, core.Tried{}, core.StepRetry
+		x.flags.oneSubprotocol = true
+		x.tried.Allow(x.Attempt.Node)
+		x.step = core.StepRetry
 	} else {
 		x.flags.declined, x.step = true, core.StepFail
 	}

@@ -41,8 +41,13 @@ func (engine subject) startForAcme(t *testing.T, key string, change func(*Setup)
 // wantAcme checks that the nth record has the key acme, and reached its owner on the first try.
 func (p *proxy) wantAcme(n int) {
 	p.T.Helper()
-	if r := p.Wait(n); string(r.Key) != "acme" || r.Node != "n2" || r.Tries != 1 {
-		p.T.Errorf("record %d has key %q: %+v; want key acme, node n2 and 1 try", n, r.Key, r)
+	p.wantAcmeAfter(n, 1)
+}
+
+func (p *proxy) wantAcmeAfter(n int, tries uint8) {
+	p.T.Helper()
+	if r := p.Wait(n); string(r.Key) != "acme" || r.Node != "n2" || r.Tries != tries {
+		p.T.Errorf("record %d has key %q: %+v; want key acme, node n2 and %d tries", n, r.Key, r, tries)
 	}
 }
 

@@ -87,14 +87,15 @@ func (engine subject) TestKeysInTheFirstMessagesOfAWebSocket(t *testing.T) {
 	for _, c := range []struct {
 		key, subprotocol string
 		messages         []string
+		tries            uint8
 	}{
-		{"json:org", "v1", []string{acmeMessage, "next"}},
-		{"json:org", "v1", []string{long}},
-		{"mqtt:username", "mqtt", strings.Split(connectAs("acme", "secret"), "")}, // the node prefers v1, so it gets a second upgrade request
+		{"json:org", "v1", []string{acmeMessage, "next"}, 1},
+		{"json:org", "v1", []string{long}, 1},
+		{"mqtt:username", "mqtt", strings.Split(connectAs("acme", "secret"), ""), 2}, // the node prefers v1, so it gets a second upgrade request
 	} {
 		p := engine.startForAcme(t, c.key, nil, Node(t, mirrorsMessages("v1", "mqtt")))
 		wantMessagesBack(t, "ws://"+p.Addr, c.subprotocol, c.messages...)
-		p.wantAcme(1)
+		p.wantAcmeAfter(1, c.tries)
 	}
 }
 

@@ -22,7 +22,9 @@ type upload struct {
 	sent         bool  // the whole body has been written to the node's socket
 	stopped      bool  // the node accepts no more data
 	upgrading    bool  // the node responded 101 before it had the whole request
-	lastProgress int64 // when body data was last sent
+	readAhead    bool  // the client's input has bytes that were read while the request waited
+	closedAtOnce bool  // the client's FIN followed its request within closeAtOnce
+	lastProgress int64 // when the request last advanced: data was sent, or was read before that
 }
 
 const (
@@ -152,6 +154,9 @@ func (l *loop) upload(client *conn, gone bool) {
 		switch {
 		case held:
 			b = ex.nextHeld()
+		case u.readAhead:
+			u.readAhead = false
+			b = l.input(client)
 		case l.spliceRequest(ex):
 			return
 		default:
@@ -246,18 +251,4 @@ func (l *loop) stopUpload(ex *exchange) {
 	}
 	node.readAgain()
 	l.readResponse(node)
-}
-
-// probeClient checks whether a client that has sent FIN is really gone, so that the node can stop
-// working on its request. If it is, the probe triggers a reset. The node gets the whole request
-// first, because some clients send a request and close immediately.
-func (l *loop) probeClient(c *conn) {
-	ex := c.exchange
-	// Unsent output already acts as a probe.
-	if c.isStream() || !ex.upload.sent || ex.phase == phaseFlushing || c.writeBlocked() {
-		return
-	}
-	if probe := ex.AppendProbe(l.writeBuf[:0]); len(probe) > 0 && l.write(c, probe, nil) != 0 {
-		l.clientGone(ex)
-	}
 }

@@ -74,7 +74,7 @@ func New(o Options) *Exporter {
 func (e *Exporter) Add(r *core.Record, t *core.Trace, listener string) {
 	c := e.queue.Claim()
 	if c == nil {
-		e.queueFull.Add(1 + uint64(r.Tries))
+		e.queueFull.Add(1 + uint64(min(r.Tries, core.MaxTries)))
 		return
 	}
 	c.Value.fill(r, t, listener)

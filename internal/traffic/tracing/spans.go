@@ -56,10 +56,13 @@ type batch struct{ spans []*tracepb.Span }
 func (b *batch) add(queued *exchange) {
 	x := *queued // copy, because spans point to its IDs and the queue cell is reused
 	b.spans = append(b.spans, x.serverSpan())
-	for try := range x.Attempts[:x.tries] {
+	for try := range x.spans() {
 		b.spans = append(b.spans, x.clientSpan(try))
 	}
 }
+
+// spans returns the number of attempts that have a span: the first ones and the last.
+func (x *exchange) spans() int { return min(int(x.tries), len(x.Attempts)) }
 
 func (x *exchange) serverSpan() *tracepb.Span {
 	var a attributes
@@ -76,7 +79,7 @@ func (x *exchange) serverSpan() *tracepb.Span {
 	}
 	grpc := x.GRPC
 	if grpc == 0 && x.tries > 0 && x.reason == "" {
-		grpc = x.Attempts[x.tries-1].GRPC
+		grpc = x.Attempts[x.spans()-1].GRPC
 	}
 	call := a.grpc(grpc)
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_SERVER,
@@ -97,6 +100,9 @@ func (x *exchange) serverSpan() *tracepb.Span {
 
 func (x *exchange) clientSpan(try int) *tracepb.Span {
 	at := &x.Attempts[try]
+	if try == x.spans()-1 {
+		try = int(x.tries) - 1
+	}
 	var a attributes
 	a.text("http.request.method", cmp.Or(x.method, "_OTHER"))
 	a.number("http.request.resend_count", int64(try))

@@ -1,6 +1,7 @@
 package tracing
 
 import (
+	"slices"
 	"testing"
 
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
@@ -36,6 +37,22 @@ func TestGRPCStatusSetsSpanStatus(t *testing.T) {
 		if attribute(server, "rpc.response.status_code") != c.status || attribute(server, "error.type") != c.serverError || attribute(client, "error.type") != c.clientError {
 			t.Errorf("server span has %v and client span %v; want the status code %q, and the error types %q and %q", server, client, c.status, c.serverError, c.clientError)
 		}
+	}
+}
+
+func TestOnlyTheFirstAndLastOfManyAttemptsHaveSpans(t *testing.T) {
+	var b batch
+	b.add(&exchange{status: 200, tries: 20})
+	var counts []int64
+	for _, span := range b.spans[2:] { // after the server's span and the first attempt
+		for _, a := range span.Attributes {
+			if a.Key == "http.request.resend_count" {
+				counts = append(counts, a.Value.GetIntValue())
+			}
+		}
+	}
+	if want := []int64{1, 2, 19}; !slices.Equal(counts, want) {
+		t.Errorf("resend counts of 20 attempts = %v, want %v", counts, want)
 	}
 }
 

@@ -1,0 +1,65 @@
+package reactor
+
+import (
+	"syscall"
+	"time"
+)
+
+// A client that sends FIN before it has its response is one of three kinds:
+//
+//   - It has only shut down its sending side, and still reads. A probe (proxy.Exchange.AppendProbe) tells
+//     it from the others, whose kernels respond with a reset.
+//   - It sends a request and closes at once, because it needs no response. It is probed only when the node
+//     has the whole request.
+//   - It has waited and given up, and may send the request again. It is also probed while the request
+//     waits for a node, so that the request never runs.
+
+const (
+	// closeAtOnce is the time after a request's last byte within which a FIN does not mean that the client
+	// has given up. It allows for one retransmission.
+	closeAtOnce = 500 * time.Millisecond
+	// maxReadAhead bounds the input of a waiting request to what its first read could have returned. If
+	// the request is longer, the time of its last byte is unknown, and it is served.
+	maxReadAhead = readBufSize
+)
+
+// probeClient probes a client that has sent FIN, if the request should end when the client is gone.
+func (l *loop) probeClient(c *conn) {
+	ex := c.exchange
+	u := &ex.upload
+	if c.isStream() || ex.phase == phaseFlushing {
+		return
+	}
+	// An attempt continues while it connects, because its result may be a fault of the node.
+	readAll := (ex.phase == phaseQueued || ex.phase == phaseParked) && l.readAhead(ex)
+	if !c.hup {
+		return
+	}
+	u.closedAtOnce = u.closedAtOnce || l.mono-u.lastProgress < int64(closeAtOnce)
+	gaveUp := readAll && !u.closedAtOnce
+	if !u.sent && !gaveUp || c.writeBlocked() { // unsent output already acts as a probe
+		return
+	}
+	if probe := ex.AppendProbe(l.writeBuf[:0]); len(probe) > 0 && l.write(c, probe, nil) != 0 {
+		l.clientGone(ex)
+	}
+}
+
+// readAhead reads the input of a waiting request, to learn when its last byte arrives. It reports whether
+// the input has ended.
+func (l *loop) readAhead(ex *exchange) (ended bool) {
+	c, u := ex.client, &ex.upload
+	var errno syscall.Errno
+	for errno == 0 && len(l.input(c)) < maxReadAhead {
+		var b []byte
+		before := len(l.input(c))
+		b, errno = l.readInputUpTo(c, maxReadAhead-before, maxReadAhead)
+		l.saveInput(c, b)
+		if len(b) > before {
+			u.readAhead = true
+			u.lastProgress = l.mono
+		}
+	}
+	c.canRead = true // upload continues only while this is set
+	return errno != 0 && errno != syscall.EAGAIN
+}
