@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"hash/crc32"
 	"slices"
 	"strings"
@@ -41,7 +40,7 @@ func (f *configDraft) findSharedCookies() {
 		}
 		if slices.ContainsFunc(sharing, func(p *core.Pool) bool { return !haveSameNodes(p, sharing[0]) }) {
 			for _, p := range sharing {
-				p.Settings.PoolCookie = fmt.Sprintf("roost-%08x", crc32.ChecksumIEEE([]byte(p.ID)))
+				p.Settings.PoolCookie = core.PoolCookie(max(crc32.ChecksumIEEE([]byte(p.ID)), 1))
 			}
 		}
 	}

@@ -215,12 +215,12 @@ pools: { a: { nodes: "10.0.0.1:80" }, b: { nodes: "10.0.0.1:%d" } }`
 		{"match: { host: a.b.test, path: /a/* }", "host: '*.b.test'", 81, true},
 	} {
 		for _, p := range readTwice(t, testSystem(t), fmt.Sprintf(file, c.first, c.second, c.port)).Pools {
-			want := ""
+			var want core.PoolCookie
 			if c.want {
-				want = map[core.PoolID]string{"a": "roost-e8b7be43", "b": "roost-71beeff9"}[p.ID] // browsers keep these names
+				want = map[core.PoolID]core.PoolCookie{"a": 0xe8b7be43, "b": 0x71beeff9}[p.ID] // browsers keep these names
 			}
 			if p.Settings.PoolCookie != want {
-				t.Errorf("%+v: PoolCookie of pool %s = %q, want %q", c, p.ID, p.Settings.PoolCookie, want)
+				t.Errorf("%+v: PoolCookie of pool %s = %x, want %x", c, p.ID, p.Settings.PoolCookie, want)
 			}
 		}
 	}

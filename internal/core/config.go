@@ -305,11 +305,22 @@ const (
 	RetryNone
 )
 
+// PoolCookie identifies a cookie of one pool alone. It is a number, because each exchange has a copy of the
+// pool's settings.
+type PoolCookie uint32
+
+// Name returns the cookie's name.
+func (c PoolCookie) Name() (name [14]byte) {
+	hex.Encode(name[copy(name[:], "roost-"):], []byte{byte(c >> 24), byte(c >> 16), byte(c >> 8), byte(c)})
+	return name
+}
+
 // PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
 	Keeps          Keeps         `setting:"keeps,words=cache|sessions|conversations|rooms"`
 	Protocol       NodeProtocol  `setting:"protocol,words=auto|http1|h2c"`
 	SendProxy      uint8         `setting:"send_proxy,words=off|v1|v2"` // version of the PROXY header sent to nodes; 0 for none
+	PoolCookie     PoolCookie    `setting:"-"`                          // 0 unless another pool sets its routes' cookie too
 	ConnectTimeout time.Duration `setting:"limits.connect_timeout"`
 	HeadTimeout    time.Duration `setting:"limits.head_timeout"` // maximum time from the end of the request to the response head
 	BodyTimeout    time.Duration `setting:"limits.body_timeout"` // maximum time between two reads of a response body
@@ -333,8 +344,6 @@ type PoolSettings struct {
 	NoSpread bool `setting:"spread,words=true|false"`
 	// KeepsClients keeps an HTTP request whose key is the client's address on one node, whatever the load.
 	KeepsClients bool `setting:"-"`
-	// PoolCookie names a cookie of this pool alone, if another pool sets its routes' cookie too.
-	PoolCookie string `setting:"-"`
 
 	TLS      *NodeTLS      `setting:"tls,custom"` // nil for cleartext
 	Moves    MoveSettings  `setting:"moves,custom"`

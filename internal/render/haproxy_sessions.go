@@ -79,7 +79,7 @@ func (h *haproxy) insertCookie(p *core.Pool, r *core.Route) {
 	if r.Cookie.MaxAge > 0 {
 		h.note("\t", "pool %s: HAProxy does not renew the cookie %s, so it expires after max_age even if it is in use", p.ID, name)
 	}
-	if p.Settings.PoolCookie != "" {
+	if p.Settings.PoolCookie != 0 {
 		h.note("\t", "pool %s: another pool overwrites the cookie %s; give each its own name", p.ID, name)
 	}
 	h.line("\tcookie %s insert preserve nocache", name)

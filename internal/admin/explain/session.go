@@ -97,7 +97,7 @@ func setsCookie(snap *core.Snapshot, pool core.PoolID) bool {
 	for i := range snap.Listeners {
 		for _, rt := range snap.Listeners[i].Routes {
 			if rt.PoolID == pool && rt.OnMissing == core.MissingSetCookie {
-				return snap.Pools[rt.Pool].Settings.PoolCookie == ""
+				return snap.Pools[rt.Pool].Settings.PoolCookie == 0
 			}
 		}
 	}

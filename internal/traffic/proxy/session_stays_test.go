@@ -28,7 +28,7 @@ func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
 func TestSharedCookieKeepsItsValue(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		s := newSite(t, core.MissingSetCookie)
-		s.pool.Settings.PoolCookie = "own"
+		s.pool.Settings.PoolCookie = 0x1234abcd
 		s.route().Cookie.MaxAge = time.Hour
 		_, cookie := s.visit("")
 		if foreign {
@@ -97,11 +97,11 @@ func TestPlainCookiePrecedesItsPartitionedCopy(t *testing.T) {
 // visitWithPoolCookie is like visit, but sends and returns the value of the pool's cookie.
 func (s *site) visitWithPoolCookie(shared, own string) (node core.NodeRef, newOwn string) {
 	s.t.Helper()
-	node, set := s.visit(shared + "; own=" + own)
+	node, set := s.visit(shared + "; roost-1234abcd=" + own)
 	if set == "" {
 		return node, ""
 	}
-	m := regexp.MustCompile(`Set-Cookie: own=([^;]*)`).FindSubmatch(s.x.appendCookie(nil, 0))
+	m := regexp.MustCompile(`Set-Cookie: roost-1234abcd=([^;]*)`).FindSubmatch(s.x.appendCookie(nil, 0))
 	if set != shared || m == nil {
 		s.t.Fatalf("the response set %q and %q, want the unchanged value %q and the pool's cookie", set, m, shared)
 	}
@@ -111,7 +111,7 @@ func (s *site) visitWithPoolCookie(shared, own string) (node core.NodeRef, newOw
 func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
 	balancer := func() *site {
 		s := newSite(t, core.MissingSetCookie)
-		s.pool.Settings.PoolCookie = "own"
+		s.pool.Settings.PoolCookie = 0x1234abcd
 		return s
 	}
 	first, second, third := balancer(), balancer(), balancer()

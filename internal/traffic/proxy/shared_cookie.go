@@ -35,7 +35,8 @@ func (x *Exchange) useSharedCookie() {
 		x.flags.setsCookie = age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, now-int64(last.Age))/half)
 	}
 
-	text := route.CookieBeside(&rt.Keys[x.program-1], &x.Request, p.Settings.PoolCookie)
+	name := p.Settings.PoolCookie.Name()
+	text := route.CookieBeside(&rt.Keys[x.program-1], &x.Request, string(name[:]))
 	own := append(x.scratch[x.valueLen:x.valueLen], text[:min(len(text), sticky.Len)]...)
 	switch tag, named = sticky.Node(own); {
 	case !named || sticky.Age(own, now) > age: // absent, or left from an earlier session
