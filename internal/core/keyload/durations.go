@@ -39,24 +39,15 @@ func (d *Durations) find(tag Tag) (entry *atomic.Uint32, log uint32) {
 
 // Add records the time that a good response took. Quick keys need no entry.
 func (d *Durations) Add(tag Tag, took time.Duration) {
-	if took >= SampleEvery {
-		d.raise(tag, uint32(min(bits.Len64(uint64(took/SampleEvery)), 20)))
+	if took < SampleEvery {
+		return
 	}
-}
-
-func (d *Durations) raise(tag Tag, log uint32) {
+	log := uint32(min(bits.Len64(uint64(took/SampleEvery)), 20))
 	if entry, old := d.find(tag); entry != nil && log > old {
 		entry.Store(uint32(tag)&^logMask | log)
 		if log > d.longest.Load() {
 			d.longest.Store(log)
 		}
-	}
-}
-
-// lower halves a key's duration. The next response that takes longer restores it.
-func (d *Durations) lower(tag Tag) {
-	if entry, log := d.find(tag); log > 1 {
-		entry.Store(uint32(tag)&^logMask | (log - 1))
 	}
 }
 

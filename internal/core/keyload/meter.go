@@ -74,12 +74,11 @@ type Pool struct {
 // history is the recent load of the key in a counter. It is valid only while the counter's Homes is
 // nonzero.
 type history struct {
-	mean    float32 // mean requests in flight
-	hold    int16   // samples for which the key still counts as concurrent
-	waited  uint16  // samples with a request in flight since the last good response
-	earned  float32 // mean at that response
-	answers uint8   // samples with a good response; wraps around
-	proven  bool    // the key has had one
+	mean   float32 // mean requests in flight
+	hold   int16   // samples for which the key still counts as concurrent
+	waited uint16  // samples with a request in flight since the last good response
+	earned float32 // mean at that response
+	proven bool    // the key has had one
 }
 
 // Sample updates the recent load and the number of homes of each key.

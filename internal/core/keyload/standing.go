@@ -58,10 +58,6 @@ func (h *history) updateStanding(c *Counter, w word, d *Durations) Standing {
 	case next == Answered:
 		h.waited = 0
 		h.earned = h.mean
-		h.answers++
-		if h.answers == 0 {
-			d.lower(w.tag()) // one slow start must not buy patience forever
-		}
 		next = Expected
 	case w.inFlight() > 0:
 		h.waited = min(h.waited, math.MaxUint16-1) + 1

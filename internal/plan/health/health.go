@@ -150,7 +150,7 @@ func (n *Node) Tick(cfg *core.HealthSettings, now int64) (changed bool) {
 	switch {
 	case n.State == core.Unhealthy:
 		n.endEjection(cfg, now)
-	case n.ejections > 0 && now-n.returnedAt >= backoffResetPeriods*int64(cfg.Eject):
+	case now-n.returnedAt >= backoffResetPeriods*int64(cfg.Eject):
 		n.ejections = 0
 	}
 	return n.changed(cfg, now)
@@ -162,7 +162,6 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	if now < n.ejectedUntil {
 		return
 	}
-	n.ejectedUntil = 0
 	switch {
 	case n.passes >= max(1, cfg.Rise):
 		n.setState(core.Healthy, "", now)
@@ -229,5 +228,5 @@ func (n *Node) changed(cfg *core.HealthSettings, now int64) bool {
 // Steady reports whether the node takes its full share, and did so at the last update. Time alone
 // then changes neither its verdict nor its factor.
 func (n *Node) Steady() bool {
-	return (n.State == core.Healthy || n.State == core.Checking) && n.reported.verdict == n.State && n.reported.reduction == 0
+	return n.reported.verdict == n.State && n.reported.reduction == 0
 }

@@ -240,3 +240,64 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowStartOfANewNode(t *testing.T) {
+	cfg := &core.HealthSettings{SlowStart: 10 * time.Second}
+	var n health.Node
+	if n.Warming(cfg, int64(time.Second)) {
+		t.Error("a node is warming up although its slow start has not begun")
+	}
+	n.StartSlowly(start)
+	for after, want := range map[time.Duration]uint32{0: 100, 5 * time.Second: 600, 9 * time.Second: 1000} {
+		now := start + int64(after)
+		if got := n.Factor(cfg, now); got != want || n.Warming(cfg, now) != (want < 1000) {
+			t.Errorf("after %v: factor %d and Warming = %t, want the factor %d", after, got, n.Warming(cfg, now), want)
+		}
+	}
+	if n.StartSlowly(0); n.Warming(cfg, start) {
+		t.Error("the node is warming up after its slow start was ended")
+	}
+}
+
+func TestRecheckDiscardsOnlyAGoodVerdict(t *testing.T) {
+	for ok, want := range map[bool]core.Health{true: core.Checking, false: core.Unhealthy} {
+		var n health.Node
+		n.Probed(&core.HealthSettings{}, start, health.Probe{OK: ok})
+		if n.Recheck(start); n.State != want {
+			t.Errorf("after a probe with OK = %t: the node is %v, want %v", ok, n.State, want)
+		}
+	}
+}
+
+func TestSteadyNeedsAFullShareThatWasReported(t *testing.T) {
+	cfg := &core.HealthSettings{Fall: 2, SlowStart: 10 * time.Second}
+	var n health.Node
+	for _, step := range []struct {
+		name string
+		do   func()
+		want bool
+	}{
+		{"its creation", func() {}, true},
+		{"a passed probe", func() { n.Probed(cfg, start, health.Probe{OK: true}) }, true},
+		{"Recheck", func() { n.Recheck(start) }, false},
+		{"the next tick", func() { n.Tick(cfg, start) }, true},
+		{"the first step of slow start", func() { n.StartSlowly(start); n.Tick(cfg, start) }, false},
+		{"its end", func() { n.Tick(cfg, start+int64(time.Minute)) }, true},
+		{"a failed probe", func() { n.Probed(cfg, start+int64(time.Minute), health.Probe{}) }, false},
+	} {
+		if step.do(); n.Steady() != step.want {
+			t.Errorf("after %s: Steady = %t, want %t", step.name, n.Steady(), step.want)
+		}
+	}
+}
+
+func TestUnprobedNodeIsHealthyOnlyAfterAGoodResponse(t *testing.T) {
+	cfg := &core.HealthSettings{Kind: core.HealthNone, Burst: 5}
+	var n health.Node
+	if n.RequestsEnded(cfg, start, health.Passive{Errors: 1}); n.State != core.Checking {
+		t.Errorf("after an error, the node is %v, want it unchecked", n.State)
+	}
+	if n.RequestsEnded(cfg, start, health.Passive{Good: 1}); n.State != core.Healthy {
+		t.Errorf("after a good response, the node is %v, want it healthy", n.State)
+	}
+}
