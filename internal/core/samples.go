@@ -49,16 +49,20 @@ func (s *Samples) NoteSent(key keyload.Tag) {
 	}
 }
 
-// Add records the result of a request, if its slot is free. An error may take any free slot, unless its key has
-// filled its own, so that a few errors of different keys are all seen.
-func (s *Samples) Add(x Sample) {
-	i := uint32(x.Key) % slots
-	if x.Key == 0 {
-		i = uint32(x.Took) * 0x9e3779b9 >> 28 // as good as random
+// NoteAnswered records that a response has begun whose result is not yet known.
+func (s *Samples) NoteAnswered(key keyload.Tag) {
+	if slot := &s.Sent[key%SentSlots]; slot.Load() == uint32(key) {
+		slot.Store(0)
 	}
-	filled := s.filled.Load()
+}
+
+// Add records the result of a request, if its slot is free. A request without a key takes any free slot. So does
+// the error of a further key, so that a few errors are all seen. That ends when half of the slots are filled,
+// because errors would otherwise seem several times as common at a busy node as they are.
+func (s *Samples) Add(x Sample) {
+	i, filled := uint32(x.Key)%slots, s.filled.Load()
 	if filled&(1<<i) != 0 {
-		if x.Result != Failed || filled == 1<<slots-1 || x.Key != 0 && keyload.Tag(s.ended[i].Load()>>32) == x.Key {
+		if filled == 1<<slots-1 || x.Key != 0 && (x.Result != Failed || bits.OnesCount32(filled) >= slots/2 || s.has(filled, x.Key)) {
 			return
 		}
 		i = uint32(bits.TrailingZeros32(^filled))
@@ -70,6 +74,18 @@ func (s *Samples) Add(x Sample) {
 	s.ended[i].Store(uint64(x.Key)<<32 | detail<<2 | uint64(x.Result))
 	s.filled.Or(1 << i)
 }
+
+func (s *Samples) has(filled uint32, key keyload.Tag) bool {
+	for ; filled != 0; filled &= filled - 1 {
+		if keyload.Tag(s.ended[bits.TrailingZeros32(filled)].Load()>>32) == key {
+			return true
+		}
+	}
+	return false
+}
+
+// Empty reports whether Take would yield nothing.
+func (s *Samples) Empty() bool { return s.filled.Load() == 0 }
 
 // Take yields the results, and frees their slots.
 func (s *Samples) Take(yield func(Sample) bool) {

@@ -159,11 +159,11 @@ type NodeView struct {
 	Health      Health
 	AdminState  AdminState
 	Phase       Phase
-	Cut         bool        // taken down by an operator or past its drain deadline; open connections are closed
-	Unannounced bool        // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
-	Newcomer    bool        // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
-	InGrace     bool        // unhealthy, but still serves its sessions
-	Avoids      keyload.Tag // a key that has failed here, and is tried on its next home; 0 if none
+	Cut         bool // taken down by an operator or past its drain deadline; open connections are closed
+	Unannounced bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
+	Newcomer    bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
+	InGrace     bool // unhealthy, but still serves its sessions
+	Avoids      AvoidedKeys
 	Live        *Live
 	Via         *RelayPath // the relaying peer; nil for direct connections
 	Ports       *NodePorts // nil if Addr is the only address
@@ -290,6 +290,15 @@ func KeySetOf(k KeyHash) KeySet { return 1 << (k & 63) }
 
 // Len returns the approximate number of keys.
 func (s KeySet) Len() int { return bits.OnesCount64(uint64(s)) }
+
+// AvoidedKeys holds keys that have failed at a node, and are tried on their next homes. Unused elements are 0.
+type AvoidedKeys [3]keyload.Tag
+
+// Has reports whether k is one of the keys.
+func (a *AvoidedKeys) Has(k KeyHash) bool {
+	tag := keyload.Tag(k)
+	return (tag == a[0] || tag == a[1] || tag == a[2]) && tag != 0
+}
 
 // LoadHalfLife is the half-life of a load report. A node that gets no requests sends no reports, so
 // its last report must decay or the node would stay idle forever. Ten seconds is longer than the

@@ -15,6 +15,7 @@ import (
 	"roost/internal/admin/explain"
 	"roost/internal/config"
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/pick"
 )
@@ -203,6 +204,24 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 	want := api.Spread{Homes: 2, Hot: true, Reason: "in_flight", Text: "the key has many requests in flight"}
 	if k, err := explain.Key(snap, "fn", "app/hello"); err != nil || k.Spread != want {
 		t.Errorf("Key of a hot key: spread %+v, error %v; want %+v", k.Spread, err, want)
+	}
+}
+
+func TestKeyThatIsTriedElsewhereHasANote(t *testing.T) {
+	snap := snapshot(t)
+	p := &snap.Pools[0]
+	k := p.Table.Hash.Sum([]byte("app/hello"))
+	w := p.Table.Walk(k)
+	home, _ := w.Next()
+	p.Nodes[home].Avoids[0] = keyload.Tag(k)
+	a, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, &explain.Live{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got bytes.Buffer
+	explain.Text(&got, a)
+	if want := "has failed at " + string(p.Nodes[home].ID); !strings.Contains(got.String(), want) || strings.Contains(got.String(), "100 %") {
+		t.Errorf("explanation:\n%s\nwant the note %q, and none about a share", &got, want)
 	}
 }
 

@@ -4,12 +4,16 @@ import (
 	"log/slog"
 
 	"roost/internal/core"
+	"roost/internal/plan/outlier"
 )
 
 // judgeOutliers compares the responses of a pool's nodes, and updates their shares.
 func (w *World) judgeOutliers(now int64, p *pool) {
 	p.outliers.Burst = p.conf.Health.Burst
 	p.outliers.Rest = p.conf.Health.Eject
+	if p.conf.Health.Burst == 0 { // errors never take a node out of service
+		p.outliers.Rest = 0
+	}
 	p.outliers.IgnoreSlow = p.view.RemembersKeys()
 	w.judged = w.judged[:0]
 	for _, n := range p.nodes {
@@ -17,12 +21,15 @@ func (w *World) judgeOutliers(now int64, p *pool) {
 			n.outlier.Out = n.health.State == core.Unhealthy || p.view.Nodes[n.ref].AdminState != core.AdminUp
 			p.outliers.Collect(&n.outlier, n.live, now)
 			w.judged = append(w.judged, &n.outlier)
+		} else {
+			n.outlier = outlier.Node{} // a peer's table may still have the node, and no rest would end
+			n.live.Samples.Take(func(core.Sample) bool { return true })
 		}
 	}
 	p.outliers.Judge(w.judged, now)
 	clear(w.judged)
 	for _, n := range p.nodes {
-		if !n.listed || n.outlier.Steady() && n.verdict == (verdict{}) {
+		if n.outlier.Steady() && n.verdict == (verdict{}) {
 			continue
 		}
 		was := n.verdict.evidence
@@ -34,7 +41,7 @@ func (w *World) judgeOutliers(now int64, p *pool) {
 		p.facts = nil
 		if was == "" {
 			w.log(slog.LevelWarn, "node is suspect and gets fewer keys", append(n.logAttrs(p), slog.String("evidence", n.outlier.Evidence))...)
-		} else if n.outlier.Evidence == "" && !n.outlier.Out {
+		} else if n.outlier.Evidence == "" && n.listed && !n.outlier.Out {
 			w.log(slog.LevelInfo, "node is no longer suspect", n.logAttrs(p)...)
 		}
 	}

@@ -64,3 +64,53 @@ func TestSessionsLeaveSoonOnlyIfTheirNodeFailsAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestSuspectKeepsSomeKeysIfEjectionIsOff(t *testing.T) {
+	for _, settings := range []core.HealthSettings{{Burst: 0, Eject: time.Minute}, {Burst: 5, Eject: 0}} {
+		c := newJudgedCluster(t, core.KeepsCache)
+		cfg := fleetConfig(core.Shared, "abc")
+		cfg.Pools[0].Settings.Moves = core.MoveSettings{}
+		cfg.Pools[0].Health.Burst = settings.Burst
+		cfg.Pools[0].Health.Eject = settings.Eject
+		c.all(Configured{cfg})
+		least := uint32(core.WeightOne)
+		for tick := range 50 {
+			c.respondFor(tickEvery, func(node core.NodeID, _ int) bool { return node == "a" && tick%2 == 0 })
+			least = min(least, c.pool("lb1").Nodes[0].Weight)
+		}
+		if least != 63 {
+			t.Errorf("burst %d, eject %v: the least weight is %d, want a sixteenth", settings.Burst, settings.Eject, least)
+		}
+	}
+}
+
+func TestAbandonedRequestsWakeAQuietPool(t *testing.T) {
+	c := newJudgedCluster(t, core.KeepsCache)
+	live := c.pool("lb1").Nodes[0].Live
+	live.Requests.Add(1)
+	live.Samples.Add(core.Sample{Key: 7})
+	for range 3 {
+		c.runFor(time.Second)
+		live.Samples.Add(core.Sample{Key: 7, Result: core.Abandoned, Took: time.Second})
+	}
+	if c.runFor(time.Second); !c.pool("lb1").Nodes[0].Avoids.Has(7) {
+		t.Error("the key is not tried elsewhere")
+	}
+}
+
+func TestUnlistedNodeIsNoLongerSuspect(t *testing.T) {
+	c := newJudgedCluster(t, core.KeepsCache)
+	c.respondFor(3*time.Second, func(node core.NodeID, request int) bool { return node == "a" && request%2 == 0 })
+	n := c.balancers["lb1"].w.pools[0].allNodes["a"]
+	if n.outlier.Evidence == "" {
+		t.Fatal("the node is not suspect")
+	}
+	c.all(Configured{fleetConfig(core.Shared, "bc")})
+	if c.runFor(time.Second); n.outlier.Evidence != "" || !n.outlier.Steady() {
+		t.Errorf("evidence = %q and share = %d, want none and the full share", n.outlier.Evidence, n.outlier.Share())
+	}
+	n.live.Samples.Add(core.Sample{Key: 7})
+	if c.runFor(time.Second); !n.live.Samples.Empty() {
+		t.Error("the sample of a late response remains, and keeps the pool busy")
+	}
+}

@@ -56,7 +56,7 @@ func (w *World) findBusyPools() {
 	}
 	for i := range a.watches {
 		w := &a.watches[i]
-		if now := readCounters(w.live).outcomes(); now != w.outcomes {
+		if now := readCounters(w.live).outcomes(); now != w.outcomes || !w.live.Samples.Empty() { // an abandoned request is only a sample
 			w.outcomes = now
 			a.add(w.pool)
 		}

@@ -89,7 +89,7 @@ func (f *farm) send(key int, respond behavior) {
 	}
 	node := home
 	for i := range nodes - 1 {
-		if n := f.nodes[node]; uint64(hash)*core.WeightOne>>32 < uint64(n.Share()) && (tag == 0 || n.Avoids() != tag) {
+		if n := f.nodes[node]; uint64(hash)*core.WeightOne>>32 < uint64(n.Share()) && !n.avoids.Has(core.KeyHash(tag)) {
 			break
 		}
 		node = (home + 1 + (key/nodes+i)%(nodes-1)) % nodes

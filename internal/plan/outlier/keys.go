@@ -52,12 +52,16 @@ func (m *keyMemory) get(tag keyload.Tag) keyFacts {
 	return m.previous[tag]
 }
 
+// put stores the facts about a key. Only a success makes room, so that an outage does not erase which keys were served.
 func (m *keyMemory) put(tag keyload.Tag, key keyFacts) {
-	if m.current == nil || len(m.current) >= max(m.limit, minKeys) {
+	limit := max(m.limit, minKeys)
+	if m.current == nil || len(m.current) >= limit && key.successes > 0 {
 		m.previous = m.current
 		m.current = map[keyload.Tag]keyFacts{}
 	}
-	m.current[tag] = key
+	if _, ok := m.current[tag]; ok || len(m.current) < limit {
+		m.current[tag] = key
+	}
 }
 
 // learn records a good response of n.
@@ -82,7 +86,7 @@ func (key *keyFacts) learn(n *Node, level float32, now int64) {
 	}
 	key.servedBy |= n.bit
 	key.requests = min(key.requests, forgivenAfter) + 1
-	key.successes++
+	key.successes = min(key.successes, forgivenAfter) + 1
 	if key.failedAt&n.bit == 0 || key.successes >= forgivenAfter {
 		key.failedAt = 0
 		key.failures = 0

@@ -20,7 +20,7 @@ func levelOf(d time.Duration) float32 { return float32(math.Log2(float64(d.Milli
 type observed struct {
 	bit        uint64      // stands for the node in keyFacts
 	taken      [2]tally    // since the last Judge, by kind
-	relapses   int         // errors since then that do not count against the node, of keys that also succeed
+	relapses   int         // errors since then that do not count against the node, but are not those of a broken key
 	lag        mean        // levels above the usual ones, since the last step
 	level      float32     // follows the median of the good responses; 0 if there was none
 	unanswered float32     // the recent part of requests without a good response, also of keys that do not count
@@ -75,6 +75,7 @@ func (p *Pool) observePending(n *Node, live *core.Live, now int64) {
 	for i, at := range n.sentAt {
 		switch key := keyload.Tag(live.Samples.Sent[i].Load()); {
 		case key == 0:
+			n.sentAt[i] = 0
 		case at == 0:
 			n.sentAt[i] = now
 		case now-at >= stepEvery && now-p.steppedAt >= stepEvery:
@@ -103,7 +104,7 @@ func (p *Pool) observe(n *Node, s core.Sample, now int64) {
 func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 	if key.failedAt&n.bit == 0 || s.Key == 0 {
 		n.taken[failed].bad++
-	} else if key.successes > 0 {
+	} else if key.successes > 0 || p.AtFault(n) {
 		n.relapses++
 	}
 	key.failedAt |= n.bit
@@ -130,8 +131,8 @@ func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now int64) 
 		n.level = level
 	}
 	n.level += min(max(level-n.level, -0.25), 0.25)
-	if tried := key.triedFrom; tried != nil && tried != n && tried.keyTrial.key == s.Key {
-		p.passKeyTrial(tried)
+	if i := key.trialOutside(n, s.Key); i >= 0 {
+		p.passKeyTrial(key.triedFrom, i)
 	}
 	key.learn(n, level, now)
 }

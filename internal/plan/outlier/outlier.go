@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/keyload"
 )
 
 // Shares are in thousandths.
@@ -58,7 +57,7 @@ const (
 // Pool compares the nodes of one pool. The zero value is ready for use.
 type Pool struct {
 	Burst int           // health.burst
-	Rest  time.Duration // health.eject
+	Rest  time.Duration // the first time for which a failing node gets no keys
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
 
@@ -92,18 +91,19 @@ type Node struct {
 	rests     int // recent ones, at most maxDoublings
 
 	observed
-	keyTrial  keyTrial
+	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
+	keyTrials [len(core.AvoidedKeys{})]keyTrial
 	slowTrial slowTrial
 }
 
 // Share returns the part of its keys that the node should get, in thousandths.
 func (n *Node) Share() uint32 { return fullShare - n.cut }
 
-// Avoids returns a key that should go to another node, or 0.
-func (n *Node) Avoids() keyload.Tag { return n.keyTrial.key }
+// Avoids returns the keys that should go to another node.
+func (n *Node) Avoids() core.AvoidedKeys { return n.avoids }
 
 // Steady reports whether time alone changes neither Share nor Avoids.
-func (n *Node) Steady() bool { return n.cut == 0 && n.keyTrial.key == 0 }
+func (n *Node) Steady() bool { return n.cut == 0 && n.avoids == core.AvoidedKeys{} }
 
 // FailsAlone reports whether the node's errors stand out from those of the other nodes.
 func (n *Node) FailsAlone() bool { return n.failing }
@@ -190,7 +190,7 @@ func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
 
 // decide begins and ends a node's suspicion.
 func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
-	if n.wasOut && !n.Out || n.restUntil != 0 && now >= n.restUntil {
+	if n.wasOut && !n.Out {
 		p.endRest(n, now)
 	}
 	n.wasOut = n.Out
@@ -217,6 +217,9 @@ func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
 		what := [...]string{core.Succeeded: "were much slower than usual", core.Abandoned: "were abandoned by their clients", core.Pending: "got no response"}
 		n.Evidence = n.describe(slow, what[n.slowResult])
 		n.setShare(fullShare/2, now)
+	}
+	if n.restUntil != 0 && now >= n.restUntil { // last, so that a rest of 0 s is never seen
+		p.endRest(n, now)
 	}
 }
 
@@ -267,12 +270,12 @@ func (p *Pool) step(nodes []*Node, now int64) {
 	}
 	for _, n := range nodes {
 		n.served.expire(now)
-		n.keyTrial.expire(now)
+		n.expireKeyTrials(now)
 		switch excess := n.lag.value() - max(others.value(), 0); {
 		case n.Evidence == "":
 			n.advanceSlowTrial(now)
 		case n.restUntil != 0:
-		case n.lag.count > 0 && excess > fallsAbove:
+		case excess > fallsAbove:
 			n.setShare(max(n.Share()/2, leastShare), now)
 		case n.lag.count > 0 && excess < risesBelow, now-n.changedAt >= blindStep:
 			n.setShare(n.Share()*2, now)

@@ -273,11 +273,11 @@ func TestKeyIsTriedElsewhereAfterThreeFailures(t *testing.T) {
 	for _, elsewhere := range []core.Result{core.Succeeded, core.Failed} {
 		f := newFarm(1, 0)
 		n := f.nodes[0]
-		if f.respond(0, core.Failed, 0, key, key); n.Avoids() != 0 {
+		if f.respond(0, core.Failed, 0, key, key); n.Avoids()[0] != 0 {
 			t.Fatal("the node avoids a key after two failures")
 		}
-		if f.respond(0, core.Failed, 0, key); n.Avoids() != key || n.Steady() {
-			t.Fatalf("the node avoids key %d after three failures, want %d", n.Avoids(), key)
+		if f.respond(0, core.Failed, 0, key); n.Avoids()[0] != key || n.Steady() {
+			t.Fatalf("the node avoids key %d after three failures, want %d", n.Avoids()[0], key)
 		}
 		f.respond(1, core.Succeeded, 0, key, key)
 		if n.FailsAlone() {
@@ -285,16 +285,16 @@ func TestKeyIsTriedElsewhereAfterThreeFailures(t *testing.T) {
 		}
 		f.respond(1, elsewhere, 0, key)
 		f.respond(2, core.Succeeded, 0, 8, 9)
-		if want := elsewhere == core.Succeeded; n.FailsAlone() != want || (n.Avoids() == key) != want {
-			t.Errorf("result %d elsewhere: FailsAlone = %t and Avoids = %d, want both set: %t", elsewhere, n.FailsAlone(), n.Avoids(), want)
+		if want := elsewhere == core.Succeeded; n.FailsAlone() != want || (n.Avoids()[0] == key) != want {
+			t.Errorf("result %d elsewhere: FailsAlone = %t and Avoids = %d, want both set: %t", elsewhere, n.FailsAlone(), n.Avoids()[0], want)
 		}
-		if f.respond(0, core.Failed, 0, key, key, key); elsewhere == core.Failed && n.Avoids() != 0 {
+		if f.respond(0, core.Failed, 0, key, key, key); elsewhere == core.Failed && n.Avoids()[0] != 0 {
 			t.Error("a key that fails everywhere is tried again at once")
 		}
 		for range 310 {
 			f.tick()
 		}
-		if n.Avoids() != 0 {
+		if n.Avoids()[0] != 0 {
 			t.Error("the node still avoids the key after 31 s")
 		}
 	}
@@ -305,8 +305,8 @@ func TestKeyThatFailsOnlyOnOneNodeLeavesItsOtherKeysThere(t *testing.T) {
 	f.respond(0, core.Failed, 0, 7, 7, 7)
 	f.respond(0, core.Succeeded, 0, 1, 2, 3)
 	f.respond(1, core.Succeeded, 0, 7, 7, 7, 7, 7, 7, 7, 7)
-	if n := f.nodes[0]; n.Avoids() != 7 || n.Evidence != "" {
-		t.Errorf("Avoids = %d and evidence %q, want 7 and none", n.Avoids(), n.Evidence)
+	if n := f.nodes[0]; n.Avoids()[0] != 7 || n.Evidence != "" {
+		t.Errorf("Avoids = %d and evidence %q, want 7 and none", n.Avoids()[0], n.Evidence)
 	}
 }
 
@@ -380,7 +380,10 @@ func TestMemoryOfKeysIsBounded(t *testing.T) {
 		var m keyMemory
 		m.setLimit(count)
 		for tag := range keyload.Tag(4 * limit) {
-			m.put(tag, keyFacts{servedBy: 1})
+			m.put(tag, keyFacts{servedBy: 1, successes: 1})
+		}
+		for tag := range keyload.Tag(limit) { // an outage
+			m.put(tag, keyFacts{failedAt: 1})
 		}
 		if got := len(m.current) + len(m.previous); got != 2*limit || m.get(keyload.Tag(2*limit)).servedBy != 1 {
 			t.Errorf("%d nodes: the memory has %d keys, want the last %d", count, got, 2*limit)

@@ -2,6 +2,7 @@ package outlier
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -10,8 +11,10 @@ import (
 
 const (
 	// A key is tried elsewhere after triedAfter failures, if its node has lately left minUnanswered of about
-	// recentRequests requests without a good response.
+	// recentRequests requests without a good response. From allUnanswered, which takes five in a row, a key
+	// that waits in vain needs one less.
 	triedAfter     = 3
+	allUnanswered  = 0.45
 	minUnanswered  = 0.25
 	recentRequests = 8
 	keyTrialTime   = int64(30 * time.Second)
@@ -20,10 +23,10 @@ const (
 // keyTrial finds out whether a node or one key fails, by sending that key to its next home. A node with few
 // keys has no other evidence.
 type keyTrial struct {
-	key    keyload.Tag // 0 if there is no trial now
-	until  int64       // no other trial begins before
-	left   int         // successes that the key still needs
-	errors bool        // the key had errors, which have yet to count against the node
+	key    keyload.Tag
+	until  int64 // neither the key nor this place has another trial before
+	left   int   // successes that the key still needs
+	errors bool  // the key had errors, which have yet to count against the node
 }
 
 // noteUnanswered records a request that has failed, or has waited in vain.
@@ -32,18 +35,36 @@ func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now int64) {
 	key.failures = min(key.failures, forgivenAfter) + 1
 	key.requests = min(key.requests, forgivenAfter) + 1
 	key.successes = 0
-	if from := key.triedFrom; from != nil && from != n && from.keyTrial.key == s.Key {
-		from.keyTrial.key = 0 // it fails here too
-	} else if s.Key != 0 && key.failures >= triedAfter && n.unanswered >= minUnanswered && now >= n.keyTrial.until {
-		n.keyTrial = keyTrial{key: s.Key, until: now + keyTrialTime, left: int(key.requests), errors: s.Result == core.Failed}
+	if i := key.trialOutside(n, s.Key); i >= 0 {
+		key.triedFrom.avoids[i] = 0 // it fails here too
+		return
+	}
+	due := key.failures >= triedAfter && n.unanswered >= minUnanswered
+	free := slices.IndexFunc(n.keyTrials[:], func(t keyTrial) bool { return now >= t.until })
+	if s.Result == core.Failed {
+		due = due && free == 0 // errors of several keys eject the node, and more trials would convict it by chance
+	} else {
+		due = (due || key.failures >= triedAfter-1 && n.unanswered >= allUnanswered) && free >= 0
+	}
+	if due && s.Key != 0 && !slices.ContainsFunc(n.keyTrials[:], func(t keyTrial) bool { return now < t.until && t.key == s.Key }) {
+		n.keyTrials[free] = keyTrial{key: s.Key, until: now + keyTrialTime, left: int(key.requests), errors: s.Result == core.Failed}
+		n.avoids[free] = s.Key
 		key.triedFrom = n
 	}
 }
 
-// passKeyTrial counts a success of the key that n avoids. After as many as it had requests there, its errors
+// trialOutside returns the index of the key's trial at triedFrom, or -1 if it has none or n is that node.
+func (key *keyFacts) trialOutside(n *Node, tag keyload.Tag) int {
+	if key.triedFrom == nil || key.triedFrom == n {
+		return -1
+	}
+	return slices.Index(key.triedFrom.avoids[:], tag)
+}
+
+// passKeyTrial counts a success of a key that n avoids. After as many as it had requests there, its errors
 // count against n, unless n serves its other keys well.
-func (p *Pool) passKeyTrial(n *Node) {
-	t := &n.keyTrial
+func (p *Pool) passKeyTrial(n *Node, trial int) {
+	t := &n.keyTrials[trial]
 	t.left--
 	if t.left <= 0 && t.errors && n.unanswered >= minUnanswered {
 		n.taken[failed].bad += p.minErrors()
@@ -51,9 +72,11 @@ func (p *Pool) passKeyTrial(n *Node) {
 	}
 }
 
-func (t *keyTrial) expire(now int64) {
-	if now >= t.until {
-		t.key = 0
+func (n *Node) expireKeyTrials(now int64) {
+	for i, t := range n.keyTrials {
+		if now >= t.until {
+			n.avoids[i] = 0
+		}
 	}
 }
 

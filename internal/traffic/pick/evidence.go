@@ -77,9 +77,20 @@ func HeadArrived(a *core.Attempt, status uint16, nanos int64) {
 	}
 }
 
+// CallBegan must be called at the head of a gRPC response that does not blame the server. The status of a stream
+// may take hours, and meanwhile neither its node nor its key must seem to hang.
+func CallBegan(a *core.Attempt, nanos int64) {
+	a.Live.Samples.NoteAnswered(keyload.Tag(a.Key))
+	noteAnswered(a, nanos)
+}
+
 func noteGood(a *core.Attempt, nanos int64) {
+	a.Live.Samples.Add(core.Sample{Key: keyload.Tag(a.Key), Took: time.Duration(nanos)})
+	noteAnswered(a, nanos)
+}
+
+func noteAnswered(a *core.Attempt, nanos int64) {
 	tag := keyload.Tag(a.Key)
-	a.Live.Samples.Add(core.Sample{Key: tag, Took: time.Duration(nanos)})
 	if a.KeyCounter != nil {
 		a.KeyCounter.Answered(tag)
 		a.Pool.Durations.Add(tag, time.Duration(nanos))

@@ -87,10 +87,10 @@ func TestErrorsNameTheirClientAndNoGeneratedKey(t *testing.T) {
 func TestAvoidedKeyGoesToItsNextHome(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
-	p.Nodes[o[0]].Avoids = keyload.Tag(k.Hash) + 1
+	p.Nodes[o[0]].Avoids[0] = keyload.Tag(k.Hash) + 1
 	a := begin(t, p, k, new(core.Tried), o[0], core.WhyHome)
 	pick.Release(&a)
-	p.Nodes[o[0]].Avoids = keyload.Tag(k.Hash)
+	p.Nodes[o[0]].Avoids[2] = keyload.Tag(k.Hash)
 	for i := range 30 { // it also becomes hot
 		if a, _ := pick.Begin(p, k, new(core.Tried), uint64(i)*0x9e3779b97f4a7c15, now); a.Node == o[0] && i < 8 {
 			t.Fatalf("request %d went to the node that avoids its key", i)

@@ -88,7 +88,7 @@ func (s *search) chooseHot(o *order, homes int, rnd uint64) core.NodeRef {
 func (s *search) drawHome(o *order, from, to int, rnd uint16) core.NodeRef {
 	i := from + int(rnd)*(to-from)>>16
 	for range to - from {
-		if ref := o.at(i); s.available(ref) && !avoids(&s.pool.Nodes[ref], s.hash) {
+		if ref := o.at(i); s.available(ref) && !s.pool.Nodes[ref].Avoids.Has(s.hash) {
 			return ref
 		}
 		if i++; i == to {

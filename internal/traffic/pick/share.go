@@ -11,11 +11,7 @@ import (
 func Admits(p *core.PoolView, ref core.NodeRef, k core.KeyHash) bool {
 	// The upper half of the hash selects the slot, and so says little among the keys of one node.
 	n := &p.Nodes[ref]
-	return uint64(uint32(k))*uint64(p.Table.Roster[ref].Share)>>32 < uint64(n.Weight) && !avoids(n, k)
-}
-
-func avoids(n *core.NodeView, k core.KeyHash) bool {
-	return n.Avoids != 0 && n.Avoids == keyload.Tag(k)
+	return uint64(uint32(k))*uint64(p.Table.Roster[ref].Share)>>32 < uint64(n.Weight) && !n.Avoids.Has(k)
 }
 
 // wants reports whether a node admits the key. A retry also passes nodes that refuse requests.

@@ -56,3 +56,19 @@ func TestGRPCStatusIsEvidenceAboutTheNode(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenGRPCStreamIsNotPending(t *testing.T) {
+	s := newSite(t, core.MissingBalance)
+	s.begin("s=k", "Content-Type: application/grpc", "TE: trailers")
+	samples := &s.x.Attempt.Live.Samples
+	sent := &samples.Sent[s.x.Attempt.Key%core.SentSlots]
+	if sent.Load() == 0 {
+		t.Fatal("the call is not pending before its response")
+	}
+	head := lines("HTTP/1.1 200 OK", "Transfer-Encoding: chunked")
+	parse(t, h1.Response, head, &s.res)
+	s.x.HandleResponse(&s.res, head, s.now)
+	if got := slices.Collect(samples.Take); sent.Load() != 0 || got != nil {
+		t.Errorf("after the head: pending key %d and samples %+v, want neither", sent.Load(), got)
+	}
+}

@@ -45,6 +45,8 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	}
 	if !x.GRPC() { // see end
 		pick.HeadArrived(&x.Attempt, x.status, now-x.began)
+	} else if x.status == 200 && !blamesServer(x.ResBody.status) {
+		pick.CallBegan(&x.Attempt, now-x.began)
 	}
 	if x.InSubrequest() {
 		return x.handleAnswer(h, text, now)
