@@ -112,7 +112,7 @@ func (n *Node) FailsAlone() bool { return n.failing }
 // nodes, that takes Burst sources of errors, or more than the keys that it spares. A single source suffices
 // only if the pool has no other key.
 func (p *Pool) AtFault(n *Node) bool {
-	sources := n.sources.Len()
+	sources := min(n.sources.Len(), n.failedKeys.Len())
 	switch {
 	case n.failing:
 		return true

@@ -343,6 +343,7 @@ func TestAtFaultWithoutOtherNodes(t *testing.T) {
 		want              bool
 	}{
 		"one broken key":                  {served: served, failing: keys{1, 1, 1, 1, 1}, clients: 5},
+		"a new key with many clients":     {served: served, failing: keys{21, 21, 21, 21, 21}, clients: 5},
 		"four of its keys":                {served: served, failing: keys{1, 2, 3, 4, 4}, clients: 5},
 		"new keys of one client":          {served: served, failing: keys{21, 22, 23, 24, 25, 26}, clients: 1},
 		"the same in a new pool":          {failing: keys{21, 22, 23, 24, 25, 26}, clients: 1},
