@@ -159,6 +159,7 @@ pools:
     homes: 3
     spread: true # hot keys get more homes; no effect with an owner
     remember: off # or 10m: a new key takes the least busy node, and stays there; not with an owner
+    new_keys: auto # by_load, by_table: where a session begins whose key the client has chosen
     fallback: try # while no node is healthy; or refuse, or another pool
     owner: available # each key lives on a single node; none: requests may go to its next homes
     hold_for: 3s # how long requests wait while the balancers agree on that node's health

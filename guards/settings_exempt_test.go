@@ -85,7 +85,7 @@ func notRendered() []exemption {
 		{reason: "a note declines the whole pool, by Cert", paths: "Pools.Settings.TLS.Key"},
 		{reason: "a digest of the other TLS settings", paths: "Pools.Settings.TLS.ID"},
 		{reason: "the programs have no homes, hot keys, owners or moves", paths: under("Pools.Intent.Policy", "Homes HoldFor WalkFloor") + " " +
-			under("Pools.Settings", "NoSpread KeepsClients Moves.Rate Moves.Every Moves.PerMinute Moves.Grace Moves.Remember")},
+			under("Pools.Settings", "NoSpread NewKeys KeepsClients Moves.Rate Moves.Every Moves.PerMinute Moves.Grace Moves.Remember")},
 		{reason: "limits of nodes, queues and relays are not rendered", paths: under("Pools.Settings", "MaxInFlight QueueLen QueueTimeout Relay")},
 		{reason: "the programs keep their own rules for retries", paths: under("Pools.Settings", "ReplayBody RetryOn503 RetryOnTimeout")},
 		{reason: "the programs keep their own defaults", paths: "Pools.Settings.IdleTimeout Pools.Health.Burst " +

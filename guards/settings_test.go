@@ -203,6 +203,7 @@ func explainRequests(cfg *core.Config) (string, error) {
 		{Listener: "web", URL: "/secure"},
 		{Listener: "web", URL: "/lost"},
 		{Listener: "web", URL: "/visit"},
+		{Listener: "web", URL: "/login", Fields: []string{"Cookie: sid=1"}},
 		{Listener: "web", URL: "/moved/a/b?c"},
 		{Listener: "web", URL: "/within/A%20a/b/c", Fields: []string{"X-Forwarded-For: 10.1.1.1"}, Client: "10.0.0.9"},
 		{Listener: "web", URL: "/inner/a/b"},

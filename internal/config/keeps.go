@@ -12,8 +12,8 @@ import (
 
 // keepsValues holds the settings of a pool that depend on keeps.
 type keepsValues struct {
-	keeps, spread, remember value
-	written                 []string // the settings of keepsDefaults that the pool sets itself
+	keeps, spread, remember, newKeys value
+	written                          []string // the settings of keepsDefaults that the pool sets itself
 }
 
 func (p *poolDraft) keepsSetting(d *decoder) setting {
@@ -61,6 +61,9 @@ func (p *poolDraft) applyKeeps(d *decoder, implied core.Keeps) {
 		s.Keeps = core.KeepsRooms
 	}
 	p.checkHealthTimeout(d)
+	if s.NewKeys != core.NewKeysAuto && (s.Keeps != core.KeepsSessions || s.Remember <= 0) {
+		d.warn(p.newKeys, CodeKeeps, "write keeps: sessions, or leave it out", "new_keys has no effect, because the pool remembers no sessions")
+	}
 	p.keeps.setEffective(s.Keeps.String())
 	if p.conf.Intent.Policy.Owner != core.Shared {
 		return

@@ -353,7 +353,20 @@ type PoolSettings struct {
 	// that long takes its least busy candidate. If it is 0, keys go by the table. For sessions it is
 	// the time after which one is idle.
 	Remember time.Duration `setting:"remember"`
+	NewKeys  NewKeys       `setting:"new_keys"`
 }
+
+// NewKeys selects how a pool of sessions places an unknown key that its client may have chosen.
+type NewKeys uint8
+
+const (
+	NewKeysAuto NewKeys = iota // by load in a cluster, and otherwise by the table
+	NewKeysByLoad
+	NewKeysByTable
+)
+
+// String returns the value of the setting.
+func (k NewKeys) String() string { return [...]string{"auto", "by_load", "by_table"}[k%3] }
 
 // HealthKind is the kind of health check used for a pool's nodes.
 type HealthKind uint8

@@ -67,6 +67,7 @@ type Key struct {
 
 	// These fields apply in a pool that keeps sessions.
 	Cookie    bool // Bytes is the value of a cookie, which may name a node
+	MayBeNew  bool // the client may have chosen the key, and it is recalled if it is unknown
 	Recall    bool // another balancer may have just learned the key; see RefusedUnknownKey
 	AwaitNode bool // another balancer may have a newer table; see RefusedUnknownNode
 }

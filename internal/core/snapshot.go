@@ -226,6 +226,8 @@ type Live struct {
 	// Placed packs the number of keys that have recently chosen this node, and the time of the last.
 	// Package pick reads and writes it.
 	Placed atomic.Uint64
+	// NewSessions counts the requests that chose this node by load in a pool of sessions.
+	NewSessions FadingCount
 	// Adopted counts the keys that have come from nodes that left; see NodeView.Newcomer.
 	Adopted atomic.Uint64
 	// IdleWanted counts the connections that were closed because Idle was at its limit, in part through
@@ -351,7 +353,9 @@ type PoolLive struct {
 	Choices atomic.Pointer[choicetable.Table]
 	// DuplicateAt is the last time at which a node issued a key of another node, in Unix nanoseconds.
 	DuplicateAt atomic.Int64
-	_           [128 - 80]byte
+	// LackedChoices is set if the pool has run without Choices, so that keys went by the table unrecorded.
+	LackedChoices atomic.Bool
+	_             [128 - 84]byte
 }
 
 // NoteUse records that a key is in use, so that its group stays on its node.

@@ -32,7 +32,7 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		refs = hot
 	}
 	var kept core.NodeRef
-	a.Remembered, kept = remembered(p, &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool)}, time.Now().UnixNano())
+	a.Remembered, kept = remembered(p, &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool), MayBeNew: clientsChooseKeys(snap, p)}, time.Now().UnixNano())
 	if kept != core.NoNode && !a.Spread.Hot {
 		refs = slices.Insert(slices.DeleteFunc(refs, func(r core.NodeRef) bool { return r == kept }), 0, kept)
 	}

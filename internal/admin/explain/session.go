@@ -9,6 +9,7 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/format/human"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/route"
 	"roost/internal/traffic/sticky"
 )
 
@@ -29,7 +30,15 @@ func describeSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered,
 
 	r, own := findSession(p, k, now)
 	switch {
+	case r.State == "by_table" && attempt.Why == core.WhyLeastBusy:
+		r.State = "new"
+		r.Text = "the session is new, so it takes its least busy candidate and stays there"
 	case r.State == "by_table":
+		if k.MayBeNew && p.Settings.Remember > 0 && p.Settings.NewKeys == core.NewKeysAuto {
+			r.Text += "; with new_keys: auto, only a complete cluster places new keys by load"
+		} else if !k.MayBeNew && p.Settings.NewKeys == core.NewKeysByLoad {
+			r.Text += "; new_keys: by_load does not apply to cookies"
+		}
 	case own == core.NoNode || own != chosen:
 		r.State = "moved"
 		r.Text += ", but that node " + whyLost(p, own)
@@ -98,6 +107,19 @@ func setsCookie(snap *core.Snapshot, pool core.PoolID) bool {
 		for _, rt := range snap.Listeners[i].Routes {
 			if rt.PoolID == pool && rt.OnMissing == core.MissingSetCookie {
 				return snap.Pools[rt.Pool].Settings.PoolCookie == 0
+			}
+		}
+	}
+	return false
+}
+
+// clientsChooseKeys reports whether any route of a pool has a key for which core.Key.MayBeNew is set.
+func clientsChooseKeys(snap *core.Snapshot, p *core.PoolView) bool {
+	mayBeNew := func(k core.KeyProgram) bool { return route.MayBeNew(route.IssuedIn(&k), p.Settings.NewKeys) }
+	for i := range snap.Listeners {
+		for _, rt := range snap.Listeners[i].Routes {
+			if rt.PoolID == p.ID && slices.ContainsFunc(rt.Keys, mayBeNew) {
+				return true
 			}
 		}
 	}

@@ -150,3 +150,26 @@ func TestExplanationsOfCookiesMatchGoldenFile(t *testing.T) {
 	}
 	golden(t, "cookies", got.Bytes())
 }
+
+func TestExplainShowsHowANewKeyIsPlaced(t *testing.T) {
+	for setting, want := range map[string]string{
+		"auto":     "only a complete cluster places new keys by load",
+		"by_load":  "because the key is new, and it is the least busy candidate",
+		"by_table": "goes by the table and then stays on that node\n",
+	} {
+		cfg, _ := config.Parse("test.yaml", fmt.Appendf(nil, `
+listeners: { web: { address: "127.0.0.1:0" } }
+routes: [ { key: "query:job" } ]
+pools: { web: { nodes: [ a=10.0.0.1:80, b=10.0.0.2:80 ], keeps: sessions, new_keys: %s } }`, setting))
+		snap, err := control.Assemble(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // an explanation places no key
+			a, text := explainText(t, snap, api.Request{URL: "http://shop.test/?job=1"})
+			if !strings.Contains(text, want) || (a.Remembered.State == "new") != (setting == "by_load") {
+				t.Errorf("new_keys: %s: state %q and text\n%s\nwant %q", setting, a.Remembered.State, text, want)
+			}
+		}
+	}
+}

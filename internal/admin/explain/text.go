@@ -167,7 +167,11 @@ func describeChoice(a *api.Explanation) string {
 		case core.WhyRemembered.String():
 			return "it set the session's cookie or served its last request"
 		case core.WhyLeastBusy.String():
-			return "the session has lost its node, and it is the least busy candidate"
+			if a.Remembered != nil && a.Remembered.State == "moved" {
+				return "the session has lost its node, and it is the least busy candidate"
+			}
+		case core.WhyBalance.String():
+			return "the request has no key and may begin a session, and it is the least busy candidate"
 		}
 	}
 	return describeWhy(a.Why)

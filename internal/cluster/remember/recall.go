@@ -58,7 +58,17 @@ func (k *Keys) Recall(pool core.PoolID, key core.KeyHash, timeout time.Duration,
 	case k.recalls <- recall{pool, key, time.Now().Add(timeout), done}:
 		return true
 	default:
+		k.sendByTable(pool, key)
 		return false
+	}
+}
+
+// sendByTable prevents a choice by load for a key that another balancer may know. It takes no lock.
+func (k *Keys) sendByTable(pool core.PoolID, key core.KeyHash) {
+	if p := k.o.Snapshot.Load().Pool(pool); p != nil {
+		if m, ok := choices.Of(p); ok {
+			m.Propose(key, core.NoNode)
+		}
 	}
 }
 
@@ -119,6 +129,13 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 	asked := map[core.MemberID]bool{}
 	tick := time.NewTicker(askAgainAfter)
 	defer tick.Stop()
+	failed, answered := false, false // some question has failed; all balancers and processes have responded
+	end := func(r recall) {
+		if !answered && !k.knows(r) {
+			k.sendByTable(r.pool, r.key)
+		}
+		r.done()
+	}
 	for len(round) > 0 && ctx.Err() == nil {
 		awaitsSuccessor := linked && k.awaitsSuccessor()
 		peers, complete := k.reachablePeers()
@@ -136,11 +153,13 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 			}
 		}
 		if pending == 0 && (complete || !upgrading) && !awaitsSuccessor {
+			answered = complete && !failed
 			break
 		}
 		select {
 		case batches := <-answers:
 			pending--
+			failed = failed || len(batches) < len(question)
 			k.merge(batches, false)
 		case <-tick.C:
 		case <-ctx.Done():
@@ -149,13 +168,13 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 			// An update may also have brought the key.
 			ended := k.knows(r) || !time.Now().Before(r.deadline) && !k.upgrading()
 			if ended {
-				r.done()
+				end(r)
 			}
 			return ended
 		})
 	}
 	for _, r := range round {
-		r.done()
+		end(r)
 	}
 }
 

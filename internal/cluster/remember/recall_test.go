@@ -75,6 +75,9 @@ func TestWaitingRecallsAreLimited(t *testing.T) {
 	if accepted != maxRecalls {
 		t.Errorf("accepted %d recalls, want %d", accepted, maxRecalls)
 	}
+	if got := m.Propose(firstKey, 1); got != core.NoNode {
+		t.Errorf("after a refused recall, Propose = %d, want none", got)
+	}
 }
 
 func TestProcessAdoptsKeysAndAnswersForThem(t *testing.T) {
@@ -98,5 +101,22 @@ func TestProcessAdoptsKeysAndAnswersForThem(t *testing.T) {
 	New(o).merge(batches, false)
 	if first, second := nodeOf(asker, firstKey), nodeOf(asker, secondKey); first != 1 || second != core.NoNode {
 		t.Errorf("the recalled keys have the nodes %d and %d, want 1 and none", first, second)
+	}
+}
+
+func TestOnlyAnUncontestedAndCompleteRecallAllowsAChoiceByLoad(t *testing.T) {
+	a, keysOfA, onA := startRecalling(t, 'a')
+	b, keys, onB := startRecalling(t, 'b')
+	peerstest.Join(t, a, b.Cluster())
+	waittest.For(t, "b has fetched the keys of a", func() bool { return keys.HasOthers() && !onB.ByTable() })
+	recallAndWait(t, keys, onB, firstKey)
+	if asker, asked := onB.Propose(firstKey, 1), onA.Propose(firstKey, 0); asker != 1 || asked != core.NoNode {
+		t.Errorf("the asker may choose node %d, and its peer node %d; want 1 and none", asker, asked)
+	}
+
+	keysOfA.o.Snapshot.Store(&core.Snapshot{}) // a now refuses the question
+	recallAndWait(t, keys, onB, secondKey)
+	if got := onB.Propose(secondKey, 1); got != core.NoNode {
+		t.Errorf("after a failed question, Propose = %d, want none", got)
 	}
 }

@@ -86,7 +86,7 @@ func (k *Keys) send(work choices.Work) {
 func (k *Keys) logSwitches(pools []choices.Memory) {
 	for _, m := range pools {
 		switch id := m.Pool(); {
-		case m.KeepsSessions(): // their new keys always go by the table
+		case m.KeepsSessions(): // most of their new keys are issued by nodes
 		case m.ByTable():
 			k.warned[id] = true
 			k.o.Log.Info("new keys go by the table until this balancer has the remembered keys of all others", "pool", string(id))

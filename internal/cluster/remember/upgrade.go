@@ -61,7 +61,7 @@ func (k *Keys) AnswerProcess(request []byte) []byte {
 	k.withSharer(func(s *choices.Sharer, now int64) {
 		for pool, keys := range r.Recall {
 			if m, ok := s.Memory(pool); ok {
-				batches = append(batches, m.Select(keys, now).Encode())
+				batches = append(batches, m.Reveal(keys, now).Encode())
 			}
 		}
 	})

@@ -25,10 +25,14 @@ type Memory struct {
 // new memory places keys by the table until a [Sharer] has the choices of all other balancers.
 func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now int64) {
 	switch has := live.Choices.Load() != nil; {
-	case has && lifetime <= 0:
+	case lifetime <= 0:
 		live.Choices.Store(nil)
-	case !has && lifetime > 0:
+		live.LackedChoices.Store(true)
+	case !has:
 		table := &choicetable.Table{Created: now}
+		if live.LackedChoices.Load() {
+			table.PlacesFrom = now + int64(lifetime)
+		}
 		table.ByTable.Store(inCluster)
 		live.Choices.Store(table)
 	}

@@ -74,7 +74,7 @@ func (s *Sharer) Answer(r Request, now int64) (Response, error) {
 		return Response{}, fmt.Errorf("pool %q does not remember keys on this balancer", r.Pool)
 	}
 	if r.Keys != nil {
-		return Response{Batch: m.Select(r.Keys, now)}, nil
+		return Response{Batch: m.Reveal(r.Keys, now)}, nil
 	}
 	response := Response{Batch: Batch{Pool: r.Pool}}
 	maxAge := min(r.MaxAge, m.life.Kept)

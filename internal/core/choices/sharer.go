@@ -183,6 +183,7 @@ func (s *Sharer) Tick(now int64, allReachable bool) (w Work) {
 			missing := time.Duration(now - l.completeAt)
 			informed = informed && remembers && l.fetched && missing < maxDelay
 		}
+		m.table.Shared.Store(len(s.peers) > 0)
 		if m.ByTable() == informed {
 			m.SetByTable(!informed)
 			w.Switched = append(w.Switched, m)

@@ -135,3 +135,20 @@ func FuzzDecodeResponse(f *testing.F) {
 		}
 	})
 }
+
+func TestResendHasOnlyTheKeysOfItsPool(t *testing.T) {
+	pools := []core.PoolView{*newPool(true, "a"), *newPool(true, "a")}
+	pools[1].ID = "other"
+	var s Sharer
+	s.Follow(pools)
+	for i, m := range s.Memories() {
+		m.Put(keyIn(i), 0, 0, start)
+	}
+	s.Tick(start, true) // the updates of both pools have the number 1
+	for i, m := range s.Memories() {
+		r, err := s.Answer(Request{Pool: m.Pool(), Missing: []uint64{1}}, start)
+		if want := m.Select([]core.KeyHash{keyIn(i)}, start); err != nil || !r.Resent || !reflect.DeepEqual(r.keys(), want.keys()) {
+			t.Errorf("pool %s: Answer = keys %v, resent %t, %v; want %v resent", m.Pool(), r.keys(), r.Resent, err, want.keys())
+		}
+	}
+}

@@ -9,8 +9,10 @@ const (
 	replaced                   // the client has received another key in its place
 
 	// offered marks a cookie that names its node, until the client returns it. Its entry only counts the
-	// session. No other key has both marks, because only a key in use can be replaced.
+	// session. No other learned key has both marks, because only a key in use can be replaced.
 	offered = unused | replaced
+	// withdrawn marks a guess that was taken back. The entry remains so that other balancers learn that.
+	withdrawn = guessed | unused | replaced
 )
 
 // detail returns the value of state.detail for a session. Sessions have no size, so their marks take
@@ -45,7 +47,9 @@ func (m marks) certainty() int {
 // is another one.
 func (t *Table) Learn(key uint64, node Node, life Lifetime, now int64) (conflict bool) {
 	at := tickOf(now)
-	if l, e := t.find(key, life, at); e != nil {
+	if l, e := t.find(key, life, at); e != nil && e.load().marks() == withdrawn {
+		l.set(e, key, node, unused.detail(), at)
+	} else if e != nil {
 		if uint32(e.choice.Load()) != node.Tag {
 			return true
 		}

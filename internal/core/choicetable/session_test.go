@@ -189,3 +189,21 @@ func TestOfferedKeysTakeOnlySpareRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestReissuedKeyIsNoLongerEvictedFirst(t *testing.T) {
+	const room, reissued = 7 * baseLevels, 1
+	var table Table
+	life := sessionLifetime()
+	key := func(n int) uint64 { return uint64(n+1)<<32 | 7 } // all in the same buckets
+	for n := range room {
+		table.Learn(key(n), Node{}, life, second(n))
+		table.Put(key(n), Node{}, 0, life, second(n))
+	}
+	table.SetBudget(new(atomic.Int64))
+	table.Replaced(key(reissued), life, second(200))
+	table.Learn(key(reissued), Node{}, life, second(201))
+	table.Learn(key(room), Node{}, life, second(202))
+	if kept, oldest := table.Get(key(reissued), life, second(202)), table.Get(key(0), life, second(202)); !kept.Found || oldest.Found {
+		t.Errorf("found the reissued key = %t, and the oldest = %t; want only the oldest evicted", kept.Found, oldest.Found)
+	}
+}

@@ -35,6 +35,8 @@ type Table struct {
 	levels [maxLevels]atomic.Pointer[level] // filled from the start
 	budget atomic.Pointer[atomic.Int64]     // the bytes left for growth; nil allows all levels
 
+	proposals atomic.Pointer[proposals] // nil until the first
+
 	// Created is when the table began to record keys. It must not change once the table is in use.
 	Created int64
 	// FullAt is the last time at which an active key found no room or was evicted, or 0.
@@ -42,6 +44,11 @@ type Table struct {
 	// ByTable is set while new keys must go to their home instead of the least busy node, because
 	// another balancer may have made choices that this one does not have.
 	ByTable atomic.Bool
+	// Shared is set while other balancers of a cluster are reachable.
+	Shared atomic.Bool
+	// PlacesFrom is the time before which an unknown session may be one that went by the table before
+	// there was a memory. It must not change once the table is in use.
+	PlacesFrom int64
 }
 
 type level struct {
@@ -164,7 +171,11 @@ func (t tick) age(now tick) time.Duration {
 
 // CopyKey returns a small table that treats one key as t does.
 func (t *Table) CopyKey(key uint64) *Table {
-	c := &Table{Created: t.Created}
+	c := &Table{Created: t.Created, PlacesFrom: t.PlacesFrom}
+	c.Shared.Store(t.Shared.Load())
+	if t.proposals.Load() != nil {
+		c.proposal(key).Store(t.proposal(key).Load())
+	}
 	c.ByTable.Store(t.ByTable.Load())
 	for i := 0; t.level(i) != nil; i++ {
 		l := newLevel(1)
@@ -195,7 +206,7 @@ type Result struct {
 // Get looks up a key.
 func (t *Table) Get(key uint64, life Lifetime, now int64) Result {
 	at := tickOf(now)
-	if _, e := t.find(key, life, at); e != nil {
+	if _, e := t.find(key, life, at); e != nil && e.load().marks() != withdrawn {
 		s := e.load()
 		return Result{Found: true, Node: Node{uint32(e.choice.Load()), s.hint()}, Age: s.at().age(at), Size: s.size()}
 	}
@@ -216,8 +227,11 @@ func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now int64)
 	at := tickOf(now)
 	detail := uint16(min(size>>10, maxSize))
 	l, e := t.find(key, life, at)
-	if e == nil {
-		if l, e = t.claim(key, 0, life, now); e == nil {
+	if e == nil || e.load().marks() == withdrawn {
+		if e == nil {
+			l, e = t.claim(key, 0, life, now)
+		}
+		if e == nil {
 			return size
 		}
 		if life.Sessions {
@@ -315,7 +329,9 @@ func (t *Table) entries(maxAge time.Duration, now tick) iter.Seq2[int, *entry] {
 func (t *Table) Count(maxAge time.Duration, now int64) map[uint32]int {
 	counts := map[uint32]int{}
 	for _, e := range t.entries(maxAge, tickOf(now)) {
-		counts[uint32(e.choice.Load())]++
+		if e.load().marks() != withdrawn {
+			counts[uint32(e.choice.Load())]++
+		}
 	}
 	return counts
 }

@@ -11,12 +11,12 @@ func (s *search) adopter(from core.NodeRef) core.NodeRef {
 	if from != core.NoNode && s.isListed(from) && !draining(p, from) {
 		return best
 	}
-	var least float64
+	least, most := 0.0, limitsOf(p, s.total).tight/core.WeightOne // a session cannot leave a busy node later
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		if ref := core.NodeRef(i); n.Newcomer && s.available(ref) {
 			adopted := float64(n.Live.Adopted.Load()) / float64(p.Table.Roster[i].Share)
-			if (best == core.NoNode || adopted < least) && s.belowLimit(ref) {
+			if (best == core.NoNode || adopted < least) && s.belowLimit(ref) && (!p.KeepsSessions() || load(p, ref, 1, s.now) < most) {
 				best = ref
 				least = adopted
 			}

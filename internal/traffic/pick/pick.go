@@ -68,6 +68,9 @@ func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) 
 	if s.adopts {
 		a.Live.Adopted.Add(1)
 	}
+	if p.KeepsSessions() && (k == nil || c.why == core.WhyLeastBusy) {
+		a.Live.NewSessions.Add(now)
+	}
 	if k != nil {
 		a.Live.Samples.NoteSent(keyload.Tag(a.Key))
 	}

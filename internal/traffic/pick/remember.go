@@ -99,7 +99,9 @@ func (s *search) leastBusy(o *order) core.NodeRef {
 		}
 		n := &s.pool.Nodes[ref]
 		busy := load(s.pool, ref, 0, s.now) + float64(n.Live.NewBytes.Load())/bytesPerRequest/float64(n.Weight)
-		if s.total.own > 1 {
+		if s.pool.KeepsSessions() {
+			busy += s.pool.SessionLoad(n, s.now)
+		} else if s.total.own > 1 {
 			busy += recentlyPlaced(n.Live, s.now) / (2 * maxPlaced) / float64(n.Weight)
 		}
 		if busy < least && s.belowLimit(ref) {

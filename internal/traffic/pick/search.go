@@ -233,6 +233,11 @@ func why(w *core.Walk, i int, home, homeFull bool) core.Why {
 // which respects their weights and needs no separate list.
 func (s *search) chooseWithoutKey(rnd uint64) choice {
 	s.hash = core.KeyHash(bits.RotateLeft64(rnd, 16)) // bits that select neither slot
+	if s.pool.KeepsSessions() {                       // the request may begin a session, which cannot leave a busy node later
+		if ref := s.leastBusy(new(orderOf(s.pool.Table, core.KeyHash(rnd)))); ref != core.NoNode {
+			return choice{node: ref, why: core.WhyBalance}
+		}
+	}
 	a := s.randomNode(rnd, core.NoNode)
 	if a == core.NoNode {
 		s.anyShare = true

@@ -11,8 +11,8 @@ import (
 // chooseSession chooses the node that has a session, however busy it is. That is the node that
 // Roost's cookie names, or else the remembered one.
 //
-// A key without such a node goes by the table. It may be a session from before this balancer's
-// memory, and all its concurrent requests must agree. ok is false if no node is available.
+// A new key, and a cookie whose node is gone, take the least busy node if all their concurrent requests
+// will agree on it. Other keys go by the table. ok is false if no node is available.
 func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 	p := s.pool
 	m, remembers := choices.Of(p)
@@ -43,19 +43,23 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 			return choice{refusal: core.RefusedUnknownNode}, true
 		case s.hasSessions(c.Node) && !(draining(p, c.Node) && m.Idle(c, s.now)):
 			return s.chooseOrWait(c.Node, core.WhyRemembered), true
+		case k.MayBeNew && m.PlacesByLoad(c, p.Settings.NewKeys, s.now):
+			if ref := m.Propose(k.Hash, s.leastBusy(o)); s.hasSessions(ref) {
+				return s.chooseOrWait(ref, core.WhyLeastBusy), true
+			}
 		case own == core.NoNode:
 			own = c.Node
 		}
 	}
+	ref := core.NoNode
 	if named || own != core.NoNode {
-		if ref := s.adopter(own); ref != core.NoNode {
-			return choice{node: ref, why: core.WhyLeastBusy}, true
-		}
+		ref = s.adopter(own)
 	}
-	if named {
-		if ref := s.leastBusy(o); ref != core.NoNode {
-			return choice{node: ref, why: core.WhyLeastBusy}, true
-		}
+	if named && ref == core.NoNode {
+		ref = s.leastBusy(o)
+	}
+	if ref != core.NoNode {
+		return choice{node: ref, why: core.WhyLeastBusy}, true
 	}
 	if c, ok := s.chooseByTable(k, isNew); ok {
 		return c, true
@@ -154,8 +158,8 @@ func (s *search) chooseOrWait(ref core.NodeRef, why core.Why) choice {
 // must do so instead.
 //
 // A key is bound to a new node only when that node responds. Otherwise a short outage of all nodes
-// would bind each session to the last node that was tried. A key whose cookie names a node is bound
-// at once, so that its concurrent requests agree. That is safe because the cookie takes precedence.
+// would bind each session to the last node that was tried. A key that has taken the least busy node
+// is bound at once, so that its concurrent requests agree.
 func startSession(p *core.PoolView, a *core.Attempt, why core.Why, now int64) (binds bool) {
 	if why != core.WhyRemembered && why != core.WhyLeastBusy {
 		return true

@@ -266,3 +266,22 @@ func TestUnreturnedCookiesDoNotGrowTheMemoryOrLoseADrainingNode(t *testing.T) {
 		t.Errorf("the first cookie went to node %d, want its draining node %d", got, node)
 	}
 }
+
+func TestNewKeyLosesItsPlaceAfterA404(t *testing.T) {
+	for status, stays := range map[string]bool{"200": true, "404": false} {
+		s, run := issue{"GET /?job=mine", status, "A: b", "", false}.prepare(t)
+		s.pool.Settings.NewKeys = core.NewKeysByLoad
+		run()
+		if got := s.nodeOf("mine"); s.x.Attempt.Why != core.WhyLeastBusy || (got == s.x.Attempt.Node) != stays {
+			t.Errorf("status %s: the key went to node %d (%v), and has node %d; want a choice by load that stays = %t", status, s.x.Attempt.Node, s.x.Attempt.Why, got, stays)
+		}
+	}
+}
+
+func TestUnknownCookieIsNeverPlacedByLoad(t *testing.T) {
+	s := newSite(t, core.MissingBalance)
+	s.pool.Settings.NewKeys = core.NewKeysByLoad
+	if s.begin("lost"); s.x.Attempt.Why != core.WhyHome {
+		t.Errorf("the node was chosen as %v, want %v", s.x.Attempt.Why, core.WhyHome)
+	}
+}

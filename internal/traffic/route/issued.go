@@ -24,6 +24,12 @@ const (
 	maxIssuedValue = 512
 )
 
+// MayBeNew returns core.Key.MayBeNew for a key that is issued in places. A cookie always comes from a
+// node. Balancers ask each other about a key that no node can issue only if the setting requires it.
+func MayBeNew(places Places, setting core.NewKeys) bool {
+	return places != InCookie && (places != 0 || setting == core.NewKeysByLoad)
+}
+
 // IssuedIn returns the places from which a key can be learned. A key with a look_up is a group, which
 // no node issues.
 func IssuedIn(p *core.KeyProgram) (places Places) {

@@ -16,6 +16,9 @@ func roostFile(s *scene.Scene, listen, nodes string) string {
 		route = `key: "cookie:lb", on_missing_key: set_cookie`
 	case s.Kind == scene.Session:
 		pool = append(pool, "keeps: sessions")
+		if s.Balancers == 1 {
+			pool = append(pool, "new_keys: by_load")
+		}
 	case s.Kind == scene.Conversations:
 		pool = append(pool, "keeps: conversations")
 	case s.Keys == 0:

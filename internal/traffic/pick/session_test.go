@@ -1,0 +1,238 @@
+package pick_test
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/choices"
+	"roost/internal/machine/budgettest"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/sticky"
+)
+
+// sessionPool returns an idle pool of sessions on a lone balancer, and its memory.
+func sessionPool(t testing.TB, newKeys core.NewKeys, weights ...int) (*core.PoolView, choices.Memory) {
+	p := pool(t, shared, weights...)
+	p.Settings.Keeps = core.KeepsSessions
+	p.Settings.NoSpread = true
+	p.Settings.Remember = time.Minute
+	p.Settings.NewKeys = newKeys
+	for i := range p.Nodes {
+		p.Nodes[i].Tag = p.Table.CookieTag(p.Nodes[i].ID)
+	}
+	choices.Configure(p.Live, time.Minute, false, now)
+	m, _ := choices.Of(p)
+	return p, m
+}
+
+func chosenKey(name string) *core.Key { return &core.Key{Bytes: []byte(name), MayBeNew: true} }
+
+func cookieOf(p *core.PoolView, node core.NodeRef, rnd uint64) *core.Key {
+	return &core.Key{Bytes: sticky.AppendValue(nil, p, node, rnd, now), Cookie: true}
+}
+
+// visit runs a request that ends at once, and returns its node.
+func visit(t testing.TB, p *core.PoolView, k *core.Key, rnd uint64, at int64) core.NodeRef {
+	a, refusal := pick.Begin(p, k, &core.Tried{}, rnd, at)
+	if refusal != core.NotRefused {
+		t.Errorf("Begin refused with %v, want a node", refusal)
+		return core.NoNode
+	}
+	pick.Release(&a)
+	return a.Node
+}
+
+// loadAllBut makes one node the least busy.
+func loadAllBut(p *core.PoolView, idle core.NodeRef) {
+	for i := range p.Nodes {
+		if core.NodeRef(i) != idle {
+			load(p, core.NodeRef(i), 1)
+		}
+	}
+}
+
+func TestRequestWithoutAKeyBeginsASessionOnTheLeastBusyNode(t *testing.T) {
+	for idle := range core.NodeRef(8) {
+		p, _ := sessionPool(t, core.NewKeysAuto, equal(8)...)
+		loadAllBut(p, idle)
+		begin(t, p, nil, &core.Tried{}, idle, core.WhyBalance)
+	}
+}
+
+func TestUnknownKeyIsPlacedByLoadOnlyWhereThatIsSafe(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		setting core.NewKeys
+		prepare func(p *core.PoolView, m choices.Memory, k *core.Key)
+		byLoad  bool
+	}{
+		{"allowed", core.NewKeysByLoad, nil, true},
+		{"no cluster", core.NewKeysAuto, nil, false},
+		{"issued by a node", core.NewKeysByLoad, func(_ *core.PoolView, _ choices.Memory, k *core.Key) { k.MayBeNew = false }, false},
+		{"partition", core.NewKeysByLoad, func(_ *core.PoolView, m choices.Memory, _ *core.Key) { m.SetByTable(true) }, false},
+		{"a peer has asked", core.NewKeysByLoad, func(p *core.PoolView, m choices.Memory, k *core.Key) {
+			m.Reveal([]core.KeyHash{p.Table.Hash.Sum(k.Bytes)}, now)
+		}, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p, m := sessionPool(t, c.setting, equal(4)...)
+			k := chosenKey("job")
+			o := order(p, k)
+			loadAllBut(p, o[3])
+			if c.prepare != nil {
+				c.prepare(p, m, k)
+			}
+			if !c.byLoad {
+				begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
+				return
+			}
+			begin(t, p, k, &core.Tried{}, o[3], core.WhyLeastBusy)
+			load(p, o[3], 100)
+			begin(t, p, k, &core.Tried{}, o[3], core.WhyRemembered)
+		})
+	}
+}
+
+func TestConcurrentFirstRequestsOfASessionAgree(t *testing.T) {
+	p, m := sessionPool(t, core.NewKeysByLoad, equal(4)...)
+	k := chosenKey("job")
+	o := order(p, k)
+	m.Propose(p.Table.Hash.Sum(k.Bytes), o[2]) // by a thread that has not yet bound the key
+	begin(t, p, k, &core.Tried{}, o[2], core.WhyLeastBusy)
+
+	var nodes [4][500]core.NodeRef
+	var threads sync.WaitGroup
+	for i := range nodes {
+		threads.Go(func() {
+			for n := range nodes[i] {
+				nodes[i][n] = visit(t, p, chosenKey(fmt.Sprint(n)), 0, now)
+			}
+		})
+	}
+	threads.Wait()
+	for i := range nodes {
+		if nodes[i] != nodes[0] {
+			t.Errorf("threads 0 and %d chose different nodes for a key", i)
+		}
+	}
+}
+
+func TestIdlePoolSpreadsNewSessionsByWeight(t *testing.T) {
+	const sessions = 3000
+	for _, weights := range [][]int{equal(3), equal(20), {1, 2, 5}, {100, 100, 300}} {
+		for _, gap := range []time.Duration{time.Millisecond, time.Second, 10 * time.Second, 5 * time.Minute} {
+			for _, keyed := range []bool{false, true} {
+				p, _ := sessionPool(t, core.NewKeysByLoad, weights...)
+				rnd := rand.New(rand.NewPCG(1, 2))
+				counts := make([]float64, len(weights))
+				for i := range sessions {
+					var k *core.Key
+					if keyed {
+						k = chosenKey(fmt.Sprint(i))
+					}
+					counts[visit(t, p, k, rnd.Uint64(), now+int64(i)*int64(gap))]++
+				}
+				for i, got := range counts {
+					if want := sessions * float64(p.Nodes[i].Weight) / float64(p.Weight); math.Abs(got-want) > want/4 {
+						t.Errorf("weights %v, a session every %v, keyed %t: node %d got %.0f, want about %.0f", weights, gap, keyed, i, got, want)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestSessionsOfALeaverSpreadAlthoughOneNodeIsLeastBusy(t *testing.T) {
+	const leaver, idle, sessions = 0, 1, 300
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(5)...)
+	loadAllBut(p, idle) // each has one long request
+	kill(p, leaver)
+	counts := make([]int, 5)
+	for i := range uint64(sessions) {
+		counts[visit(t, p, cookieOf(p, leaver, i<<32), 0, now)]++
+	}
+	if counts[idle] != slices.Max(counts) || counts[idle] > sessions/2 || slices.Min(counts[1:]) < sessions/10 {
+		t.Errorf("sessions by node = %v, want the most on node %d, but at most half, and a tenth on each other", counts, idle)
+	}
+}
+
+func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
+	const leaver, newcomer = 0, 1
+	for name, c := range map[string]struct {
+		change func(p *core.PoolView)
+		adopts bool
+	}{
+		"slightly busier": {func(p *core.PoolView) { load(p, newcomer, 1) }, true},
+		"unhealthy":       {func(p *core.PoolView) { kill(p, newcomer) }, false},
+		"on hold":         {func(p *core.PoolView) { p.Nodes[newcomer].Live.HoldUntil.Store(now + 1) }, false},
+		"much busier": {func(p *core.PoolView) {
+			load(p, newcomer, 20)
+			load(p, 2, 10)
+			load(p, 3, 10)
+		}, false},
+	} {
+		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+		out(p, leaver)
+		p.Nodes[leaver].AdminState = core.AdminDown
+		p.Nodes[newcomer].Newcomer = true
+		c.change(p)
+		if got := visit(t, p, cookieOf(p, leaver, 1), 0, now); (got == newcomer) != c.adopts {
+			t.Errorf("%s: the session went to node %d; want adoption by node %d = %t", name, got, newcomer, c.adopts)
+		}
+	}
+}
+
+func TestSessionLeavesANodeInGraceThatIsOnHold(t *testing.T) {
+	const own = 2
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+	kill(p, own)
+	p.Nodes[own].InGrace = true
+	begin(t, p, cookieOf(p, own, 1), &core.Tried{}, own, core.WhyCookie)
+	p.Nodes[own].Live.HoldUntil.Store(now + 1)
+	if got := visit(t, p, cookieOf(p, own, 1), 0, now); got == own {
+		t.Errorf("the session went to node %d, which is on hold; want another node", got)
+	}
+}
+
+func TestNewSessionReadsOnlyOneRowOfNodes(t *testing.T) {
+	const rnd = 0x1234_5678_9abc_def0
+	p, _ := sessionPool(t, core.NewKeysByLoad, equal(1000)...)
+	row := p.Table.Row(p.Table.SlotOf(rnd))
+	loadAllBut(p, row[core.RowLen-1])
+	for i := range p.Nodes {
+		if !slices.Contains(row[:], core.NodeRef(i)) {
+			p.Nodes[i].Live = nil // a scan would panic
+		}
+	}
+	for _, k := range []*core.Key{nil, {Hash: rnd, MayBeNew: true}} {
+		if got := visit(t, p, k, rnd, now); !slices.Contains(row[:], got) {
+			t.Errorf("the session went to node %d, want one of %v", got, row)
+		}
+	}
+}
+
+func TestNewSessionDoesNotAllocate(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
+	p, _ := sessionPool(t, core.NewKeysByLoad, equal(1000)...)
+	var tried core.Tried
+	k := &core.Key{Hash: 1, MayBeNew: true}
+	allocs := testing.AllocsPerRun(100, func() {
+		k.Hash += 0x9e37_79b9_7f4a_7c15
+		for _, k := range [...]*core.Key{nil, k} {
+			tried = core.Tried{}
+			a, _ := pick.Begin(p, k, &tried, 1, now)
+			pick.Release(&a)
+		}
+	})
+	if allocs != 0 {
+		t.Errorf("two new sessions allocate %v times, want 0", allocs)
+	}
+}
