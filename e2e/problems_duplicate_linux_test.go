@@ -18,7 +18,9 @@ pools: { app: { nodes: [ %q, %q ], keeps: sessions } }
 `, newNode(t, firstJob), newNode(t, firstJob)))
 	client := newClient(t, false)
 	waittest.Until(t, func() string {
-		get(t, client, b.url("/"))
+		if _, _, err := do(client, http.MethodPost, b.url("/"), nil); err != nil {
+			t.Fatal(err)
+		}
 		if b.status(t).Pools[0].DuplicateID == nil {
 			return "the status has no duplicate_id"
 		}

@@ -170,6 +170,7 @@ func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
 	}{
 		"slightly busier": {func(p *core.PoolView) { load(p, newcomer, 1) }, true},
 		"unhealthy":       {func(p *core.PoolView) { kill(p, newcomer) }, false},
+		"in slow start":   {func(p *core.PoolView) { p.Nodes[newcomer].Weight = 1 }, false},
 		"on hold":         {func(p *core.PoolView) { p.Nodes[newcomer].Live.HoldUntil.Store(now + 1) }, false},
 		"much busier": {func(p *core.PoolView) {
 			load(p, newcomer, 20)
