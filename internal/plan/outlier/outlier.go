@@ -193,6 +193,9 @@ func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
 	if n.wasOut && !n.Out {
 		p.endRest(n, now)
 	}
+	if n.Out || n.wasOut {
+		n.avoids = core.AvoidedKeys{} // the node was at fault, so all its keys return with it
+	}
 	n.wasOut = n.Out
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
 	switch resting := n.restUntil != 0; {

@@ -403,3 +403,19 @@ func TestSurprise(t *testing.T) {
 		}
 	}
 }
+
+func TestKeysReturnWithANodeThatWasOutOfService(t *testing.T) {
+	f := newFarm(1, 0)
+	n := f.nodes[0]
+	f.respond(0, core.Failed, 0, 7, 7, 7)
+	if n.Steady() {
+		t.Fatal("the node avoids no key after three failures")
+	}
+	for _, out := range []bool{true, false} {
+		n.Out = out
+		f.tick()
+	}
+	if !n.Steady() {
+		t.Errorf("the node avoids %v after its return, want no key", n.Avoids())
+	}
+}
