@@ -48,7 +48,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 		setting{name: "rate", kind: "connections a second, 1/s to 1000000/s", def: "500/s", read: func(v value) { m.Rate = d.rate(v) },
 			doc: "How many connections a second move to one node, from all balancers together. Those that have connections share it equally. If you write it, it also limits all new long connections to a node; those above it wait. The default paces moves only, and is a fraction of the TLS handshakes that one core can do."}.storeIn(&rate),
 		d.orOff(d.duration("every", "5m", time.Second, 24*time.Hour, &m.Every, "How often the nodes are rebalanced routinely. Joins, drains and lack of memory do not wait for it.")),
-		setting{name: "per_minute", kind: "1% to 100%", def: "25%", read: func(v value) { m.PerMinute = d.percent(v) },
+		setting{name: "per_minute", kind: "1% to 100%", def: "25%", read: func(v value) { m.PerMinute = uint8(d.percent(v)) },
 			doc: "The share of all connections that may move in a minute, except in drains and emergencies. 1,000 connections may always move. With the default, a fourth node gets its share within a minute."}.storeIn(&perMinute),
 		d.duration("remember", "", time.Second, 365*24*time.Hour, &m.Remember,
 			"How long a group counts as present after its last connection, so that it does not move while its devices sleep. The default is `24h`. With `when: idle` it is how long a key stays in use after its last request or connection, by default `1m`."),

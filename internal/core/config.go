@@ -343,7 +343,8 @@ type PoolSettings struct {
 	// requests.
 	NoSpread bool `setting:"spread,words=true|false"`
 	// KeepsClients keeps an HTTP request whose key is the client's address on one node, whatever the load.
-	KeepsClients bool `setting:"-"`
+	KeepsClients bool    `setting:"-"`
+	NewKeys      NewKeys `setting:"new_keys"`
 
 	TLS      *NodeTLS      `setting:"tls,custom"` // nil for cleartext
 	Moves    MoveSettings  `setting:"moves,custom"`
@@ -353,7 +354,6 @@ type PoolSettings struct {
 	// that long takes its least busy candidate. If it is 0, keys go by the table. For sessions it is
 	// the time after which one is idle.
 	Remember time.Duration `setting:"remember"`
-	NewKeys  NewKeys       `setting:"new_keys"`
 }
 
 // NewKeys selects how a pool of sessions places an unknown key that its client may have chosen.

@@ -15,8 +15,8 @@ type MoveSettings struct {
 	Rate      int           `setting:",custom"`
 	LimitsNew bool          `setting:",custom"` // Rate also limits all new long connections to a node
 	WhenIdle  bool          `setting:",custom"` // keys in use stay put through joins and drains; requests count as use
+	PerMinute uint8         `setting:",custom"` // percent of connections that may move per minute, except in drains and emergencies
 	Every     time.Duration `setting:",custom"` // interval of periodic rebalancing; 0 for never
-	PerMinute int           `setting:",custom"` // percent of connections that may move per minute, except in drains and emergencies
 	Grace     time.Duration `setting:",custom"` // how long the groups of a failed node wait for it to recover
 	Remember  time.Duration `setting:",custom"` // how long a group counts as present after its last connection
 }

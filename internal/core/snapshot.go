@@ -263,8 +263,8 @@ type Live struct {
 
 	Samples Samples
 
-	Latency Latencies // time until the response head
-	_       [384 - 200 + 40 - 4*LatencyBuckets]byte
+	Latency Latencies                    // time until the response head
+	_       [208 - 4*LatencyBuckets]byte // to 640 bytes with the allocator's header
 }
 
 // NoteData records that data arrived from the node at now (Unix nanoseconds). It writes at most once a

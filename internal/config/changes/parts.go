@@ -57,9 +57,10 @@ func parts(c *core.Config, withNodes bool) []part {
 		ps = append(ps, newPart("route", r.Name, t.settings(r, more...)))
 	}
 	var own []setting
+	scratch := new(core.Pool)
 	for i := range c.Pools {
 		p := &c.Pools[i]
-		if i == 0 || !sameSettings(c.Pools[i-1], *p) { // a file with many pools usually repeats their settings
+		if i == 0 || !sameSettings(&c.Pools[i-1], p, scratch) { // a file with many pools usually repeats their settings
 			own = t.settings(p, append(poolSettings(p), local("clients stay on their nodes", p.Settings.KeepsClients))...)
 		}
 		ps = t.appendPoolParts(ps, p, own, withNodes)
@@ -83,9 +84,10 @@ func parts(c *core.Config, withNodes bool) []part {
 }
 
 // sameSettings reports whether two pools differ at most in their names, nodes and pins.
-func sameSettings(a, b core.Pool) bool {
-	b.ID, b.Intent.Nodes, b.Sources, b.Intent.Pins = a.ID, a.Intent.Nodes, a.Sources, a.Intent.Pins
-	return reflect.DeepEqual(&a, &b)
+func sameSettings(a, b, scratch *core.Pool) bool {
+	*scratch = *b
+	scratch.ID, scratch.Intent.Nodes, scratch.Sources, scratch.Intent.Pins = a.ID, a.Intent.Nodes, a.Sources, a.Intent.Pins
+	return reflect.DeepEqual(a, scratch)
 }
 
 // appendPoolParts appends the parts of a pool, whose own settings are given.

@@ -34,7 +34,6 @@ type pool struct {
 	rollout        rollout.State
 	gains          rollout.Gains // of table, until updateNodes has applied them
 	createdAt      int64
-	used           bool // a node has had requests
 
 	view     core.PoolView // as last published
 	viewedAt int64         // when view was built
@@ -42,8 +41,9 @@ type pool struct {
 	cutOff   bool          // no node is directly reachable, so relays through peers are used
 	stale    bool          // the view is out of date
 	urgent   bool          // a node has started or stopped taking traffic since the view was built
-	facts    *poolFacts    // nil if out of date
 	busy     bool          // see activity
+	used     bool          // a node has had requests
+	facts    *poolFacts    // nil if out of date
 }
 
 // node holds the control state of one node in a pool.

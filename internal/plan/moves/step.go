@@ -163,5 +163,5 @@ func (p *Planner) capped() bool {
 	for _, b := range p.recent {
 		moved += b.conns
 	}
-	return moved >= max(minPerMinute, p.total*p.pool.Settings.PerMinute/100)
+	return moved >= max(minPerMinute, p.total*int(p.pool.Settings.PerMinute)/100)
 }

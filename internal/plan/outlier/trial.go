@@ -23,9 +23,9 @@ const (
 // keyTrial finds out whether a node or one key fails, by sending that key to its next home. A node with few
 // keys has no other evidence.
 type keyTrial struct {
-	key    keyload.Tag
 	until  int64 // neither the key nor this place has another trial before
-	left   int   // successes that the key still needs
+	key    keyload.Tag
+	left   uint8 // successes that the key still needs
 	errors bool  // the key had errors, which have yet to count against the node
 }
 
@@ -47,7 +47,7 @@ func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now int64) {
 		due = (due || key.failures >= triedAfter-1 && n.unanswered >= allUnanswered) && free >= 0
 	}
 	if due && s.Key != 0 && !slices.ContainsFunc(n.keyTrials[:], func(t keyTrial) bool { return now < t.until && t.key == s.Key }) {
-		n.keyTrials[free] = keyTrial{key: s.Key, until: now + keyTrialTime, left: int(key.requests), errors: s.Result == core.Failed}
+		n.keyTrials[free] = keyTrial{key: s.Key, until: now + keyTrialTime, left: key.requests, errors: s.Result == core.Failed}
 		n.avoids[free] = s.Key
 		key.triedFrom = n
 	}
@@ -65,8 +65,8 @@ func (key *keyFacts) trialOutside(n *Node, tag keyload.Tag) int {
 // count against n, unless n serves its other keys well.
 func (p *Pool) passKeyTrial(n *Node, trial int) {
 	t := &n.keyTrials[trial]
-	t.left--
-	if t.left <= 0 && t.errors && n.unanswered >= minUnanswered {
+	t.left = max(t.left, 1) - 1
+	if t.left == 0 && t.errors && n.unanswered >= minUnanswered {
 		n.taken[failed].bad += p.minErrors()
 		t.errors = false
 	}
