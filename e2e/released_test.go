@@ -200,7 +200,7 @@ func testClusterWithRelease(t *testing.T, old string) {
 func TestReleasedAndCurrentBalancersAgreeAfterARollout(t *testing.T) {
 	t.Parallel()
 	// The first of these has no heirs, and the second reserves new nodes for longer.
-	forReleases(t, []string{"eb468b0b", "469a57ea"}, func(t *testing.T, old string) {
+	forReleases(t, releasetest.All()[3:], func(t *testing.T, old string) {
 		t.Run("the release leads", func(t *testing.T) { t.Parallel(); testMixedRollout(t, old, roostBinary(t)) })
 		t.Run("the release follows", func(t *testing.T) { t.Parallel(); testMixedRollout(t, roostBinary(t), old) })
 	})
