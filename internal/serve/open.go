@@ -101,7 +101,7 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 		errs = append(errs, b.applyServices(pending))
 	}
 	if err := errors.Join(errs...); err != nil {
-		b.services.End(b.drainAborted) // stop a supervisor that was just started
+		b.services.End(b.drainAborted, 0) // stop a supervisor that was just started
 		pending.close()
 		o.Inherited.CloseRest()
 		return nil, err

@@ -51,7 +51,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 	if err == nil {
 		err = b.wait(ctx)
 	} else {
-		b.services.End(b.drainAborted)
+		b.services.End(b.drainAborted, 0)
 	}
 	b.end()
 	b.relay.Drain(b.ending) // not yet done if start failed
@@ -140,6 +140,8 @@ func (b *Balancer) wait(ctx context.Context) error {
 	b.delayDrain(last, began)
 	b.log.Info("new connections are refused from now on")
 	b.engine.ReleaseWithin(b.o.Drain - time.Since(began))
+	var programs sync.WaitGroup // they may outlast the drain, which must not delay saving the state
+	programs.Go(func() { b.endServices(last, began) })
 	cut := b.endConnections(last, b.engine.Drain)
 	if cut != nil {
 		b.log.Warn("drain deadline passed", "error", cut)
@@ -148,6 +150,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	}
 	b.features.save(b.support.ctx)
 	b.giveUpSeat()
+	programs.Wait()
 	switch {
 	case b.stopped.Load():
 		b.awaitOlder(began)
@@ -171,7 +174,9 @@ func (b *Balancer) drainAfterUpgrade(ctx context.Context) error {
 	})()
 	defer b.logProgress("still serving connections from before the upgrade", logUpgradedEvery)()
 	defer b.features.handedOver()
-	if cut := b.endConnections(last, b.engine.HandOver); cut != nil {
+	cut := b.endConnections(last, b.engine.HandOver)
+	b.services.Drain(last)
+	if cut != nil {
 		b.log.Warn("deadline passed for connections from before the upgrade", "error", cut)
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", ErrCut, cut)
@@ -192,19 +197,11 @@ func (b *Balancer) Leave(ctx context.Context) error {
 }
 
 // endConnections drains the engine's connections by calling end. In parallel it drains the
-// connections relayed for peers, and those of local services.
+// connections relayed for peers.
 func (b *Balancer) endConnections(ctx context.Context, end func(context.Context) error) error {
 	var beside sync.WaitGroup
 	var cut error
 	beside.Go(func() { cut = b.relay.Drain(ctx) })
-	beside.Go(func() {
-		select {
-		case <-b.replaced:
-			b.services.Drain(ctx)
-		default:
-			b.services.End(ctx)
-		}
-	})
 	err := end(ctx)
 	beside.Wait()
 	return errors.Join(err, cut)

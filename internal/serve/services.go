@@ -97,6 +97,19 @@ func (b *Balancer) applyServices(next *pendingConfig) error {
 	return nil
 }
 
+// endServices stops the local services in a shutdown. drain ends at the deadline for connections.
+func (b *Balancer) endServices(drain context.Context, began time.Time) {
+	if b.isReplaced() { // they belong to the new process
+		b.services.Drain(drain)
+		return
+	}
+	allowed := b.o.Drain
+	if b.generations() > 0 {
+		allowed = b.longestDrain()
+	}
+	b.services.End(b.drainAborted, max(allowed-time.Since(began), time.Nanosecond))
+}
+
 // servicesPause is the interval between attempts to apply local services.
 const servicesPause = 2 * time.Second
 

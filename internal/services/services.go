@@ -22,7 +22,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"roost/internal/core"
@@ -473,52 +472,3 @@ func (s *Services) stopWatching() {
 		<-s.watched
 	}
 }
-
-// End gracefully stops all services and the supervisor, if a balancer started the supervisor. When
-// ctx is done, it kills whatever is still running.
-func (s *Services) End(ctx context.Context) {
-	s.stopWatching()
-	s.mu.Lock()
-	client, ours := s.client, s.started || s.applied
-	s.mu.Unlock()
-	if ours && client.WithBalancer {
-		err := client.End(ctx)
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-		defer cancel()
-		if ctx.Err() != nil {
-			err = client.Kill(last)
-		}
-		if err != nil && !errors.Is(err, supervisor.ErrNotRunning) {
-			s.o.Log.Warn("services have not finished stopping", "error", err)
-		}
-		awaitUnlocked(last, s.dir)
-		if s.temporary != "" {
-			os.RemoveAll(s.temporary)
-		}
-	}
-	s.unclaim()
-	s.forwards.drain(ctx)
-}
-
-// awaitUnlocked waits until no supervisor holds the lock on dir. An exiting supervisor keeps
-// running for another second, for clients that began to connect before their service stopped. Until
-// then, no other process can listen on its addresses.
-func awaitUnlocked(ctx context.Context, dir string) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return
-	}
-	unlocked := make(chan struct{})
-	go func() { // runs until the supervisor or this process exits
-		defer close(unlocked)
-		defer f.Close()
-		syscall.Flock(int(f.Fd()), syscall.LOCK_SH)
-	}()
-	select {
-	case <-unlocked:
-	case <-ctx.Done():
-	}
-}
-
-// Drain waits for the connections that this process forwards, and closes them when ctx is done.
-func (s *Services) Drain(ctx context.Context) { s.forwards.drain(ctx) }

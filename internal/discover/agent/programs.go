@@ -12,14 +12,9 @@ import (
 	"roost/internal/services"
 )
 
-const (
-	// retryEvery is the retry interval for services that the supervisor rejected, for example
-	// because their port was in use.
-	retryEvery = 5 * time.Second
-	// endMargin is the time that a service may take to stop in addition to its stop timeout. Open
-	// connections get 10 s first.
-	endMargin = 15 * time.Second
-)
+// retryEvery is the retry interval for services that the supervisor rejected, for example because their
+// port was in use.
+const retryEvery = 5 * time.Second
 
 // programs runs the services that have a command under a supervisor. If there are none, no
 // supervisor is started.
@@ -106,12 +101,6 @@ func (p *programs) problems() map[core.ServiceID]string {
 }
 
 func (p *programs) end() {
-	limit := endMargin
-	for _, s := range p.running { // they may stop sequentially
-		limit += endMargin + s.StopTimeout
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	p.services.End(ctx)
+	p.services.End(context.Background(), 0)
 	p.watchers.Wait()
 }

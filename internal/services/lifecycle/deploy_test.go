@@ -395,26 +395,3 @@ func TestStoppedMembersAreDeployedLast(t *testing.T) {
 		}
 	}
 }
-
-func TestSingleInstanceWaitsLongerForRequestsThanForSilentConnections(t *testing.T) {
-	for name, c := range map[string]struct {
-		listeners []string
-		open      Observed
-		want      time.Duration
-	}{
-		"request behind a pool":       {nil, Observed{Open: 1, Unanswered: 1}, time.Minute},
-		"silent stream behind a pool": {nil, Observed{Open: 1}, drainTime},
-		"request":                     {[]string{":80"}, Observed{Open: 1, Unanswered: 1}, time.Minute},
-		"silent stream":               {[]string{":80"}, Observed{Open: 1}, drainTime},
-	} {
-		m, d, now := &Machine{}, time.Duration(0), int64(1)
-		m.Step(now, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Listeners: c.listeners, StopTimeout: time.Minute}})
-		m.Step(now, Listening{Instance: 1, Port: 3000})
-		for m.Step(now, Restart); m.State == Draining; m.Step(now+int64(d), c.open) {
-			d += time.Second / 2
-		}
-		if d != c.want {
-			t.Errorf("%s: SIGTERM after %v, want %v", name, d, c.want)
-		}
-	}
-}

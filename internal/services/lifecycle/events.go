@@ -19,6 +19,8 @@ type (
 	Unwanted struct {
 		Last bool // Roost is shutting down with no successor, so do not wait for idle connections
 		Now  bool // kill the program without waiting for anything
+
+		Deadline int64 // with Last, the time by which Roost should have exited; 0 if it is unknown
 	}
 	// Waiting is the response to Watch.
 	Waiting struct {

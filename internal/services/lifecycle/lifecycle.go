@@ -13,9 +13,9 @@
 // event. The response to an Observe therefore always reflects the preceding Freeze, and events never
 // need to be matched with actions.
 //
-// A program is sent SIGTERM only when it has no open connections, or after drainTime. Requests may
-// take until the service's StopTimeout if that is longer. Queued connections are left for the next
-// instance. A Deployment replaces instances without making them wait.
+// A program is sent SIGTERM when it has no open connections, or when its drain has lasted too long
+// (stop.go). Queued connections are left for the next instance. A Deployment replaces instances without
+// making them wait. A running program repeats its HTTP check (checks.go).
 //
 // The program must not accept a connection before Step has processed Listening. Otherwise a stop in
 // the meantime would assume that it has no connections. Deliver Listening from the callback that
@@ -23,21 +23,15 @@
 package lifecycle
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/format/human"
 )
 
 const (
-	// drainTime is how long open connections may delay a requested stop.
-	drainTime = 10 * time.Second
 	// closeTime is how long a thawed program gets to close idle connections; node.js needs 6 s.
 	closeTime = 7 * time.Second
-	// endTime is the time from SIGTERM to SIGKILL, unless the service has a StopTimeout.
-	endTime = 10 * time.Second
 	// answerTime is how long a client that is awaiting a response keeps the program from freezing.
 	// It matters only for responses that depend on time passing, since a database's reply thaws the
 	// program.
@@ -107,6 +101,7 @@ type Machine struct {
 	Held         bool          // stopped by an operator; Min is ignored until the next start
 	Gone         bool          // removed from the configuration
 	Last         bool          // as in Unwanted
+	Deadline     int64         // as in Unwanted
 	Stale        bool          // started before an operator's Restart, which a Deployment carries out
 	Faults
 	Turn
@@ -133,8 +128,7 @@ func (m *Machine) Step(now int64, e Event) []Action {
 	case Adjusted:
 		m.wanted(m.WithOwnProgram(e.Service))
 	case Unwanted:
-		m.Last = e.Last
-		m.unwanted(e.Now)
+		m.unwanted(e)
 	case Waiting:
 		m.waiting(e)
 	case Listening:
@@ -218,22 +212,6 @@ func (m *Machine) wanted(s core.Service) {
 		} else if m.alwaysRuns() {
 			m.thaw()
 		}
-	}
-}
-
-func (m *Machine) unwanted(now bool) {
-	m.Gone = true
-	if now && m.State >= Starting && m.State <= Ending {
-		m.Then, m.Killed = ThenStop, true
-		m.enter(Ending)
-		m.do(Kill{})
-		return
-	}
-	switch m.State {
-	case Stopped, Paused:
-		m.stopped()
-	case Starting, Running, Frozen:
-		m.finish(ThenStop)
 	}
 }
 
@@ -324,29 +302,6 @@ func (m *Machine) unfrozen(e Unfrozen) {
 	}
 }
 
-// finish stops the instance as soon as it has no open connections.
-func (m *Machine) finish(then Then) {
-	m.Then = then
-	if m.State == Starting { // it has no connections yet
-		m.end()
-		return
-	}
-	m.do(Divert{})
-	if m.State == Frozen {
-		m.do(Thaw{})
-	}
-	m.do(Observe{})
-	m.enter(Draining)
-}
-
-func (m *Machine) end() {
-	m.Killed, m.Unready = false, false
-	m.enter(Ending)
-	m.do(End{})
-}
-
-func (m *Machine) stopTimeout() time.Duration { return cmp.Or(m.Service.StopTimeout, endTime) }
-
 // tick handles timeouts and periodic checks.
 func (m *Machine) tick() {
 	switch m.State {
@@ -360,14 +315,7 @@ func (m *Machine) tick() {
 		}
 	case Ending:
 		if m.past(m.Since, m.stopTimeout()) {
-			if m.Unready && !m.Killed {
-				m.log(true, "was killed because its container had not started %s after the stop request; pull the image in advance", human.DurationRounded(m.stopTimeout()))
-			} else if !m.Killed {
-				m.log(true, "was killed because it was still running %s after SIGTERM; make it exit on SIGTERM, or raise stop_timeout", human.DurationRounded(m.stopTimeout()))
-			}
-			m.Killed = true
-			m.enter(Ending) // restart the timeout, to repeat the kill if necessary
-			m.do(Kill{})
+			m.killOverdue()
 		}
 	case Paused:
 		if m.past(m.Since, m.Pause) {

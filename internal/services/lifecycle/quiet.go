@@ -166,27 +166,6 @@ func (m *Machine) closing(e Observed, arrived bool) {
 	}
 }
 
-// drain stops the program once it has no connections left. New connections go to another listener,
-// so a count of zero is final.
-func (m *Machine) drain(e Observed) {
-	reached := e.Open + e.Waiting
-	if e.Handshakes > 0 && !m.past(m.Since, synTime) { // the handshakes may predate the Divert
-		reached++
-	}
-	idle := m.Last && e.Waiting+e.Handshakes == 0 && !m.owesResponse(e) && m.past(max(e.LastByte, m.Since), sleepTime)
-	limit := drainTime
-	if e.Unanswered > 0 || m.Pooled() && !m.past(e.LastByte, drainTime) { // the engine closes idle connections
-		limit = max(limit, m.stopTimeout())
-	}
-	if reached > 0 && !idle && !m.past(m.Since, limit) || m.servesBeforeYielding(e) {
-		return
-	}
-	if e.Open > 0 && !idle {
-		m.log(true, "stopping after a drain of %s; connections still open: %d", human.DurationRounded(time.Duration(m.now-m.Since)), e.Open)
-	}
-	m.end()
-}
-
 func (m *Machine) waiting(e Waiting) {
 	switch m.State {
 	case Stopped:

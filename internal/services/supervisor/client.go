@@ -156,9 +156,11 @@ func (c *Client) Upgrade(ctx context.Context, path string) error {
 	return err
 }
 
-// End stops all services and the supervisor, and waits for the services to exit.
-func (c *Client) End(ctx context.Context) error {
-	_, err := c.call(ctx, request{Call: "end"}, nil)
+// End stops all services and the supervisor, and waits for the services to exit. within is the time that
+// the shutdown should take, or 0 if that is unknown. It limits only the wait for open connections: each
+// program still gets SIGTERM and its whole StopTimeout.
+func (c *Client) End(ctx context.Context, within time.Duration) error {
+	_, err := c.call(ctx, request{Call: "end", Within: within}, nil)
 	return err
 }
 

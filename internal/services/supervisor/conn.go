@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/services/lifecycle"
@@ -26,7 +27,8 @@ type (
 		Follow    bool           `json:"follow,omitempty"`
 		Path      string         `json:"path,omitempty"`
 
-		IDs []core.ServiceID `json:"ids,omitempty"`
+		IDs    []core.ServiceID `json:"ids,omitempty"`
+		Within time.Duration    `json:"within,omitempty"` // see Client.End
 	}
 	reply struct {
 		Error     string   `json:"error,omitempty"`

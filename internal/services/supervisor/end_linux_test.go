@@ -26,7 +26,7 @@ time.sleep(1000)`, database)
 		core.Service{ID: "db", Command: goServer(), Listeners: []string{database}})
 	h.untilState("running")
 	requestConcurrently(t, 1, database)
-	if err := h.End(t.Context()); err != nil {
+	if err := h.End(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
 	if saved, err := os.ReadFile(filepath.Join(dir, "saved")); string(saved) != "hello" {

@@ -196,7 +196,7 @@ func (h *host) start() {
 	h.t.Cleanup(func() {
 		end, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		if err := c.End(end); err != nil && !errors.Is(err, ErrNotRunning) {
+		if err := c.End(end, 0); err != nil && !errors.Is(err, ErrNotRunning) {
 			h.t.Errorf("cleanup: End: %v", err)
 		}
 		h.leave()

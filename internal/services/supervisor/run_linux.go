@@ -42,6 +42,7 @@ type supervisor struct {
 	addresses map[string]*address // by keyOf; includes addresses held only by a stopping program
 	keys      map[core.ServiceID]string
 	ending    bool
+	deadline  int64 // of the shutdown, as in lifecycle.Unwanted
 
 	mu       sync.Mutex // guards the fields below
 	alone    *time.Timer
@@ -96,7 +97,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		s.log(true, "no balancer has been connected for "+o.Alone.String()+"; stopping all services")
 	case <-s.over:
 	}
-	s.end()
+	s.end(0)
 	<-s.over
 	os.Remove(o.Socket)
 	s.listener.Close()
@@ -253,49 +254,6 @@ func (s *supervisor) removed(v *service) {
 	})
 }
 
-// end begins stopping all services.
-func (s *supervisor) end() {
-	s.calls.Lock()
-	defer s.calls.Unlock()
-	if !s.ending {
-		s.ending = true
-		s.endNext()
-	}
-}
-
-// endNext stops the services that no remaining service depends on. The others keep their addresses
-// meanwhile. The caller holds s.calls.
-func (s *supervisor) endNext() {
-	needed := map[core.ServiceID]bool{}
-	for _, v := range s.services {
-		v.do(func() {
-			for _, id := range v.first.machine.Service.DependsOn {
-				needed[id] = true
-			}
-		})
-	}
-	next := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(id core.ServiceID) bool { return needed[id] })
-	if len(next) == 0 && len(s.keys) == len(s.services) { // dependency cycle
-		next = slices.Collect(maps.Keys(s.keys))
-	}
-	s.leave(next, true)
-	closeAll(s.release(s.keys)) // their clients are refused from now on
-	if len(s.services) == 0 {
-		close(s.over)
-	}
-}
-
-// kill kills the programs that end is waiting for.
-func (s *supervisor) kill() {
-	s.calls.Lock()
-	defer s.calls.Unlock()
-	clear(s.keys)
-	for _, v := range s.services {
-		v.do(func() { v.step(lifecycle.Unwanted{Last: true, Now: true}) })
-	}
-	closeAll(s.release(nil))
-}
-
 // apply sets the list of wanted services. It changes nothing if it fails, or if the client has
 // already disconnected, since a client that timed out assumes that nothing changed.
 func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (released []Listener, err error) {
@@ -361,7 +319,7 @@ func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (re
 			leaving = append(leaving, id)
 		}
 	}
-	s.leave(leaving, false)
+	s.leave(leaving)
 	released = s.release(keys)
 	for key, a := range fresh {
 		s.addresses[key] = a
@@ -393,11 +351,11 @@ func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (re
 }
 
 // leave begins stopping the services in ids.
-func (s *supervisor) leave(ids []core.ServiceID, last bool) {
+func (s *supervisor) leave(ids []core.ServiceID) {
 	for _, id := range ids {
 		delete(s.keys, id)
 		v := s.services[id]
-		v.do(func() { v.step(lifecycle.Unwanted{Last: last}) })
+		v.do(func() { v.step(lifecycle.Unwanted{Last: s.ending, Deadline: s.deadline}) })
 	}
 }
 

@@ -131,7 +131,7 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	case "upgrade":
 		err = s.upgrade(c, q.Path)
 	case "end", "kill":
-		s.end()
+		s.end(q.Within)
 		if q.Call == "kill" {
 			s.kill()
 		}

@@ -210,7 +210,7 @@ func TestServicesChangeDuringTakeoverCheck(t *testing.T) {
 	if err := <-upgraded; err != nil {
 		t.Fatal(err)
 	}
-	if err := h.End(t.Context()); err != nil {
+	if err := h.End(t.Context(), 0); err != nil {
 		t.Errorf("End after the upgrade: %v", err)
 	}
 }

@@ -1,0 +1,98 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"syscall"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/services/lifecycle"
+	"roost/internal/services/supervisor"
+)
+
+// End gracefully stops all services and the supervisor, if a balancer started the supervisor. Open
+// connections get at most within, or the usual time if it is 0. Each program then gets SIGTERM and its
+// whole stop_timeout, unless ctx is done, which kills all programs at once.
+func (s *Services) End(ctx context.Context, within time.Duration) {
+	s.stopWatching()
+	s.mu.Lock()
+	client, ours := s.client, s.started || s.applied
+	s.mu.Unlock()
+	forwarding, cancel := context.WithTimeout(ctx, cmp.Or(within, shutdownTime(s.configured())))
+	defer cancel()
+	if ours && client.WithBalancer {
+		s.endSupervisor(ctx, client, within)
+	}
+	s.unclaim()
+	s.forwards.drain(forwarding)
+}
+
+func (s *Services) endSupervisor(ctx context.Context, client *supervisor.Client, within time.Duration) {
+	// The supervisor keeps the programs' timeouts itself, so this one ends only if the supervisor hangs.
+	ctx, cancel := context.WithTimeout(ctx, within+shutdownTime(s.configured())+callTimeout)
+	defer cancel()
+	err := client.End(ctx, within)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	defer cancel()
+	if ctx.Err() != nil {
+		err = client.Kill(last)
+	}
+	if err != nil && !errors.Is(err, supervisor.ErrNotRunning) {
+		s.o.Log.Warn("services have not finished stopping", "error", err)
+	}
+	awaitUnlocked(last, s.dir)
+	if s.temporary != "" {
+		os.RemoveAll(s.temporary)
+	}
+}
+
+// shutdownTime returns how long the slowest chain of dependent services may take to stop.
+func shutdownTime(all []core.Service) (longest time.Duration) {
+	byID := map[core.ServiceID]core.Service{}
+	for _, s := range all {
+		byID[s.ID] = s
+	}
+	times := map[core.ServiceID]time.Duration{}
+	var chain func(id core.ServiceID) time.Duration
+	chain = func(id core.ServiceID) time.Duration {
+		if _, seen := times[id]; !seen {
+			times[id] = 0 // ends a cycle
+			var rest time.Duration
+			for _, dependency := range byID[id].DependsOn {
+				rest = max(rest, chain(dependency))
+			}
+			times[id] = lifecycle.ShutdownTime(byID[id]) + rest
+		}
+		return times[id]
+	}
+	for _, s := range all {
+		longest = max(longest, chain(s.ID))
+	}
+	return longest
+}
+
+// awaitUnlocked waits until no supervisor holds the lock on dir. An exiting supervisor keeps
+// running for another second, for clients that began to connect before their service stopped. Until
+// then, no other process can listen on its addresses.
+func awaitUnlocked(ctx context.Context, dir string) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return
+	}
+	unlocked := make(chan struct{})
+	go func() { // runs until the supervisor or this process exits
+		defer close(unlocked)
+		defer f.Close()
+		syscall.Flock(int(f.Fd()), syscall.LOCK_SH)
+	}()
+	select {
+	case <-unlocked:
+	case <-ctx.Done():
+	}
+}
+
+// Drain waits for the connections that this process forwards, and closes them when ctx is done.
+func (s *Services) Drain(ctx context.Context) { s.forwards.drain(ctx) }
