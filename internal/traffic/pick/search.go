@@ -148,7 +148,7 @@ func (s *search) chooseHome(key *core.Key, rnd uint64) choice {
 		}
 		o := orderOf(p.Table, k)
 		if key.Loose {
-			if ref := s.leastBusyInstance(&o); ref != core.NoNode {
+			if ref := s.chooseInstance(&o); ref != core.NoNode {
 				return choice{node: ref, why: core.WhyBalance}
 			}
 		}
