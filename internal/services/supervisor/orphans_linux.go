@@ -18,14 +18,20 @@ import (
 // cannot bind again, and frozen ones are never thawed. The next supervisor therefore stops them. It
 // finds them through a file that exists while a program runs.
 
-// orphanTime is how long orphaned programs get to exit after SIGTERM.
-const orphanTime = 2 * time.Second
+// Orphaned programs get their stop_timeout after SIGTERM, within these limits. No service can start
+// meanwhile, and a balancer waits only 30 s for a new supervisor.
+const (
+	minOrphanTime = 2 * time.Second
+	maxOrphanTime = 20 * time.Second
+)
 
 // runningFile is the content of NAME.running.
 type runningFile struct {
 	Boot   string // process IDs and start times are unique only within one boot
 	Groups []group.Saved
 	Engine *containerEngine // set for a container that is in none of Groups
+
+	StopTimeout time.Duration
 }
 
 func bootID() string {
@@ -40,7 +46,7 @@ func (i *instance) runningPath() string {
 // recordProgram writes the running file. It is called when the program starts, and again when its
 // container starts.
 func (i *instance) recordProgram(p *program) {
-	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}}
+	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}, StopTimeout: i.machine.Service.StopTimeout}
 	if container := p.group.container.Load(); container != nil {
 		file.Groups = append(file.Groups, container.Saved())
 	} else {
@@ -63,13 +69,13 @@ func (s *supervisor) endOrphans() {
 		}
 	}
 	groups, pids := s.markedOrphans()
-	recorded, engines := readRunningFiles(files)
+	recorded, engines, stopTimeout := readRunningFiles(files)
 	for _, g := range recorded {
 		groups, pids = append(groups, g), append(pids, g.Orphans()...)
 	}
 	slices.Sort(pids)
 	pids = slices.Compact(pids)
-	endProcesses(pids, groups)
+	endProcesses(pids, groups, min(max(stopTimeout, minOrphanTime), maxOrphanTime))
 	for _, g := range groups {
 		g.Remove()
 	}
@@ -86,12 +92,13 @@ func (s *supervisor) endOrphans() {
 	}
 }
 
-func readRunningFiles(files []string) (groups []*group.Group, engines []*containerEngine) {
+func readRunningFiles(files []string) (groups []*group.Group, engines []*containerEngine, longestStop time.Duration) {
 	for _, path := range files {
 		var file runningFile
 		if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &file) != nil || file.Boot != bootID() {
 			continue
 		}
+		longestStop = max(longestStop, file.StopTimeout)
 		if file.Engine != nil {
 			engines = append(engines, file.Engine)
 		}
@@ -101,7 +108,7 @@ func readRunningFiles(files []string) (groups []*group.Group, engines []*contain
 			}
 		}
 	}
-	return groups, engines
+	return groups, engines, longestStop
 }
 
 // markedOrphans finds orphaned processes by their environment, which works unless they have
@@ -132,9 +139,9 @@ func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 	return groups, pids
 }
 
-// endProcesses sends SIGTERM, thaws the groups, and sends SIGKILL after orphanTime. It waits for
+// endProcesses sends SIGTERM, thaws the groups, and sends SIGKILL after timeout. It waits for
 // the processes to exit.
-func endProcesses(pids []int, groups []*group.Group) {
+func endProcesses(pids []int, groups []*group.Group, timeout time.Duration) {
 	var fds []int
 	for _, pid := range pids {
 		if fd, err := unix.PidfdOpen(pid, 0); err == nil {
@@ -146,13 +153,22 @@ func endProcesses(pids []int, groups []*group.Group) {
 	for _, g := range groups {
 		g.Thaw()
 	}
-	end := time.Now().Add(orphanTime)
+	end := time.Now().Add(timeout)
 	for _, fd := range fds {
-		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		if n, _ := unix.Poll(poll, int(max(time.Until(end), 0)/time.Millisecond)); n == 0 {
+		if !exitsBy(fd, end) {
 			unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
-			unix.Poll(poll, int(orphanTime/time.Millisecond))
+			exitsBy(fd, time.Now().Add(minOrphanTime))
 		}
 		unix.Close(fd)
+	}
+}
+
+// exitsBy waits for the process of a pidfd, and reports whether it has exited before the deadline.
+func exitsBy(pidfd int, deadline time.Time) bool {
+	poll := []unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}
+	for {
+		if n, err := unix.Poll(poll, int(max(time.Until(deadline), 0)/time.Millisecond)); err != unix.EINTR {
+			return n > 0
+		}
 	}
 }
