@@ -50,7 +50,8 @@ type deployedService struct {
 	dir, address string
 	engine       *dockerEngine // nil unless the site runs in a container
 	pooled       bool
-	route        map[string]any
+	flags        []string // of roost serve
+	route, pool  map[string]any
 	service      map[string]any
 	dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	client       *http.Client
@@ -61,7 +62,7 @@ func newDeployedService(t *testing.T, pooled bool, service map[string]any) *depl
 	dir := shortDir(t)
 	files(dir).write(t, "site.js", []byte(deployedSite))
 	d := &deployedService{running: &running{bin: dir + "/roost", socket: dir + "/s"}, dir: dir, address: porttest.Free(t), pooled: pooled, service: service,
-		route: map[string]any{"pool": "app"}, dial: new(net.Dialer).DialContext}
+		route: map[string]any{"pool": "app"}, pool: map[string]any{"service": "app"}, dial: new(net.Dialer).DialContext, flags: []string{"--drain", "1s"}}
 	d.install(t, roostBinary(t))
 	return d
 }
@@ -87,7 +88,7 @@ func (d *deployedService) configure(t *testing.T, version string) string {
 	if d.pooled {
 		delete(listener, "service")
 		config["routes"] = []any{d.route}
-		config["pools"] = map[string]any{"app": map[string]any{"service": "app"}}
+		config["pools"] = map[string]any{"app": d.pool}
 	}
 	text, err := json.Marshal(config)
 	if err != nil {
@@ -103,7 +104,7 @@ func (d *deployedService) configure(t *testing.T, version string) string {
 // serve starts the balancer, and waits for a number of instances.
 func (d *deployedService) serve(t *testing.T, version string, instances int) {
 	t.Helper()
-	args := []string{"serve", "-c", d.configure(t, version), "--drain", "1s"}
+	args := append([]string{"serve", "-c", d.configure(t, version)}, d.flags...)
 	cmd := exec.Command(d.bin, args...)
 	if d.engine != nil {
 		cmd = d.engine.command(d.bin, args...)
@@ -387,10 +388,10 @@ func TestInstancesBehindAPoolFollowTheLoad(t *testing.T) {
 	}
 }
 
-// The programs of the latest release survive an upgrade, are replaced like any others, and survive a rollback.
+// The programs of a release survive an upgrade, are replaced like any others, and survive a rollback.
 func TestReleasedSupervisorHandsOverItsProgramsForDeployment(t *testing.T) {
 	t.Parallel()
-	forReleases(t, []string{releasetest.Latest()}, func(t *testing.T, old string) {
+	forReleases(t, releasetest.All()[4:], func(t *testing.T, old string) {
 		forBothKinds(t, func(t *testing.T, pooled bool) {
 			d := newDeployedService(t, pooled, map[string]any{"instances": 2, "ready": map[string]any{"http": "/up"}})
 			d.install(t, old)

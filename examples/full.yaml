@@ -222,8 +222,9 @@ services: # programs on this machine; needs Linux
     instances: 0-4 # scales up while connections are queued; 1: one instance always runs
     idle: { freeze: 30s, stop: 10m } # or: off, for each or both
     ready: { http: /healthz, command: [ test, -e, warmed-up ], protocol: none, delay: 1s } # clients wait for all of these
+    deploy: auto # overlap: the new version starts beside the old one; stop_first: after it
     stop_timeout: 30s
-    depends_on: [] # services that stop only after this one
+    depends_on: [] # services that are deployed before this one, and stop after it
     exclusive: [] # as in gpu0: services that share a name never run together
 
 state: /var/lib/roost # database, token, socket; or off

@@ -209,8 +209,8 @@ var serviceActions = []serviceAction{
 		}
 		return "", nil
 	}},
-	{"restart", "Replace the running instances of a service", "Restart replaces the instances of a service. If it may have several, each new one starts before an old one stops, and\n" +
-		"the old ones keep serving if it fails. A single instance stops first, and new connections wait.", func(before, s *core.ServiceStatus) (string, error) {
+	{"restart", "Replace the running instances of a service", "Restart replaces the instances of a service. If its versions overlap, each new one starts before an old one stops, and\n" +
+		"the old ones keep serving if it fails. Otherwise they stop first, and new connections wait. See the setting \"deploy\".", func(before, s *core.ServiceStatus) (string, error) {
 		switch {
 		case s.Deploying != "":
 			return "", nil
@@ -221,41 +221,6 @@ var serviceActions = []serviceAction{
 		}
 		return "", cannotStart(before, s)
 	}},
-}
-
-func deployError(s *core.ServiceStatus) error {
-	return fmt.Errorf("the new version failed, and the previous one stays in use: %s\n"+
-		"If two of its instances cannot run at once, set \"instances: 0-1\"", clean(s.DeployError))
-}
-
-// awaitDeployments waits until no local service is replacing its instances. It returns an error if a
-// new version has failed.
-func awaitDeployments(ctx context.Context, c *client.Client, timeout time.Duration) error {
-	for began, polls := time.Now(), 0; ; polls++ {
-		all, err := c.Services(ctx)
-		if err != nil && polls == 0 { // no deployment is known, and the reload itself has succeeded
-			return nil
-		} else if err != nil {
-			return err
-		}
-		at := slices.IndexFunc(all, func(s core.ServiceStatus) bool { return s.Deploying != "" })
-		if at < 0 {
-			for i := range all {
-				if s := &all[i]; s.DeployError != "" {
-					err = errors.Join(err, fmt.Errorf("%s: %w", s.ID, deployError(s)))
-				}
-			}
-			return err
-		}
-		select {
-		case <-time.After(max(serviceStep, time.Since(began)/20)):
-			if time.Since(began) < timeout {
-				continue
-			}
-		case <-ctx.Done():
-		}
-		return &failure{exitTimeout, fmt.Errorf("%s is still %s; the deployment continues", all[at].ID, clean(all[at].Deploying))}
-	}
 }
 
 // cannotStart returns the service's problem as an error if the problem is new since before or the

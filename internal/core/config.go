@@ -458,12 +458,23 @@ type Service struct {
 	Freeze      time.Duration `setting:"idle.freeze"`        // idle time before freezing; 0 for never
 	Stop        time.Duration `setting:"idle.stop"`          // idle time before stopping; 0 for never
 	Listeners   []string      `setting:"-"`                  // addresses on which the program accepts connections
-	Group       ServiceID     `setting:"-"`                  // set by package services if this is one of several instances behind a pool
+	Group       ServiceID     `setting:"-"`                  // set by package services to the configured name, if there may be several instances
+	OwnsKeys    bool          `setting:"-"`                  // set by package services if it serves a pool with owners
+	Deploy      DeployOrder   `setting:"deploy,words=auto|overlap|stop_first"`
 	Ready       Readiness     `setting:"ready"`
 	StopTimeout time.Duration `setting:"stop_timeout"` // time from SIGTERM to SIGKILL; 0 means 10 s
-	DependsOn   []ServiceID   `setting:"depends_on"`   // services that stop only after this one when Roost shuts down
+	DependsOn   []ServiceID   `setting:"depends_on"`   // services that are deployed before this one, and stop after it when Roost shuts down
 	Exclusive   []string      `setting:"exclusive"`    // services that share one of these names never run together
 }
+
+// DeployOrder chooses whether the new version of a service starts before or after the old one stops.
+type DeployOrder uint8
+
+const (
+	DeployAuto DeployOrder = iota // overlap if there may be several instances, and they own no keys
+	Overlap                       // an old instance stops once its successor is ready
+	StopFirst                     // no new instance starts until all old ones have exited
+)
 
 // Readiness lists the checks that a program must pass after it has begun to listen. Its clients
 // wait until then.

@@ -18,6 +18,8 @@ type LocalNode struct {
 	// stopped. The engine does not reuse them, and closes the upgraded ones.
 	Replaced atomic.Int64
 
+	Requests LocalRequests
+
 	waker [2]atomic.Uint64
 }
 

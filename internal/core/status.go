@@ -75,7 +75,7 @@ type ServiceStatus struct {
 	WokenBy     string     `json:"woken_by,omitempty"`   // client that caused the last start or thaw
 	KeptUpBy    string     `json:"kept_up_by,omitempty"` // reason why it is not stopping
 
-	Crashes int        `json:"crashes"`           // unexpected exits after it was ready, and restarts after failed checks
+	Crashes int        `json:"crashes"`           // unexpected exits after it was ready, and stops after failed checks
 	Crashed *time.Time `json:"crashed,omitempty"` // time of the last one
 	Crash   string     `json:"crash,omitempty"`   // cause of the last one
 

@@ -93,6 +93,9 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	}
 	r = b.complete(r)
 	if r.OK {
+		if by == byAPI { // a changed file may have begun a deployment, whose result this caller awaits
+			r.Deploys = b.services.TakeChanged()
+		}
 		b.automatic = nil
 		if by == ByFile && len(r.Changes) > 0 {
 			b.automatic = &api.AutomaticReload{At: time.Now(), Changes: r.Changes}

@@ -33,17 +33,18 @@ func serviceOf(id core.ServiceID) (service core.ServiceID, instance string) {
 func supervised(cfg *core.Config) (all []core.Service) {
 	instances := map[core.ServiceID][]core.ServiceID{}
 	for _, s := range cfg.Services {
+		if s.Max > 1 {
+			s.Group = s.ID
+		}
 		if !slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID }) {
 			all, instances[s.ID] = append(all, s), []core.ServiceID{s.ID}
 			continue
 		}
 		s.Ready.Host = routedHost(cfg, s.ID)
+		s.OwnsKeys = slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID && p.Intent.Policy.Owner != core.Shared })
 		for i := 1; i <= s.Max; i++ {
 			one := s
 			one.ID, one.Min, one.Max, one.Listeners = instanceID(s.ID, i), 0, 1, nil
-			if s.Max > 1 {
-				one.Group = s.ID
-			}
 			if i <= s.Min {
 				one.Min = 1
 			}

@@ -20,7 +20,7 @@ func config(service core.ServiceID) *core.Config {
 }
 
 func TestPoolInstancesMapToServicesAndNodes(t *testing.T) {
-	want := []core.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop@1", Min: 1, Max: 1, Group: "shop"}, {ID: "shop@2", Max: 1, Group: "shop"}}
+	want := []core.Service{{ID: "mail", Max: 2, Group: "mail", Listeners: []string{":25"}}, {ID: "shop@1", Min: 1, Max: 1, Group: "shop"}, {ID: "shop@2", Max: 1, Group: "shop"}}
 	if got := supervised(config("shop")); !reflect.DeepEqual(got, want) {
 		t.Errorf("supervised() = %+v, want %+v", got, want)
 	}

@@ -21,8 +21,14 @@ const measureCostRatio = 20
 // scaler is the state of a service whose instances follow the load of its pools.
 type scaler struct {
 	service core.Service
-	want    int             // number of preferred instances, at least 1; guarded by Services.mu
-	scale   lifecycle.Scale // owned by followLoad
+	want    int // number of preferred instances, at least 1; guarded by Services.mu
+	*history
+}
+
+// history holds the measurements of a scaler, which outlive a reload. Only followLoad uses it.
+type history struct {
+	scale    lifecycle.Scale
+	backlogs map[core.ServiceID]lifecycle.Backlog // of the running instances that were measured last
 }
 
 // setScalers creates the scalers that cfg needs. The caller holds s.mu.
@@ -38,9 +44,10 @@ func (s *Services) setScalers(cfg *core.Config) {
 		if !followsLoad(cfg, service.ID) {
 			continue
 		}
-		c := &scaler{service: service, want: max(service.Min, 1)}
+		c := &scaler{service: service, want: max(service.Min, 1), history: &history{}}
 		if was := old[service.ID]; was != nil {
 			c.want = min(max(c.want, was.want), service.Max)
+			c.history = was.history
 		}
 		s.scalers[service.ID] = c
 		s.steer(service.ID)
@@ -56,14 +63,17 @@ func (s *Services) ranked(c *scaler) (ids []core.ServiceID) {
 	for n := 1; n <= c.service.Max; n++ {
 		ids = append(ids, instanceID(c.service.ID, n))
 	}
-	rank := func(id core.ServiceID) int {
-		if status := s.states[id]; !status.Refusing && !status.Failing {
-			return slices.Index([]string{"stopped", "ending", "draining", "starting", "frozen", "running"}, status.State)
-		}
-		return -1
-	}
-	slices.SortStableFunc(ids, func(a, b core.ServiceID) int { return cmp.Compare(rank(b), rank(a)) })
+	slices.SortStableFunc(ids, func(a, b core.ServiceID) int { return cmp.Compare(s.rank(b), s.rank(a)) })
 	return ids
+}
+
+// rank is higher the sooner an instance can serve. It is negative for one that is shunned, or in its backoff
+// after a failed start. The caller holds s.mu.
+func (s *Services) rank(id core.ServiceID) int {
+	if status := s.states[id]; !status.Refusing && !status.Failing {
+		return slices.Index([]string{"stopped", "ending", "draining", "starting", "frozen", "running"}, status.State)
+	}
+	return -1
 }
 
 // prefer marks the instances that the load needs and that are running, or else the one to wake. The
@@ -116,7 +126,13 @@ func (s *Services) followLoad(ctx context.Context) {
 // rescale measures the preferred instances, and starts more if they are busy.
 func (s *Services) rescale(ctx context.Context, c *scaler, now int64) {
 	s.mu.Lock()
-	ids, active := s.ranked(c), c.want
+	ids := s.ranked(c)
+	for len(ids) > 1 && s.rank(ids[len(ids)-1]) < 0 {
+		ids = ids[:len(ids)-1]
+	}
+	usable := c.service
+	usable.Max = len(ids)
+	active := min(c.want, len(ids))
 	for active > 1 && !isAwake(new(s.states[ids[active-1]])) {
 		active--
 	}
@@ -127,17 +143,18 @@ func (s *Services) rescale(ctx context.Context, c *scaler, now int64) {
 	defer cancel()
 	began := time.Now()
 	if first.State != "running" {
-		c.scale = lifecycle.Scale{}
+		*c.history = history{}
 	} else if loads, err := s.Client().Loads(ctx, ids[:active]); err != nil {
 		c.scale.Next = now + int64(restartPause)
 	} else {
-		why := c.scale.Step(now, c.service, first.Took, loads)
+		s.addRequests(c, now, ids, loads)
+		why := c.scale.Step(now, usable, first.Took, loads)
 		c.scale.Next = max(c.scale.Next, now+measureCostRatio*int64(time.Since(began)))
 		if why != "" {
 			s.o.Log.Info(fmt.Sprintf("%s: %s; instances: %d", c.service.ID, why, c.scale.Want))
 		}
 		for n := active; why != "" && n < c.scale.Want; n++ {
-			s.Client().Wake(ctx, ids[n]) // on failure, the next check finds the same load
+			s.Client().Demand(ctx, ids[n]) // on failure, the next check finds the same load
 		}
 	}
 	s.mu.Lock()
@@ -146,4 +163,20 @@ func (s *Services) rescale(ctx context.Context, c *scaler, now int64) {
 	if s.scalers[c.service.ID] == c {
 		s.prefer(c)
 	}
+}
+
+// addRequests completes the supervisor's loads with the requests that only the engine sees.
+func (s *Services) addRequests(c *scaler, now int64, ids []core.ServiceID, loads []lifecycle.Load) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	backlogs := map[core.ServiceID]lifecycle.Backlog{}
+	for n := range loads {
+		if id, l := ids[n], &loads[n]; l.Ready {
+			backlog, figures := c.backlogs[id], s.local(id).Requests.Take()
+			l.Requests = figures.Pending
+			l.Waiting = max(l.Waiting, backlog.Step(now, time.Since(s.states[id].Since), figures))
+			backlogs[id] = backlog
+		}
+	}
+	c.backlogs = backlogs
 }

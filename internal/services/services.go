@@ -65,10 +65,11 @@ type Services struct {
 	mu      sync.Mutex // guards the fields below; never held during a call to the supervisor
 	claimed *os.File   // lock file held by claim, or nil
 	client  *supervisor.Client
-	started bool           // this process started the supervisor
-	applied bool           // an Apply of this process has succeeded
-	wanted  []core.Service // as returned by supervised
-	leaving bool           // the supervisor has instances that are no longer wanted
+	started bool                    // this process started the supervisor
+	applied bool                    // an Apply of this process has succeeded
+	wanted  []core.Service          // as returned by supervised
+	changed map[core.ServiceID]bool // see TakeChanged
+	leaving bool                    // the supervisor has instances that are no longer wanted
 	states  map[core.ServiceID]supervisor.Status
 	blocked map[core.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
 	locals  map[core.ServiceID]*core.LocalNode
@@ -229,6 +230,7 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 		return released, err
 	}
 	s.mu.Lock()
+	s.noteChanged(wanted)
 	s.wanted, s.applied, s.leaving = wanted, true, len(leaving) > 0
 	s.setScalers(cfg)
 	s.mu.Unlock()

@@ -55,15 +55,12 @@ func (s *Services) Control(ctx context.Context, id core.ServiceID, what string) 
 	if client == nil {
 		return s.missing(id)
 	}
-	ask := map[string]func(context.Context, core.ServiceID) error{"wake": client.Wake, "sleep": client.Sleep, "stop": client.Stop, "restart": client.Restart}[what]
-	for _, one := range s.commandTargets(id, what) {
-		if err := ask(ctx, one); errors.Is(err, supervisor.ErrUnknown) {
-			return s.missing(id)
-		} else if err != nil {
-			return err
-		}
+	ask := map[string]func(context.Context, ...core.ServiceID) error{"wake": client.Wake, "sleep": client.Sleep, "stop": client.Stop, "restart": client.Restart}[what]
+	err := ask(ctx, s.commandTargets(id, what)...)
+	if errors.Is(err, supervisor.ErrUnknown) {
+		return s.missing(id)
 	}
-	return nil
+	return err
 }
 
 // Logs copies the last lines of a service's output. With follow, it keeps copying new output until

@@ -148,6 +148,7 @@ type Reload struct {
 	Note     string         `json:"note,omitempty" doc:"set if the balancer has no configuration file, because it was started with flags"`
 
 	Automatic *AutomaticReload `json:"automatic,omitempty" doc:"the previous successful reload, if a changed file triggered it"`
+	Deploys   []core.ServiceID `json:"deploys,omitzero" required:"false" doc:"the local services that have got a new version since the previous reload through the API"`
 }
 
 // AutomaticReload describes a reload that a changed file triggered.

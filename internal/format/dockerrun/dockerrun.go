@@ -172,6 +172,9 @@ func (c *Command) OwnKernel() bool {
 	return slices.ContainsFunc([]string{"runsc", "gvisor", "kata", "krun"}, func(name string) bool { return strings.Contains(runtime, name) })
 }
 
+// Name returns the name that the command gives its container, or "".
+func (c *Command) Name() string { return c.options.last("name") }
+
 // HostNetwork reports whether the container shares the host's network.
 func (c *Command) HostNetwork() bool { return c.options.last("network") == "host" }
 

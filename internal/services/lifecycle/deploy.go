@@ -1,37 +1,62 @@
 package lifecycle
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"roost/internal/core"
+	"roost/internal/format/dockerrun"
+	"roost/internal/format/human"
 )
 
-// Deployment brings the instances of a service to the configured version. If the service may have
-// several instances, it starts a successor beside them, waits until that is ready, and lets it replace
-// one of them. This repeats until none is outdated. The first instance is replaced last.
+// Deployment brings the instances of a service to the configured version. If two versions may overlap,
+// it starts a successor beside the instances, waits until that is ready, and lets it replace one of them.
+// This repeats until none is outdated. The first instance is replaced last. Otherwise each instance stops,
+// and then starts with the new version.
 //
 //	           change, restart          Order            none is outdated
 //	Deployed ─────────────────▶ Queued ───────▶ Replacing ───────────────▶ Deployed
-//	                               ▲                │ the successor exits
-//	                               │ Wanted,        ▼
-//	                               │ Restart     Failing ──▶ RolledBack
+//	                               ▲                │ the successor exits, or never gets ready
+//	              RetryAt, change, │                ▼
+//	                       restart │             Failing ──▶ RolledBack
 //	                               └─────────────────────────────┘
 //
 // An outdated instance keeps its own version, even if it crashes or stops when idle. Like Machine, a
 // Deployment can be saved as JSON.
 type Deployment struct {
-	Service core.Service // as configured
-	Phase   Phase
-	Problem string // why the new version failed, in the phases Failing and RolledBack
-	Doubted bool   // the last attempt has failed, so even a service that is stopped tries a successor first
+	Service  core.Service // as configured
+	Phase    Phase
+	Doubted  bool  // the last attempt has failed, so even a service that is stopped tries a successor first
+	GiveUpAt int64 // when Advance must be called to stop a successor that is not ready; 0 if there is none
+	Setback
 }
+
+// Setback describes the failed attempts to deploy one version. It is zero during the first attempt.
+type Setback struct {
+	Problem  string // why the last attempt failed
+	Attempts int
+	Timeouts int   // attempts whose successor never got ready
+	RetryAt  int64 // time of the next attempt
+}
+
+const (
+	// The pause after a failed attempt doubles from firstRetryPause to longestRetryPause.
+	firstRetryPause   = 5 * time.Second
+	longestRetryPause = 5 * time.Minute
+	// A successor must get ready within readyTime, or readyFactor times the previous version's start. The
+	// limit doubles each time that it is missed, so that any version that does get ready is deployed in the end.
+	readyTime    = 10 * time.Minute
+	readyFactor  = 4
+	maxDoublings = 8
+)
 
 // Phase is the state of a Deployment.
 type Phase uint8
 
 const (
 	Deployed   Phase = iota // no instance is outdated
-	Queued                  // waits for the other members of its group
+	Queued                  // waits for its dependencies, or for the other members of its group
 	Replacing               // a successor is starting
 	Failing                 // the successor has failed, and Order has yet to stop the rest of the group
 	RolledBack              // the outdated instances stay until the next attempt
@@ -54,8 +79,36 @@ type Instances interface {
 	Replace(old *Machine)
 }
 
-// overlaps reports whether two versions of a service may run at once. A single instance may hold a lock.
-func overlaps(s core.Service) bool { return s.Max > 1 || s.Group != "" }
+// overlaps reports whether the configured version may start beside the first instance.
+func (d *Deployment) overlaps(first *Machine) bool {
+	s := &d.Service
+	if s.Deploy != core.DeployAuto {
+		return s.Deploy == core.Overlap
+	}
+	several := s.Max > 1 || s.Group != "" // a single instance may hold a lock
+	return several && !s.OwnsKeys && !sameContainerName(s.Command, first.Service.Command)
+}
+
+// sameContainerName reports whether two commands give their containers the same name.
+func sameContainerName(a, b []string) bool {
+	name := func(command []string) string {
+		if c, _ := dockerrun.Parse(command); c != nil {
+			return c.Name()
+		}
+		return ""
+	}
+	return name(a) != "" && name(a) == name(b)
+}
+
+// SameVersion reports whether a change of the configuration from a to b gives a failed deployment no reason to
+// begin again.
+func SameVersion(a, b core.Service) bool {
+	return sameProgram(a, b) && sameReadiness(a.Ready, b.Ready) && a.Deploy == b.Deploy
+}
+
+func sameReadiness(a, b core.Readiness) bool {
+	return a.Delay == b.Delay && a.HTTP == b.HTTP && a.Protocol == b.Protocol && slices.Equal(a.Command, b.Command)
+}
 
 // sameProgram reports whether a program that was started for a also serves for b.
 func sameProgram(a, b core.Service) bool {
@@ -84,70 +137,87 @@ func (d *Deployment) outdated(m *Machine) bool { return m.Stale || !sameProgram(
 
 // Step applies an event from the configuration or from an operator. Call Advance afterwards.
 func (d *Deployment) Step(all Instances, e Event) {
-	current, _ := all.Machines()
 	switch e := e.(type) {
 	case Wanted:
 		d.wanted(all, e.Service)
 		return
 	case Unwanted:
-		d.end(all, Deployed)
-	}
-	switch {
-	case e == Restart && overlaps(d.Service) && !current[0].Gone && (d.Phase != Deployed || slices.ContainsFunc(current, (*Machine).Serves)):
-		for _, m := range current {
-			m.Stale = true
+		d.end(all)
+	case Command:
+		if e == Restart && d.restartsBySuccessor(all) {
+			markStale(all, true)
+			d.begin(all)
+			return
 		}
-		d.begin(all)
-		return
-	case e == Stop && d.Phase != Deployed:
-		d.end(all, Deployed)
-		all.Broadcast(Wanted{Service: d.Service})
+		if (e == Stop || e == Restart) && d.Phase != Deployed { // the next start has the configured version
+			d.end(all)
+			all.Broadcast(Wanted{Service: d.Service})
+		}
 	}
 	all.Broadcast(e)
+}
+
+func (d *Deployment) restartsBySuccessor(all Instances) bool {
+	current, _ := all.Machines()
+	if first := current[0]; first.Gone || !d.overlaps(first) {
+		return false
+	}
+	return d.Phase != Deployed || slices.ContainsFunc(current, (*Machine).Serves)
+}
+
+func markStale(all Instances, stale bool) {
+	current, _ := all.Machines()
+	for _, m := range current {
+		m.Stale = stale
+	}
 }
 
 func (d *Deployment) wanted(all Instances, s core.Service) {
 	current, _ := all.Machines()
 	first, old := current[0], d.Service
 	d.Service = s
-	if !overlaps(s) || first.Gone || old.ID == "" || !slices.Equal(old.Listeners, s.Listeners) {
+	hasNewAddress := first.Gone || old.ID == "" || !slices.Equal(old.Listeners, s.Listeners)
+	if hasNewAddress || !d.overlaps(first) && len(s.DependsOn) == 0 {
 		d.stopFirst(all)
 		return
 	}
 	all.Broadcast(Adjusted{Service: s})
-	current, successor := all.Machines()
-	switch {
+	switch current, _ = all.Machines(); {
 	case !slices.ContainsFunc(current, d.outdated):
-		d.end(all, Deployed)
-	case successor == nil || !sameProgram(old, s) || !sameReadiness(old.Ready, s.Ready):
+		d.end(all)
+	case d.Phase == Deployed || !SameVersion(old, s) || !d.overlaps(first):
 		d.begin(all)
 	}
 }
 
-func sameReadiness(a, b core.Readiness) bool {
-	return a.Delay == b.Delay && a.HTTP == b.HTTP && a.Protocol == b.Protocol && slices.Equal(a.Command, b.Command)
-}
-
-// begin starts a new attempt.
-func (d *Deployment) begin(all Instances) {
+// enter changes the phase, and stops the successor if there is one.
+func (d *Deployment) enter(all Instances, p Phase) {
 	all.DropSuccessor()
-	d.Problem = ""
-	d.Phase = Replacing
-	if d.Service.Group != "" {
-		d.Phase = Queued
-	}
-}
-
-// end abandons the attempt in progress, if there is one.
-func (d *Deployment) end(all Instances, p Phase) {
-	all.DropSuccessor()
-	current, _ := all.Machines()
-	for _, m := range current {
-		m.Stale = false
-	}
+	d.GiveUpAt = 0
 	d.Phase = p
-	d.Doubted = p != Deployed
-	d.Problem = ""
+}
+
+// begin queues the first attempt for a version.
+func (d *Deployment) begin(all Instances) {
+	d.enter(all, Queued)
+	d.Setback = Setback{}
+}
+
+// end completes or abandons the deployment.
+func (d *Deployment) end(all Instances) {
+	d.enter(all, Deployed)
+	markStale(all, false)
+	d.Doubted = false
+	d.Setback = Setback{}
+}
+
+// fail ends an attempt, and sets the time of the next.
+func (d *Deployment) fail(now int64, all Instances, problem string) {
+	d.enter(all, Failing)
+	d.Doubted = true
+	d.Problem = problem
+	d.RetryAt = now + int64(min(firstRetryPause<<min(d.Attempts, maxDoublings), longestRetryPause))
+	d.Attempts++
 }
 
 // stopFirst restarts the outdated instances in their places.
@@ -156,36 +226,29 @@ func (d *Deployment) stopFirst(all Instances) {
 	if current, _ := all.Machines(); current[0].Stale {
 		all.Broadcast(Restart)
 	}
-	d.end(all, Deployed)
+	d.end(all)
 }
 
 // Advance takes the steps that have become possible. Call it whenever a machine has changed its state.
-func (d *Deployment) Advance(all Instances) {
+func (d *Deployment) Advance(now int64, all Instances) {
 	for d.Phase == Replacing {
 		current, successor := all.Machines()
-		var old *Machine
-		for _, m := range current {
-			if d.outdated(m) {
-				old = m
-			}
-		}
-		if successor != nil && successor.Relayed != "" { // the balancer forwards only to the first instance
-			old = current[0]
-		}
+		first, old := current[0], d.nextToReplace(current, successor)
 		switch {
 		case old == nil:
-			d.end(all, Deployed)
-		case !all.CanOverlap(), successor == nil && !d.Doubted && !slices.ContainsFunc(current, (*Machine).Serves):
+			d.end(all)
+		case !d.overlaps(first) || !all.CanOverlap():
+			d.stopFirst(all)
+		case successor == nil && !d.Doubted && !slices.ContainsFunc(current, (*Machine).Serves):
 			d.stopFirst(all)
 		case successor == nil:
 			all.AddSuccessor(d.Service)
 		case successor.Failures > 0:
-			problem := successor.Problem
-			d.end(all, Failing)
-			d.Problem = problem
+			d.fail(now, all, successor.Problem)
 		case successor.State != Running:
+			d.awaitReady(now, all, old, successor)
 			return
-		case old == current[0] && !old.Serves(): // clients may be queued for it, and cannot be moved
+		case old == first && !old.Serves(): // clients may be queued for it, and cannot be moved
 			d.stopFirst(all)
 		default:
 			all.Replace(old)
@@ -193,46 +256,26 @@ func (d *Deployment) Advance(all Instances) {
 	}
 }
 
-// Member is the state of one service in a group, whose members are deployed one at a time.
-type Member struct {
-	Phase   Phase
-	Problem string
-	Serves  bool
-}
-
-// Order decides the next phase of each member of a group. Those that are not serving go last, so
-// that they get only a version that has started elsewhere. A failure ends all attempts.
-func Order(group []Member) []Member {
-	next := slices.Clone(group)
-	failed := slices.IndexFunc(group, func(m Member) bool { return m.Phase == Failing })
-	turn := slices.IndexFunc(group, func(m Member) bool { return m.Phase == Queued && m.Serves })
-	busy := slices.ContainsFunc(group, func(m Member) bool { return m.Phase == Replacing })
-	if failed < 0 && turn < 0 && !busy {
-		failed = slices.IndexFunc(group, func(m Member) bool { return m.Phase == RolledBack && m.Serves })
+// nextToReplace returns the last outdated instance, or nil.
+func (d *Deployment) nextToReplace(current []*Machine, successor *Machine) *Machine {
+	if successor != nil && successor.Relayed != "" { // the balancer forwards only to the first instance
+		return current[0]
 	}
-	if turn < 0 {
-		turn = slices.IndexFunc(group, func(m Member) bool { return m.Phase == Queued })
-	}
-	for i, m := range group {
-		switch {
-		case failed >= 0 && (m.Phase == Queued || m.Phase == Failing):
-			next[i].Phase = RolledBack
-			next[i].Problem = group[failed].Problem
-		case !busy && turn == i:
-			next[i].Phase = Replacing
+	for _, m := range slices.Backward(current) {
+		if d.outdated(m) {
+			return m
 		}
 	}
-	return next
+	return nil
 }
 
-// Follow applies a decision of Order that was based on was, unless the deployment has moved on since.
-func (d *Deployment) Follow(all Instances, was, next Member) {
-	if d.Phase != was.Phase || next.Phase == was.Phase {
-		return
+// awaitReady fails the attempt if the successor has had all its time to get ready.
+func (d *Deployment) awaitReady(now int64, all Instances, old, successor *Machine) {
+	limit := max(readyTime, readyFactor*time.Duration(max(old.Listened-old.Started, 0))) << min(d.Timeouts, maxDoublings)
+	limit += d.Service.Ready.Delay
+	d.GiveUpAt = successor.Started + int64(limit)
+	if now >= d.GiveUpAt {
+		d.Timeouts++
+		d.fail(now, all, "was not ready after "+human.DurationRounded(limit)+": "+cmp.Or(successor.NotReady, "it did not listen on its port"))
 	}
-	if next.Phase == RolledBack {
-		d.end(all, RolledBack)
-	}
-	d.Phase = next.Phase
-	d.Problem = next.Problem
 }

@@ -68,7 +68,16 @@ type (
 		Uploaded   uint64        // bytes sent on the program's open outbound connections
 		Processes  int
 		Awaited    int // connections whose client is still there, and awaits or has just received data
-		Check      Check
+
+		LastSent    int64 // like LastByte, for data that the program sent
+		LastArrival int64 // when Arrived was last set for any instance at the service's address
+		CheckQueued bool  // the program has not accepted its latest check
+		Needed      bool  // other instances use its sockets, so it must stay awake
+	}
+	// Checked is the result of a Check. There is none if the check times out.
+	Checked struct {
+		Instance int
+		Error    string // empty if it passed
 	}
 	// Unfrozen reports that Freeze failed. The Observe that follows Freeze is skipped.
 	Unfrozen struct{ Why string }
@@ -97,6 +106,7 @@ func (NotReady) event()  {}
 func (Ended) event()     {}
 func (Failed) event()    {}
 func (Observed) event()  {}
+func (Checked) event()   {}
 func (Unfrozen) event()  {}
 func (Unready) event()   {}
 func (Command) event()   {}
@@ -117,6 +127,9 @@ type (
 	Thaw   struct{}
 	// Observe requests an Observed event, which must be delivered before any other event.
 	Observe struct{}
+	// Check begins an HTTP check of the running program, in the background. An earlier one may still be
+	// in progress.
+	Check struct{ Instance int }
 	// Watch requests a single Waiting event as soon as a connection is queued on the listener, or
 	// an open connection of the frozen program has data to read, even if that is already the case.
 	// The next Thaw, Start, Divert or End cancels the request.
@@ -149,6 +162,7 @@ func (Start) action()     {}
 func (Freeze) action()    {}
 func (Thaw) action()      {}
 func (Observe) action()   {}
+func (Check) action()     {}
 func (Watch) action()     {}
 func (Divert) action()    {}
 func (End) action()       {}

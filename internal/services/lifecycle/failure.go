@@ -32,11 +32,6 @@ const (
 type Faults struct {
 	Failures int    // consecutive failed starts or short runs
 	Crash    string // cause of a crash that TakeCrash has yet to return
-
-	Failure    string // see Failing
-	FailedAt   int64  // when Failure was last confirmed, or 0
-	ComputedAt int64  // start of the last interval in which the program used more CPU time than an idle one
-	Fewest     int    // processes of this run at any check
 }
 
 // TakeCrash returns the cause of the crash since the last call, or "" if there was none.
@@ -262,7 +257,7 @@ func (m *Machine) listening(e Listening) {
 	}
 	m.Listened, m.Active, m.Problem = m.now, m.now, ""
 	m.Traffic = m.now
-	m.Fewest = 0
+	m.resetChecks()
 	m.log(false, "listens after %s", human.DurationRounded(time.Duration(m.now-m.Since)))
 	m.enter(Running)
 	m.refuse(false, 0)

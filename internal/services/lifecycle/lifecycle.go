@@ -105,6 +105,8 @@ type Machine struct {
 	Stale        bool          // started before an operator's Restart, which a Deployment carries out
 	Faults
 	Turn
+	Checks   Checks
+	Progress Progress
 
 	now  int64
 	acts []Action
@@ -143,6 +145,12 @@ func (m *Machine) Step(now int64, e Event) []Action {
 		m.failed(e)
 	case Observed:
 		m.seen(e)
+	case Checked:
+		m.checked(e)
+	case Recheck:
+		m.recheck()
+	case Shun:
+		m.shun(e.On)
 	case Unfrozen:
 		m.unfrozen(e)
 	case Unready:
@@ -266,6 +274,8 @@ func (m *Machine) launch() {
 	m.Uploaded, m.KeptUpBy, m.NotReady = 0, "", ""
 	m.Arrival = ""
 	m.Stale = false
+	m.Checks = Checks{}
+	m.Progress = Progress{}
 	m.Started = m.now
 	m.enter(Starting)
 	m.do(Start{Instance: m.Instance, Relayed: m.Relayed != ""})

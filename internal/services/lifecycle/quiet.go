@@ -26,6 +26,10 @@ func (m *Machine) seen(e Observed) {
 	open, cpu, since := m.Open, m.CPU, max(m.ObservedAt, m.Since)
 	first, uploaded := m.ObservedAt == 0, e.Uploaded-min(m.Uploaded, e.Uploaded)
 	m.Open, m.CPU, m.Uploaded, m.ObservedAt = e.Open, e.CPU, e.Uploaded, m.now
+	m.noteProgress(e, since)
+	if e.Needed {
+		e.LastByte = m.now
+	}
 	if e.Arrived {
 		m.Arrival = "a client connected recently"
 		if e.Client != "" {
@@ -63,9 +67,9 @@ func (m *Machine) seen(e Observed) {
 			}
 		}
 		if computing > passed {
-			m.ComputedAt = since // the work may have ended before a check that began in this interval
+			m.Progress.ComputedAt = since // the work may have ended before a check that began in this interval
 		}
-		m.judgeChecks(e)
+		m.watchChecks(e)
 		if m.State == Running {
 			m.handleIdle(e, works)
 		}

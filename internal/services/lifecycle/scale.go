@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -59,10 +60,18 @@ type Scale struct {
 
 // Load is the current load of one instance.
 type Load struct {
-	Ready   bool          // the instance is listening
-	Waiting int           // connections in its queue
-	CPU     time.Duration // CPU time since the last Step
-	Shares  bool          // it has no queue of its own, and accepts from the first instance's
+	Ready    bool          // the instance is listening
+	Waiting  int           // clients in its accept queue, or queued inside the program
+	CPU      time.Duration // CPU time since the last Step
+	Shares   bool          // it has no queue of its own, and accepts from the first instance's
+	Shunned  bool          // as in Machine
+	Requests int           // behind a pool, requests that have no response yet
+}
+
+// serves reports whether the queue of the instance at index n is served by an instance that is not shunned.
+func serves(all []Load, n int) bool {
+	helps := func(l Load) bool { return l.Ready && l.Shares && !l.Shunned }
+	return all[n].Ready && (!all[n].Shunned || n == 0 && slices.ContainsFunc(all, helps))
 }
 
 // Step updates s.Want from the loads of all instances that take connections or soon will. It
@@ -70,11 +79,15 @@ type Load struct {
 // configuration. start is how long the program takes to start listening.
 func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load) (why string) {
 	n, ready, waiting := len(all), 0, 0
-	for _, l := range all {
+	requests := 0
+	for i, l := range all {
 		if l.Ready {
 			ready++
-			waiting += l.Waiting
 			s.Used += l.CPU
+		}
+		if serves(all, i) {
+			waiting += l.Waiting
+			requests += l.Requests
 		}
 	}
 	if ready != s.Ready {
@@ -92,7 +105,9 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	if since(&s.QueuedSince, waiting > 0 && waiting >= ready, now); s.QueuedSince == now {
 		s.Queue = waiting
 	}
-	since(&s.LowLoadSince, waiting == 0 && s.Busy < lowLoadShare*float64(n-step), now)
+	fewerSuffice := waiting == 0 && requests <= n-step && s.Busy < lowLoadShare*float64(n-step)
+	anyShunned := slices.ContainsFunc(all, func(l Load) bool { return l.Shunned }) // its stand-in must stay
+	since(&s.LowLoadSince, fewerSuffice && !anyShunned, now)
 
 	least := max(of.Min, 1)
 	s.Want = min(max(n, least), max(of.Max, 1))
@@ -139,16 +154,20 @@ func since(at *int64, is bool, now int64) {
 }
 
 // Takes reports which instances should get new connections. An instance that hangs, or has a long
-// queue from before a scale-up, gets none until it has nearly caught up with the others.
+// queue from before a scale-up, gets none until it has nearly caught up with the others. A queue
+// that only a shunned instance serves gets none.
 func Takes(all []Load) []bool {
 	takes, fewest := make([]bool, len(all)), -1
-	for _, l := range all {
-		if l.Ready && !l.Shares && (fewest < 0 || l.Waiting < fewest) {
+	for i, l := range all {
+		if serves(all, i) && !l.Shares && (fewest < 0 || l.Waiting < fewest) {
 			fewest = l.Waiting
 		}
 	}
 	for i, l := range all {
-		takes[i] = l.Ready && (l.Shares || l.Waiting <= 2*fewest+longQueue)
+		takes[i] = serves(all, i) && l.Waiting <= 2*fewest+longQueue
+		if l.Shares { // only its gate can keep clients from it
+			takes[i] = l.Ready
+		}
 	}
 	return takes
 }

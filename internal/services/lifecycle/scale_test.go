@@ -196,3 +196,33 @@ func TestTakesSkipsUnreadyAndOverloadedInstances(t *testing.T) {
 		t.Errorf("Takes() = %v, want %v", got, want)
 	}
 }
+
+func TestQueueOfAShunnedInstanceGetsNoConnections(t *testing.T) {
+	own, shared := Load{Ready: true}, Load{Ready: true, Shares: true}
+	shunned := Load{Ready: true, Shunned: true, Waiting: 2}
+	for name, c := range map[string]struct {
+		all  []Load
+		want []bool
+	}{
+		"first":                        {[]Load{shunned, own}, []bool{false, true}},
+		"second":                       {[]Load{own, shunned, shared}, []bool{true, false, true}},
+		"first, whose queue is shared": {[]Load{shunned, own, shared}, []bool{true, true, true}},
+	} {
+		if got := Takes(c.all); !slices.Equal(got, c.want) {
+			t.Errorf("%s: Takes() = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestScaleKeepsInstancesThatAreInUse(t *testing.T) {
+	for name, all := range map[string][]Load{
+		"beside a shunned one":      {{Ready: true, Shunned: true, Waiting: 5}, {Ready: true}},
+		"with requests in progress": {{Ready: true, Requests: 2}, {Ready: true, Requests: 1}},
+	} {
+		for s := (Scale{Next: 1}); s.Next < int64(time.Minute); {
+			if why := s.Step(s.Next, core.Service{Max: 4}, 0, all); s.Want != 2 {
+				t.Fatalf("%s: Want = %d because %s, want 2", name, s.Want, why)
+			}
+		}
+	}
+}

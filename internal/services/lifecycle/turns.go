@@ -10,6 +10,8 @@ import (
 
 // Services that share a name in Exclusive take turns. Such a Machine pauses before each start until it gets
 // Granted, and Turns decides from the machines' states alone, so an upgrade has nothing else to save.
+//
+// With core.StopFirst, the old and the new instances of one service take turns in the same way.
 
 const (
 	// A busy service keeps its turn for turnFactor times as long as it took to start, and at least for leastTurn.
@@ -37,10 +39,14 @@ type Turn struct {
 	Yields     bool // Draining for another service
 }
 
+func (m *Machine) takesTurns() bool {
+	return len(m.Service.Exclusive) > 0 || m.Service.Deploy == core.StopFirst && m.Service.Group != ""
+}
+
 // start starts the program, at once or in its turn.
 func (m *Machine) start() {
 	switch {
-	case len(m.Service.Exclusive) == 0:
+	case !m.takesTurns():
 		m.launch()
 	case !m.AwaitsTurn:
 		m.enter(Paused)
@@ -64,6 +70,8 @@ func (m *Machine) servesBeforeYielding(e Observed) bool {
 
 func (m *Machine) hasProcesses() bool { return m.State >= Starting && m.State <= Ending }
 
+func (m *Machine) isStopping() bool { return m.State == Draining || m.State == Ending }
+
 func (m *Machine) excludes(other *Machine) bool {
 	return slices.ContainsFunc(m.Service.Exclusive, func(name string) bool { return slices.Contains(other.Service.Exclusive, name) })
 }
@@ -82,10 +90,16 @@ func (m *Machine) turnIsOver(now int64) bool {
 
 // Turns returns the next event for each of the machines, or nil. It must be called again soon if any is not nil,
 // or if a machine awaits its turn. Services start in the order in which they began to wait.
-func Turns(now int64, all []Machine) []Event {
-	order := make([]int, len(all))
-	for i := range order {
-		order[i] = i
+func Turns(now int64, all []*Machine) []Event {
+	var order []int
+	stopping := map[core.ServiceID]bool{} // groups with an instance that is being stopped
+	for i, m := range all {
+		if m.AwaitsTurn || m.hasProcesses() && len(m.Service.Exclusive) > 0 {
+			order = append(order, i)
+		}
+		if m.isStopping() && m.Service.Group != "" {
+			stopping[m.Service.Group] = true
+		}
 	}
 	rank := func(m *Machine) int64 { // those that run come first, the newest last
 		if m.hasProcesses() {
@@ -93,13 +107,12 @@ func Turns(now int64, all []Machine) []Event {
 		}
 		return m.Since
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(rank(&all[a]), rank(&all[b])) })
-	order = slices.DeleteFunc(order, func(i int) bool { return !all[i].hasProcesses() && !all[i].AwaitsTurn })
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(rank(all[a]), rank(all[b])) })
 	events := make([]Event, len(all))
 	for at, i := range order {
-		m := &all[i]
-		ahead := slices.DeleteFunc(slices.Clone(order[:at]), func(j int) bool { return !m.excludes(&all[j]) })
-		if len(ahead) == 0 && m.AwaitsTurn {
+		m := all[i]
+		ahead := slices.DeleteFunc(slices.Clone(order[:at]), func(j int) bool { return !m.excludes(all[j]) })
+		if len(ahead) == 0 && m.AwaitsTurn && !stopping[m.Service.Group] {
 			events[i] = Granted{}
 		}
 		if slices.ContainsFunc(ahead, func(j int) bool { return all[j].AwaitsTurn }) {

@@ -81,11 +81,11 @@ func (c *contest) exit(r *rival, signal string) {
 func (c *contest) run(d time.Duration, each func(*rival)) {
 	for range d / contestStep {
 		c.now += int64(contestStep)
-		var machines []Machine
+		var machines []*Machine
 		for _, r := range c.rivals {
 			each(r)
 			c.advance(r)
-			machines = append(machines, r.Machine)
+			machines = append(machines, new(r.Machine))
 		}
 		for i, e := range Turns(c.now, machines) {
 			if e != nil {
@@ -205,5 +205,16 @@ func TestTurnsKeepTheirPromisesUnderRandomEvents(t *testing.T) {
 				t.Fatalf("seed %d: %s is %v with %d waiting requests, and its program runs: %t", seed, r.Service.ID, r.State, len(r.queued), r.runs)
 			}
 		}
+	}
+}
+
+func TestBrokenExclusiveServiceTakesATurnOnlyForAClient(t *testing.T) {
+	m := &Machine{}
+	for _, e := range []Event{Wanted{Service: core.Service{ID: "model", Port: 3000, Max: 1, Exclusive: []string{"gpu"}}}, Waiting{}, Granted{}, Ended{Instance: 1, Status: 1}} {
+		m.Step(1, e)
+	}
+	m.Step(m.Next, Tick{})
+	if m.State != Stopped || m.Refusing || m.Problem == "" {
+		t.Errorf("after the backoff the service is %v, refusing: %v, with the problem %q; want stopped, not refusing, with a problem", m.State, m.Refusing, m.Problem)
 	}
 }

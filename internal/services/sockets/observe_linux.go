@@ -74,6 +74,9 @@ func look(s Scope) (c Connections, listeners map[uint32]holder, err error) {
 		if a.silence <= latest.silence {
 			latest = a
 		}
+		if a.sent.After(c.LastSent) {
+			c.LastSent = a.sent
+		}
 		if a.unanswered {
 			c.Unanswered++
 		}
@@ -100,6 +103,7 @@ type accepted struct {
 	client     netip.AddrPort
 	path       string // set instead of client for a unix socket
 	silence    time.Duration
+	sent       time.Time // when the program last sent data; zero if never or unknown
 	unanswered bool
 	closed     bool // by the client
 }
@@ -107,6 +111,9 @@ type accepted struct {
 // setTimes fills in the fields that come from TCP_INFO, which may be nil.
 func (a *accepted) setTimes(info *unix.TCPInfo) {
 	a.closed = info != nil && info.State == unix.BPF_TCP_CLOSE_WAIT
+	if info != nil && info.Bytes_sent > 0 {
+		a.sent = time.Now().Add(-time.Duration(info.Last_data_sent) * time.Millisecond)
+	}
 	switch {
 	case info == nil:
 		a.silence = math.MaxInt64

@@ -22,6 +22,7 @@ type Connections struct {
 	Waiting    int       // in a listener's accept queue
 	Handshakes int       // with a TCP handshake in progress
 	LastByte   time.Time // last data transfer on an open connection; zero if unknown
+	LastSent   time.Time // like LastByte, for data that the program sent
 	Latest     string    // client of the most recently used connection, for display; empty if unknown
 	Arrived    bool      // a client has connected since the previous look; set only by Arrivals.Observe
 	Uploaded   uint64    // bytes sent on the program's open outbound connections

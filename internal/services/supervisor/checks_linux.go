@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -15,16 +14,13 @@ import (
 )
 
 // checkServer runs the readiness checks that connect to the program.
-func checkServer(ctx context.Context, r core.Readiness, port int) error {
+func (p *program) checkServer(ctx context.Context, r core.Readiness, port int) error {
 	address := fmt.Sprint("127.0.0.1:", port)
 	if r.HTTP != "" {
-		status, err := checkHTTP(ctx, address, cmp.Or(r.Host, "localhost"), r.HTTP)
-		if status/100 == 4 && r.Host != "" { // some programs admit only local names, or offer the path only to them
-			status, err = checkHTTP(ctx, address, "localhost", r.HTTP)
-		}
+		status, err := p.checkHosts(ctx, address, r)
 		if err != nil {
 			return fmt.Errorf("GET %s: %w", r.HTTP, err)
-		} else if status < 200 || status > 399 {
+		} else if !passes(status) {
 			return fmt.Errorf("GET %s: status %d", r.HTTP, status)
 		}
 	}
@@ -32,6 +28,27 @@ func checkServer(ctx context.Context, r core.Readiness, port int) error {
 		return checkPostgres(ctx, address)
 	}
 	return nil
+}
+
+func passes(status int) bool { return status >= 200 && status <= 399 }
+
+// checkHosts requests the check's path for localhost, and for the route's host if the program rejects that
+// name. The name that has passed goes first from then on, because Django reports each rejection as an error.
+func (p *program) checkHosts(ctx context.Context, address string, r core.Readiness) (status int, err error) {
+	first, second := "localhost", r.Host
+	if r.Host != "" && p.wantsHost.Load() {
+		first, second = second, first
+	}
+	status, err = checkHTTP(ctx, address, first, r.HTTP)
+	rejected := status/100 == 4 || errors.Is(err, io.EOF) // nginx's "return 444" only closes the connection
+	if !rejected || second == "" {
+		return status, err
+	}
+	status, err = checkHTTP(ctx, address, second, r.HTTP)
+	if passes(status) {
+		p.wantsHost.Store(second == r.Host)
+	}
+	return status, err
 }
 
 func checkHTTP(ctx context.Context, address, host, path string) (status int, err error) {

@@ -67,23 +67,40 @@ func (c *Client) Loads(ctx context.Context, ids []core.ServiceID) ([]lifecycle.L
 	return answer.Loads, err
 }
 
-// Wake starts or thaws a service now.
-func (c *Client) Wake(ctx context.Context, id core.ServiceID) error { return c.ask(ctx, "wake", id) }
-
-// Sleep freezes an idle service. The next byte wakes it.
-func (c *Client) Sleep(ctx context.Context, id core.ServiceID) error { return c.ask(ctx, "sleep", id) }
-
-// Stop stops a service. The next connection starts it.
-func (c *Client) Stop(ctx context.Context, id core.ServiceID) error { return c.ask(ctx, "stop", id) }
-
-// Restart replaces the running instances of a service, or starts it.
-func (c *Client) Restart(ctx context.Context, id core.ServiceID) error {
-	return c.ask(ctx, "restart", id)
+// Wake starts or thaws services now.
+func (c *Client) Wake(ctx context.Context, ids ...core.ServiceID) error {
+	return c.command(ctx, "wake", ids)
 }
 
-func (c *Client) ask(ctx context.Context, what string, id core.ServiceID) error {
-	_, err := c.call(ctx, request{Call: what, Service: id}, nil)
+// Demand starts or thaws a service as a connection would. Unlike Wake, it respects the backoff after failed starts.
+func (c *Client) Demand(ctx context.Context, id core.ServiceID) error {
+	_, err := c.call(ctx, request{Call: "wake", Service: id, AsClient: true}, nil)
 	return err
+}
+
+// Sleep freezes idle services. The next byte wakes them.
+func (c *Client) Sleep(ctx context.Context, ids ...core.ServiceID) error {
+	return c.command(ctx, "sleep", ids)
+}
+
+// Stop stops services. The next connection starts them.
+func (c *Client) Stop(ctx context.Context, ids ...core.ServiceID) error {
+	return c.command(ctx, "stop", ids)
+}
+
+// Restart replaces the running instances of services, or starts them.
+func (c *Client) Restart(ctx context.Context, ids ...core.ServiceID) error {
+	return c.command(ctx, "restart", ids)
+}
+
+func (c *Client) command(ctx context.Context, name string, ids []core.ServiceID) error {
+	for n, id := range ids { // the supervisor of an earlier release takes one at a time
+		answer, err := c.call(ctx, request{Call: name, Service: id, IDs: ids[n+1:]}, nil)
+		if err != nil || answer.AllIDs {
+			return err
+		}
+	}
+	return nil
 }
 
 // Take returns duplicates of a service's listeners, for the balancer to accept from while

@@ -27,8 +27,9 @@ type (
 		Follow    bool           `json:"follow,omitempty"`
 		Path      string         `json:"path,omitempty"`
 
-		IDs    []core.ServiceID `json:"ids,omitempty"`
-		Within time.Duration    `json:"within,omitempty"` // see Client.End
+		IDs      []core.ServiceID `json:"ids,omitempty"`
+		Within   time.Duration    `json:"within,omitempty"`    // see Client.End
+		AsClient bool             `json:"as_client,omitempty"` // see Client.Demand
 	}
 	reply struct {
 		Error     string   `json:"error,omitempty"`
@@ -42,6 +43,7 @@ type (
 
 		WithBalancer bool             `json:"with_balancer,omitempty"`
 		Loads        []lifecycle.Load `json:"loads,omitempty"`
+		AllIDs       bool             `json:"all_ids,omitempty"` // the command has also reached the request's IDs
 	}
 )
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/format/human"
 	"roost/internal/services/lifecycle"
 )
 
@@ -121,51 +122,64 @@ func (s *service) Replace(m *lifecycle.Machine) {
 	}
 }
 
-// deploy advances the deployment, and lets its group proceed if the phase has changed.
+// deploy advances the deployment, and lets other deployments proceed if the phase has changed.
 func (s *service) deploy() {
 	d := &s.deployment
-	d.Advance(s)
+	d.Advance(now(), s)
 	if d.Phase == s.phase {
 		return
 	}
 	s.phase = d.Phase
 	if d.Phase == lifecycle.Failing {
-		s.first.log(true, "the new version failed, so the previous one stays: "+d.Problem)
+		pause := human.DurationRounded(time.Duration(d.RetryAt - now()).Round(time.Second))
+		s.first.log(true, "the new version failed, so the previous one stays: "+d.Problem+"; retrying in "+pause)
 	}
-	id, group := s.id, d.Service.Group
-	s.sup.running.Go(func() { s.sup.orderGroup(id, group) })
+	s.sup.deploymentsDue.signal()
 }
 
-// orderGroup applies lifecycle.Order to a service and the rest of its group.
-func (s *supervisor) orderGroup(id, group core.ServiceID) {
-	s.calls.Lock() // also waits for a configuration to reach all members
+// orderEvery is how often deployments are ordered while one waits.
+const orderEvery = 100 * time.Millisecond
+
+// orderDeployments carries out the decisions of lifecycle.Order.
+func (s *supervisor) orderDeployments() (again time.Duration) {
+	s.calls.Lock() // so that giveTurns sees the members of a group stop together
 	defer s.calls.Unlock()
 	var services []*service
 	var members []lifecycle.Member
-	for _, other := range slices.Sorted(maps.Keys(s.services)) {
-		if v := s.services[other]; other == id || group != "" && v.group == group {
-			v.do(func() {
-				services = append(services, v)
-				members = append(members, lifecycle.Member{Phase: v.deployment.Phase, Problem: v.deployment.Problem, Serves: v.first.machine.Serves()})
-			})
-		}
-	}
-	for n, next := range lifecycle.Order(members) {
-		v := services[n]
+	for _, id := range slices.Sorted(maps.Keys(s.services)) {
+		v := s.services[id]
 		v.do(func() {
-			v.deployment.Follow(v, members[n], next)
-			v.changed = true
+			services = append(services, v)
+			members = append(members, v.deployment.Member(v))
 		})
 	}
+	began, wait := now(), int64(0)
+	for n, next := range lifecycle.Order(began, members) {
+		if v := services[n]; next.Phase != members[n].Phase {
+			v.do(func() {
+				v.deployment.Follow(v, members[n], next)
+				v.changed = true
+			})
+		}
+		switch next.Phase {
+		case lifecycle.Queued:
+			wait = earliest(wait, int64(orderEvery))
+		case lifecycle.RolledBack:
+			wait = earliest(wait, max(next.RetryAt-began, 1))
+		}
+	}
+	return time.Duration(wait)
 }
 
-// describeDeployment returns the values for Status.Deploying and Status.DeployError.
-func (s *service) describeDeployment() (deploying, failure string) {
-	switch i := s.successor(); {
-	case i != nil:
-		return "waiting for the new instance: " + cmp.Or(i.machine.Problem, i.machine.NotReady, "it is starting"), ""
-	case s.deployment.Phase == lifecycle.Deployed || s.deployment.Phase == lifecycle.RolledBack:
-		return "", s.deployment.Problem
+// describeDeployment returns the value for Status.Deploying. Commands wait for it to end, so it covers only the
+// first attempt.
+func (s *service) describeDeployment() string {
+	d := &s.deployment
+	if d.Phase == lifecycle.Deployed || d.Problem != "" {
+		return ""
 	}
-	return "waiting for its turn", ""
+	if i := s.successor(); i != nil {
+		return "waiting for the new instance: " + cmp.Or(i.machine.Problem, i.machine.NotReady, "it is starting")
+	}
+	return "waiting for its turn"
 }

@@ -1,68 +1,56 @@
 package supervisor
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 )
 
-// checkPause is the minimum time between the starts of two checks of a running program.
-const checkPause = 4 * time.Second
-
-// health holds the state of a running program's checks.
-type health struct {
-	lifecycle.Check
-	began   int64 // start of the latest check
-	pending bool
-}
-
-// check returns the state of the program's checks, and starts the next one if it is due. A program that
-// may sleep is checked only after it has had a client.
-func (i *instance) check() lifecycle.Check {
-	p, m := i.program, &i.machine
-	h, elapsed := &p.health, time.Duration(now()-p.health.began)
-	if p.ready.HTTP == "" || m.Service.Ready.HTTP == "" || m.State != lifecycle.Running || p.gate != nil && !p.gate.open.Load() {
-		return lifecycle.Check{}
+// check runs one HTTP check of a running program in the background, and delivers its result.
+func (i *instance) check(a lifecycle.Check) {
+	p, s := i.program, i.service
+	result := lifecycle.Checked{Instance: a.Instance}
+	deliver := func() { s.do(func() { i.step(result) }) }
+	// A program that started without this check may lack the path, and a closed gate means that it rests.
+	if p.ready.HTTP == "" || p.gate != nil && !p.gate.open.Load() {
+		s.running.Go(deliver)
+		return
 	}
-	if h.pending && elapsed >= checkPause {
-		h.Why = ""
-	}
-	if h.pending || elapsed < checkPause || m.Service.Min == 0 && h.Since == 0 && m.Traffic < h.began {
-		return h.Check
-	}
-	h.began = now()
-	h.Since = cmp.Or(h.Since, h.began)
-	h.pending = true
 	call := netip.AddrPortFrom(netip.IPv4Unspecified(), 0) // the check's CPU time is that of a call to itself
 	p.ownCalls.begin(call)
 	if p.gate == nil {
 		i.ignoreArrival()
 	}
-	ready := core.Readiness{HTTP: m.Service.Ready.HTTP, Host: m.Service.Ready.Host}
+	ready := core.Readiness{HTTP: i.machine.Service.Ready.HTTP, Host: i.machine.Service.Ready.Host}
 	i.probe(p, func(ctx context.Context, port int, err error) {
-		i.warn("skipping a check", err)
-		var failure error
-		if err == nil {
-			failure = checkServer(ctx, ready, port)
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		s.running.Go(func() {
+			p.awaitCheckTimeout(ctx)
+			cancel()
+		})
+		if err != nil {
+			i.warn("skipping a check", err)
+		} else if failure := p.checkServer(ctx, ready, port); failure != nil {
+			result.Error = failure.Error()
 		}
 		p.ownCalls.end(call)
-		i.service.do(func() {
-			h.pending = false
-			if failure != nil {
-				h.Why = failure.Error()
-				return
-			}
-			h.Check = lifecycle.Check{}
-			if i.program == p && m.Failing() != "" {
-				i.step(lifecycle.Tick{})
-			}
-		})
+		if ctx.Err() == nil {
+			deliver()
+		}
 	})
-	return h.Check
+}
+
+// awaitCheckTimeout returns when a check has timed out, or ctx is done. The time starts once the program has
+// accepted the check, which keeps its place behind a slow request until then.
+func (p *program) awaitCheckTimeout(ctx context.Context) {
+	for sleep(ctx, time.Second) && p.hasQueuedCheck() {
+	}
+	sleep(ctx, lifecycle.CheckTimeout)
 }
 
 // ignoreArrival keeps the supervisor's next connection to the service from counting as a client.
@@ -74,18 +62,53 @@ func (i *instance) ignoreArrival() {
 	}
 }
 
-// shunFailing keeps clients from the instances that fail their checks, unless all of them do, which it
-// reports.
-func (s *service) shunFailing() (all bool) {
-	failing, working := false, false
-	for _, i := range s.active() {
-		failing = failing || i.machine.Failing() != ""
-		working = working || i.machine.State == lifecycle.Running && i.machine.Failing() == ""
-	}
-	for _, i := range s.instances() {
-		if p := i.program; p != nil && p.gate != nil {
-			p.gate.shunned.Store(working && i.machine.Failing() != "")
+// compareEvery is how often the instances of a service are compared while one fails its checks.
+const compareEvery = 250 * time.Millisecond
+
+// compareChecks carries out the decisions of lifecycle.CompareChecks for the services with a failing instance.
+func (s *supervisor) compareChecks() (again time.Duration) {
+	s.calls.RLock()
+	defer s.calls.RUnlock()
+	groups := map[core.ServiceID]bool{}
+	for _, v := range s.services {
+		if v.failing.Load() {
+			groups[v.groupOrID()] = true
 		}
 	}
-	return failing && !working
+	for group := range groups {
+		var all census
+		for _, v := range s.services {
+			if v.groupOrID() == group {
+				v.do(func() { all.add(v.active()) })
+			}
+		}
+		all.deliver(lifecycle.CompareChecks(now(), all.machines))
+		again = compareEvery
+	}
+	return again
+}
+
+// followChecks acts on the verdicts of the instances' checks. A shunned instance keeps accepting from a queue
+// that no other instance serves, and resize steers new clients away from that queue.
+func (s *service) followChecks() {
+	served := s.isFrontServed()
+	for _, i := range s.instances() {
+		if p := i.program; p != nil && p.gate != nil {
+			closed := i.machine.Shunned() && i.usesFront() && served
+			if p.gate.shunned.Swap(closed) && !closed {
+				p.wakeForQueued()
+			}
+		}
+	}
+	failing := slices.ContainsFunc(s.active(), func(i *instance) bool { return i.machine.Failing() != "" })
+	if !s.failing.Swap(failing) && failing {
+		s.sup.checksDue.signal()
+	}
+}
+
+// isFrontServed reports whether an instance that is not shunned accepts from the address's front sockets.
+func (s *service) isFrontServed() bool {
+	return slices.ContainsFunc(s.active(), func(i *instance) bool {
+		return i.usesFront() && i.machine.State == lifecycle.Running && !i.machine.Shunned()
+	})
 }

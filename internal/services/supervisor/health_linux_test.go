@@ -21,6 +21,7 @@ func TestRunningProgramIsCheckedAndStillSleeps(t *testing.T) {
 	h := newHost(t)
 	h.apply(core.Service{Command: command(t, "node", "-e", countsChecks), Ready: core.Readiness{HTTP: "/up"}, Stop: 2 * time.Second})
 	requestConcurrently(t, 1, h.address())
+	requestConcurrently(t, 1, h.address()) // the first client came before the check for readiness
 	s := h.until("stopped again", func(s Status) bool { return s.State == "stopped" && s.Starts > 0 })
 	log, _ := os.ReadFile(logPath(h.o.State, "shop"))
 	if checks := strings.Count(string(log), "checked"); checks < 2 || s.Starts != 1 {
@@ -36,6 +37,7 @@ func TestChecksReachEveryInstanceBehindOneAddress(t *testing.T) {
 	h := newHost(t)
 	h.apply(core.Service{Command: command(t, "node", "-e", countsChecks), Ready: core.Readiness{HTTP: "/up"}, Min: 3, Max: 3})
 	waittest.For(t, "three instances were checked twice each", func() bool {
+		requestConcurrently(t, 1, h.address()) // only a client makes a check due
 		log, _ := os.ReadFile(logPath(h.o.State, "shop"))
 		checks, twice := map[string]int{}, 0
 		for line := range strings.Lines(string(log)) {
@@ -44,6 +46,44 @@ func TestChecksReachEveryInstanceBehindOneAddress(t *testing.T) {
 			}
 		}
 		return twice == 3
+	})
+}
+
+// After a deployment, each instance has a queue of its own.
+func TestHungInstanceGetsNoNewClientsOnItsOwnListener(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a hang is reported after 10 s")
+	}
+	t.Parallel()
+	const hangsOnRequest = `require("http").createServer((q, a) => {
+		a.end(() => q.url == "/hang" && process.kill(process.pid, "SIGSTOP")) }).listen(3000)`
+	h := newHost(t)
+	h.apply(core.Service{Command: command(t, "node", "-e", hangsOnRequest), Ready: core.Readiness{HTTP: "/up"}, Min: 2, Max: 2})
+	defer h.Kill(t.Context())
+	h.untilAllListen(2)
+	if err := h.Restart(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	h.until("deployed", func(s Status) bool { return s.Starts > 1 && s.Deploying == "" && s.Instances == 2 })
+	if _, err := get("127.0.0.1", h.address(), "/hang"); err != nil {
+		t.Fatal(err)
+	}
+	h.untilLogged("does not respond to GET /up")
+	h.untilLogged("gets no new clients")
+	if _, err := h.Status(t.Context()); err != nil { // returns after the step that has logged
+		t.Fatal(err)
+	}
+	requestConcurrently(t, 30, h.address())
+}
+
+func TestDemandRespectsTheBackoff(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	h.apply(core.Service{Command: []string{"false"}})
+	waittest.For(t, "the program has failed twice in a row", func() bool {
+		err := h.Demand(t.Context(), "shop")
+		all, _ := h.Status(t.Context())
+		return err == nil && len(all) == 1 && all[0].Retry >= 2*time.Second
 	})
 }
 

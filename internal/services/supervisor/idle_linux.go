@@ -72,7 +72,6 @@ func (i *instance) look() lifecycle.Event {
 		i.warn("failed to inspect connections", err)
 		return lifecycle.Observed{Open: 1, Unanswered: 1, LastByte: now()}
 	}
-	seen.Check = i.check()
 	return seen
 }
 
@@ -94,14 +93,19 @@ func (i *instance) observe() (seen lifecycle.Observed, err error) {
 	if !c.LastByte.IsZero() {
 		seen.LastByte = now() - int64(time.Since(c.LastByte))
 	}
+	if !c.LastSent.IsZero() {
+		seen.LastSent = now() - int64(time.Since(c.LastSent))
+	}
+	if c.Arrived {
+		s.lastArrival = now()
+	}
+	seen.LastArrival = s.lastArrival
+	seen.CheckQueued = p.hasQueuedCheck()
 	if i.shares() && seen.Open == 0 { // every new connection wakes it, even if it may not accept any, so CPU time is no sign of work
 		seen.CPU = 0
 	}
 	if i == s.first {
-		// Keep the first instance awake, because the others need its sockets.
-		if !drains && (s.scale.Want > 1 || slices.ContainsFunc(s.others, (*instance).shares)) {
-			seen.LastByte = now()
-		}
+		seen.Needed = !drains && (s.scale.Want > 1 || slices.ContainsFunc(s.others, (*instance).shares))
 	} else if !drains || i.shares() { // connections that it has not accepted go to other instances
 		seen.Handshakes = 0
 	}

@@ -40,7 +40,7 @@ type wakes struct {
 }
 
 func (i *instance) step(e lifecycle.Event) {
-	before := i.machine.State
+	before, failure, shunned := i.machine.State, i.machine.Failing(), i.machine.Shunned()
 	for e != nil {
 		var answer lifecycle.Event // an action's response, delivered before any other event
 		for _, a := range i.machine.Step(now(), e) {
@@ -61,7 +61,8 @@ func (i *instance) step(e lifecycle.Event) {
 		i.watchArrivals()
 		i.wakes.took = time.Since(i.wakes.last)
 	}
-	if i == i.service.first || i.machine.State != before {
+	verdictChanged := i.machine.Failing() != failure || i.machine.Shunned() != shunned
+	if i == i.service.first || i.machine.State != before || verdictChanged {
 		i.service.changed = true
 	}
 }
@@ -82,6 +83,8 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 		i.wakes.took = time.Since(i.wakes.last)
 	case lifecycle.Observe:
 		return i.look()
+	case lifecycle.Check:
+		i.check(a)
 	case lifecycle.Watch:
 		return i.watch()
 	case lifecycle.KeepAlive:
@@ -108,7 +111,7 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 	case lifecycle.Refuse:
 		i.retry = a.Retry
 	case lifecycle.Log:
-		if !i.succeeds || i.machine.Failures == 0 { // the deployment reports the failure, and does not retry
+		if !i.succeeds || i.machine.Failures == 0 { // the deployment reports the failure, and has its own backoff
 			i.service.sup.log(a.Warn, a.Text)
 		}
 	}

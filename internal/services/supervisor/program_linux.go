@@ -41,9 +41,9 @@ type program struct {
 	again         bool          // the next start will avoid that problem
 	notice        string        // a limitation to show to operators while it runs
 
-	arrivals atomic.Pointer[sockets.Arrivals] // see watchArrivals
-	ownCalls ownCalls
-	health   health
+	arrivals  atomic.Pointer[sockets.Arrivals] // see watchArrivals
+	ownCalls  ownCalls
+	wantsHost atomic.Bool // its HTTP check has passed only with Readiness.Host
 }
 
 func (i *instance) start(a lifecycle.Start) lifecycle.Event {

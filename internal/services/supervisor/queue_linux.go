@@ -70,3 +70,5 @@ func (sharedQueue) divert(p *program)                                   { p.admi
 func (sharedQueue) leave(_, _ *program)                                 {}
 
 func (i *instance) shares() bool { return i.queue == sharedQueue{} }
+
+func (i *instance) usesFront() bool { return i.queue != separateQueue{} }

@@ -25,7 +25,7 @@ import (
 // connections from a private socket. A check of a running program closes it for one call.
 type gate struct {
 	open    atomic.Bool
-	shunned atomic.Bool                 // closed for as long as the program fails its checks
+	shunned atomic.Bool                 // closed while working instances accept from the same queue
 	probes  atomic.Pointer[probeSocket] // nil unless checks are running
 }
 
@@ -44,11 +44,29 @@ func (g *gate) state() (open bool, probes syscall.Conn) {
 	return g.open.Load() && !g.shunned.Load() && queued == 0, probes
 }
 
+// hasQueuedCheck reports whether the program has yet to accept its latest check.
+func (p *program) hasQueuedCheck() bool {
+	if p.gate == nil {
+		return false
+	}
+	s := p.gate.probes.Load()
+	if s == nil {
+		return false
+	}
+	queued, _ := sockets.Queued(s.file)
+	return queued > 0
+}
+
 // admit opens or closes the program's gate, if it has one.
 func (p *program) admit(open bool) {
 	if p.gate == nil || p.gate.open.Swap(open) || !open {
 		return
 	}
+	p.wakeForQueued()
+}
+
+// wakeForQueued makes a program whose gate has just opened accept the clients that are queued.
+func (p *program) wakeForQueued() {
 	for _, s := range p.taken {
 		if n, _ := sockets.Queued(s.file); n > 0 {
 			p.address.wakeAccept(p.taken)
@@ -191,7 +209,7 @@ func (i *instance) checkUntilReady(ctx context.Context, p *program, of core.Serv
 	}
 	for began := time.Now(); ; {
 		once, cancel := context.WithTimeout(ctx, checkTime)
-		err := checkServer(once, p.ready, port)
+		err := p.checkServer(once, p.ready, port)
 		if err == nil && len(p.ready.Command) > 0 {
 			err = i.checkCommand(once, of, p.ready.Command, port)
 		}

@@ -32,8 +32,9 @@ type supervisor struct {
 	forwards  forwards
 	selfCalls selfCalls
 	running   sync.WaitGroup
-	turnsDue  chan struct{} // see checkTurns
 	over      chan struct{} // closed when all services have stopped at shutdown
+
+	turnsDue, deploymentsDue, checksDue trigger
 
 	// calls is read-locked while serving a call, and write-locked to add or remove services or to
 	// upgrade the process.
@@ -58,7 +59,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	s := &supervisor{o: o, start: time.Now().Add(-time.Duration(now())), over: make(chan struct{}), turnsDue: make(chan struct{}, 1),
+	s := &supervisor{o: o, start: time.Now().Add(-time.Duration(now())), over: make(chan struct{}),
+		turnsDue: newTrigger(), deploymentsDue: newTrigger(), checksDue: newTrigger(),
 		services:  map[core.ServiceID]*service{},
 		addresses: map[string]*address{}, keys: map[core.ServiceID]string{}, watchers: map[chan Event]struct{}{}, states: map[core.ServiceID]Status{}}
 	if asked() {
@@ -84,7 +86,9 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 
 	s.running.Go(s.accept)
-	s.running.Go(s.giveTurns)
+	s.running.Go(func() { s.repeat(s.turnsDue, s.giveTurns) })
+	s.running.Go(func() { s.repeat(s.deploymentsDue, s.orderDeployments) })
+	s.running.Go(func() { s.repeat(s.checksDue, s.compareChecks) })
 	s.running.Go(func() { group.ReapOrphans(s.over) })
 	if caller != nil {
 		s.running.Go(func() { s.serve(caller, &reply{Version: o.Version}) })
@@ -342,6 +346,7 @@ func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (re
 			v.step(lifecycle.Wanted{Service: w})
 		})
 	}
+	s.turnsDue.signal()            // running services may have become exclusive
 	for key, list := range files { // the engine is about to close these
 		if fallbackAddressOf(key, ports) != "" {
 			pauseFiles(list)

@@ -87,10 +87,8 @@ func (i *instance) load() (l lifecycle.Load) {
 		return l
 	}
 	l.Ready, l.Shares = true, i.shares()
-	for _, t := range i.queue.own(p) {
-		n, _ := sockets.Queued(t.file)
-		l.Waiting += n
-	}
+	l.Shunned = i.machine.Shunned()
+	l.Waiting = i.queued()
 	used := p.group.CPU()
 	l.CPU, p.used = used-p.used, used
 	return l

@@ -110,8 +110,8 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 			err = errors.Join(err, s.with(request{Service: id}, func(v *service) { v.do(func() { a.Loads[n] = v.first.load() }) }))
 		}
 	case "wake", "sleep", "stop", "restart":
-		asked := map[string]lifecycle.Command{"wake": lifecycle.Wake, "sleep": lifecycle.Sleep, "stop": lifecycle.Stop, "restart": lifecycle.Restart}[q.Call]
-		err = s.with(q, func(v *service) { v.do(func() { v.step(asked) }) })
+		err = s.command(q)
+		a.AllIDs = true
 	case "take":
 		err = s.with(q, func(v *service) {
 			v.do(func() {
@@ -147,6 +147,24 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	}
 	a.Addresses = addresses(with)
 	return c.send(a, with) == nil
+}
+
+// command passes an operator's command to a service and to those in q.IDs. No round of decisions comes between them.
+func (s *supervisor) command(q request) error {
+	e := map[string]lifecycle.Event{"wake": lifecycle.Wake, "sleep": lifecycle.Sleep, "stop": lifecycle.Stop, "restart": lifecycle.Restart}[q.Call]
+	if q.AsClient {
+		e = lifecycle.Waiting{}
+	}
+	s.calls.Lock()
+	defer s.calls.Unlock()
+	for _, id := range slices.Insert(q.IDs, 0, q.Service) {
+		v := s.services[id]
+		if v == nil {
+			return fmt.Errorf("%w: %s", ErrUnknown, id)
+		}
+		v.do(func() { v.step(e) })
+	}
+	return nil
 }
 
 // hasDisconnected reports whether the client has closed its connection.

@@ -1,7 +1,9 @@
 package supervisor
 
 import (
+	"cmp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +22,7 @@ type service struct {
 	quit    chan struct{} // closed when the service is gone
 	running sync.WaitGroup
 	group   core.ServiceID // as in core.Service; guarded by supervisor.calls
+	failing atomic.Bool    // an instance fails its checks
 
 	// The remaining fields, and the fields of the instances, are owned by run's goroutine. Other
 	// goroutines must use do.
@@ -32,9 +35,11 @@ type service struct {
 	changed bool   // an instance has changed since status was published
 
 	deployment lifecycle.Deployment
-	phase      lifecycle.Phase // of deployment, as last reported to its group
+	phase      lifecycle.Phase // of deployment, as last reported to orderDeployments
 	diverted   time.Time       // as in Status
 
+	lastArrival   int64  // as in lifecycle.Observed
+	awaitsTurn    bool   // as last reported to giveTurns
 	capableEngine string // identifies the container engine that last passed checkHandover
 }
 
@@ -46,16 +51,17 @@ func newService(sup *supervisor, id core.ServiceID, o *output) *service {
 
 func (s *service) instances() []*instance { return append([]*instance{s.first}, s.others...) }
 
+// groupOrID returns the name that the service has in the configuration. The caller holds supervisor.calls.
+func (s *service) groupOrID() core.ServiceID { return cmp.Or(s.group, s.id) }
+
 // run is the service's event loop. It returns when quit is closed.
 func (s *service) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		next := s.scale.Next
+		next := earliest(s.scale.Next, s.deployment.GiveUpAt)
 		for _, i := range s.instances() {
-			if at := i.machine.Next; at > 0 && (next == 0 || at < next) {
-				next = at
-			}
+			next = earliest(next, i.machine.Next)
 		}
 		if next > 0 {
 			timer.Reset(time.Duration(next - now()))
@@ -74,6 +80,9 @@ func (s *service) run() {
 	}
 }
 
+// earliest returns the earlier of two times, where 0 means never.
+func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
 func (s *service) tick() {
 	due := func(at int64) bool { return at > 0 && now() >= at }
 	for _, i := range s.instances() {
@@ -81,7 +90,7 @@ func (s *service) tick() {
 			i.step(lifecycle.Tick{})
 		}
 	}
-	s.changed = s.changed || due(s.scale.Next)
+	s.changed = s.changed || due(s.scale.Next) || due(s.deployment.GiveUpAt)
 	s.update()
 }
 
@@ -121,10 +130,9 @@ func (s *service) update() {
 		s.deploy()
 		s.resize()
 	}
+	s.followChecks()
 	s.publish()
-	if s.takesTurns() {
-		s.sup.checkTurns()
-	}
+	s.requestTurn()
 	if s.first.machine.State == lifecycle.Removed {
 		s.sup.removed(s)
 	}

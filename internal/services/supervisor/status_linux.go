@@ -13,7 +13,7 @@ func (s *service) publish() {
 	m, w, old := &s.first.machine, s.first.wakes, s.status
 	s.status = Status{ID: s.id, State: m.State.String(), Since: s.sup.time(m.Since), Starts: m.Instance, Started: s.sup.time(m.Started),
 		Woken: w.last, Wakes: w.count, Took: w.took, WokenBy: w.client, Problem: m.Problem, Refusing: m.Refusing, Retry: s.first.retry,
-		Relayed: m.Relayed, Address: s.address.String(), Port: s.first.relayPort(), Connections: m.Open, Pooled: m.Pooled(), Failing: s.shunFailing(),
+		Relayed: m.Relayed, Address: s.address.String(), Port: s.first.relayPort(), Connections: m.Open, Pooled: m.Pooled(), Failing: m.Pooled() && m.Shunned(),
 		Crashes: old.Crashes, Repeats: old.Repeats, Crashed: old.Crashed, Crash: old.Crash}
 	for _, i := range s.instances() {
 		if cause := i.machine.TakeCrash(); cause != "" {
@@ -24,7 +24,8 @@ func (s *service) publish() {
 		s.status.State = lifecycle.Starting.String()
 	}
 	s.status.Diverted = s.diverted
-	s.status.Deploying, s.status.DeployError = s.describeDeployment()
+	s.status.Deploying = s.describeDeployment()
+	s.status.DeployError = s.deployment.Problem
 	if s.status.Port != m.Service.Port {
 		s.status.ContainerPort = m.Service.Port
 	}
@@ -46,6 +47,9 @@ func (s *service) publish() {
 		if problem := cmp.Or(i.machine.Problem, i.machine.Failing()); s.status.Problem == "" && problem != "" {
 			s.status.Problem = "another instance: " + problem
 		}
+	}
+	if i := s.successor(); i != nil && i.machine.Problem != "" && s.status.DeployError == "" {
+		s.status.Problem = cmp.Or(s.status.Problem, "the new version "+i.machine.Problem)
 	}
 	old.Connections = m.Open // a change in Connections alone is not published
 	if s.status != old {

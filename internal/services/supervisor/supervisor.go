@@ -62,7 +62,7 @@ type Status struct {
 	Instances   int    `json:"instances"`   // running or frozen instances
 
 	Pooled  bool `json:"pooled,omitempty"`  // it has no listener of its own, so its client is the engine
-	Failing bool `json:"failing,omitempty"` // all its running instances fail their checks
+	Failing bool `json:"failing,omitempty"` // it fails its checks, and another instance in its pool passes them
 
 	Crashes int       `json:"crashes,omitempty"` // of all instances
 	Repeats int       `json:"repeats,omitempty"` // the latest crashes, each within crashMemory of the one before

@@ -10,55 +10,29 @@ import (
 // turnsEvery is how often turns are decided while a service waits for one.
 const turnsEvery = 50 * time.Millisecond
 
-// checkTurns makes giveTurns look at the services.
-func (s *supervisor) checkTurns() {
-	select {
-	case s.turnsDue <- struct{}{}:
-	default:
-	}
-}
-
-// giveTurns carries out the decisions of lifecycle.Turns until the supervisor ends. Only this goroutine lets an
-// exclusive service start, so a service that it has seen without processes has none.
-func (s *supervisor) giveTurns() {
-	for {
-		due, again := s.turnsDue, (<-chan time.Time)(nil)
-		if s.decideTurns() {
-			due = nil
-			again = time.After(turnsEvery)
-		}
-		select {
-		case <-due:
-		case <-again:
-		case <-s.over:
-			return
-		}
-	}
-}
-
-// decideTurns reports whether a service had to wait or to make room.
-func (s *supervisor) decideTurns() bool {
+// giveTurns carries out the decisions of lifecycle.Turns. Only its goroutine lets an instance that takes turns
+// start, so an instance that it has seen without processes has none.
+func (s *supervisor) giveTurns() (again time.Duration) {
 	s.calls.RLock()
 	defer s.calls.RUnlock()
-	var services []*service
-	var machines []lifecycle.Machine
+	var all census
 	for _, v := range s.services {
-		v.do(func() {
-			if v.takesTurns() {
-				services = append(services, v)
-				machines = append(machines, v.first.machine)
-			}
-		})
+		v.do(func() { all.add(v.instances()) })
 	}
-	events := lifecycle.Turns(now(), machines)
-	for i, v := range services {
-		if events[i] != nil {
-			v.do(func() { v.first.step(events[i]) })
-		}
+	events := lifecycle.Turns(now(), all.machines)
+	all.deliver(events)
+	decided := slices.ContainsFunc(events, func(e lifecycle.Event) bool { return e != nil })
+	if decided || slices.ContainsFunc(all.machines, func(m *lifecycle.Machine) bool { return m.AwaitsTurn }) {
+		return turnsEvery
 	}
-	return slices.ContainsFunc(events, func(e lifecycle.Event) bool { return e != nil })
+	return 0
 }
 
-func (s *service) takesTurns() bool {
-	return len(s.first.machine.Service.Exclusive) > 0 || s.first.machine.AwaitsTurn
+// requestTurn starts a round of giveTurns if an instance has begun to wait for its turn.
+func (s *service) requestTurn() {
+	waits := slices.ContainsFunc(s.instances(), func(i *instance) bool { return i.machine.AwaitsTurn })
+	if waits && !s.awaitsTurn {
+		s.sup.turnsDue.signal()
+	}
+	s.awaitsTurn = waits
 }

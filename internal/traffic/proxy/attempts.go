@@ -39,6 +39,7 @@ type outgoing struct {
 	method    h1.Method
 	bodiless  bool // the client's body is not sent
 	Redirects bool // the client may be redirected to its node
+	Carried   bool // set by the engine if the route redirects new clients, but this one is proxied
 	sendToAll bool
 	traced    bool // each attempt gets a span in Exchange.Trace
 	upgrade   bool // an allowed upgrade protocol is requested
@@ -69,10 +70,10 @@ type attempts struct {
 	program  uint8  // see KeyRule.program
 	valueLen uint16 // see value
 
-	Sent    bool // set by the engine once client data was sent to the node; cleared by Choose
-	Carried bool // set by the engine if the route redirects new clients, but this one is proxied
+	Sent bool // set by the engine once client data was sent to the node; cleared by Choose
 
 	interims   uint8  // 1xx responses so far; here to fill padding
+	localPlace uint16 // see countLocal
 	retryAfter uint32 // milliseconds until a rate limit would admit the request, or a service starts again
 }
 
@@ -201,16 +202,6 @@ func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
 	return core.NotRefused
 }
 
-// cannotStart reports whether a node, which may be nil, is a local service whose program cannot start.
-// If so, it sets the time for Retry-After.
-func (x *attempts) cannotStart(node *core.Live) bool {
-	if node == nil || node.Local.Load() == nil {
-		return false
-	}
-	x.retryAfter = 1000 * uint32(node.Local.Load().Retry.Load())
-	return x.retryAfter > 0
-}
-
 // failure returns the reply for the fault of the last attempt.
 func (x *attempts) failure() LocalReply {
 	if x.fault == core.FaultReset && x.cannotStart(x.Attempt.Live) {
@@ -275,6 +266,7 @@ func translate(ref core.NodeRef, from, to *core.PoolView) core.NodeRef {
 // Abandon ends an attempt without an outcome, because the engine failed or is handing it off.
 func (x *attempts) Abandon() {
 	if x.Attempt.Live != nil && !x.Attempt.Ended {
+		x.uncountLocal()
 		pick.Release(&x.Attempt)
 	}
 }

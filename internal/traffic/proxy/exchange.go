@@ -429,6 +429,7 @@ func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
 	if refused == core.NotRefused {
 		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false
 		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
+		x.countLocal()
 		if x.traced {
 			x.beginAttemptSpan(now)
 		}

@@ -35,6 +35,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		return x.interim(h)
 	}
 	x.headAt, x.status = now, h.Status
+	x.noteLocalResponse(now)
 	x.ResBody = Flow{Body: h1.ResponseBody(h, x.method), response: x, metadata: x.GRPC()}
 	x.ResBody.Chunked = x.ResBody.Body.Framing == h1.ByChunks && x.head.Minor > 0
 	if x.GRPC() { // a call that fails at once has its status in the head
@@ -321,6 +322,7 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int6
 }
 
 func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step {
+	x.uncountLocal()
 	until := x.headAt
 	if until == 0 {
 		until = now

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/core"
+)
+
+func deployError(s *core.ServiceStatus) error {
+	return fmt.Errorf("the new version failed, and the previous one stays in use: %s\n"+
+		"Roost keeps retrying. If two versions cannot run at once, set \"deploy: stop_first\"", clean(s.DeployError))
+}
+
+// belongsTo reports whether the deployment of a service decides the result of a reload.
+func belongsTo(r *api.Reload, s *core.ServiceStatus) bool {
+	if r.Deploys == nil { // an earlier release, which tries all failed versions again at each reload
+		return true
+	}
+	// Repeating a reload that has timed out continues its wait.
+	repeated := len(r.Changes) == 0 && r.Automatic == nil
+	underWay := s.Deploying != "" && s.Problem == ""
+	return slices.Contains(r.Deploys, s.ID) || repeated && underWay
+}
+
+// awaitDeployments waits for the deployments of a reload, and returns an error if a new version has failed.
+// Earlier failures only get a line in notes.
+func awaitDeployments(ctx context.Context, c *client.Client, r *api.Reload, timeout time.Duration, notes io.Writer) error {
+	all, err := c.Services(ctx)
+	if err != nil { // no deployment is known, and the reload itself has succeeded
+		return nil
+	}
+	awaited := map[core.ServiceID]bool{}
+	for i := range all {
+		s := &all[i]
+		awaited[s.ID] = belongsTo(r, s)
+		if !awaited[s.ID] && s.DeployError != "" {
+			fmt.Fprintf(notes, "note: %s still has its previous version; 'roost services restart %[1]s' tries the new one now\n", s.ID)
+		}
+	}
+	for began := time.Now(); ; {
+		all = slices.DeleteFunc(all, func(s core.ServiceStatus) bool { return !awaited[s.ID] })
+		at := slices.IndexFunc(all, func(s core.ServiceStatus) bool { return s.Deploying != "" })
+		if at < 0 {
+			return deployErrors(all)
+		}
+		select {
+		case <-time.After(max(serviceStep, time.Since(began)/20)):
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil || time.Since(began) >= timeout {
+			return &failure{exitTimeout, fmt.Errorf("%s is still %s; the deployment continues", all[at].ID, clean(all[at].Deploying))}
+		}
+		if all, err = c.Services(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func deployErrors(all []core.ServiceStatus) (err error) {
+	for i := range all {
+		if s := &all[i]; s.DeployError != "" {
+			err = errors.Join(err, fmt.Errorf("%s: %w", s.ID, deployError(s)))
+		}
+	}
+	return err
+}

@@ -1,0 +1,112 @@
+package lifecycle
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+// The program has a client at its start, and its first check begins after 5 s. No check passes for an hour.
+func TestProgramThatFailsItsChecks(t *testing.T) {
+	const never, first = 0, 5 * time.Second
+	notAccepting := Observed{CheckQueued: true, Waiting: 1}
+	slowRequest := Observed{CheckQueued: true, Waiting: 1, Unanswered: 1, Awaited: 1}
+	for name, test := range map[string]struct {
+		seen            Observed // after the first check has begun
+		cpu             float64  // fraction of a CPU
+		answers         bool
+		error           string
+		shunned         bool
+		reported, ended time.Duration // after the first check
+		mostChecks      int
+	}{
+		"hangs":                    {seen: notAccepting, reported: 10 * time.Second, ended: 65 * time.Second, mostChecks: 1},
+		"has deadlocked threads":   {seen: Observed{Unanswered: 3}, reported: 10 * time.Second, ended: 65 * time.Second, mostChecks: 3},
+		"loops":                    {seen: notAccepting, cpu: 1, reported: 2 * time.Minute, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
+		"waits for a child":        {seen: Observed{CheckQueued: true, Processes: 1}, reported: 10 * time.Second, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
+		"waits for a database":     {seen: slowRequest, reported: 10 * time.Second, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
+		"generates for an hour":    {seen: slowRequest, cpu: 1, reported: 2 * time.Minute, ended: never, mostChecks: 1},
+		"hangs only in its check":  {seen: Observed{Unanswered: 1}, answers: true, reported: 65 * time.Second, ended: never, mostChecks: 8},
+		"the same, with no client": {reported: 65 * time.Second, ended: never, mostChecks: 8},
+		"returns errors":           {error: "status 503", reported: 10 * time.Second, ended: never, mostChecks: 720},
+		"alone returns errors":     {error: "status 503", shunned: true, reported: 10 * time.Second, ended: 15 * time.Minute, mostChecks: 180},
+		"the same, with a stream":  {error: "status 503", shunned: true, answers: true, reported: 10 * time.Second, ended: never, mostChecks: 720},
+	} {
+		m, began := &Machine{}, int64(time.Hour)
+		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
+		m.Step(began, Listening{Instance: 1, Port: 3000})
+		var reported, ended time.Duration
+		checks := 0
+		for at := first; at <= time.Hour && ended == never; at = time.Duration(m.Next - began) {
+			now, seen := began+int64(at), test.seen
+			if checks == 0 {
+				seen = Observed{LastArrival: now}
+			}
+			seen.Processes++
+			seen.CPU = time.Duration(test.cpu * float64(at))
+			if test.answers {
+				seen.LastSent = now
+			}
+			switch acts := m.Step(now, seen); {
+			case slices.Contains(acts, Action(End{})):
+				ended = at - first
+			case slices.Contains(acts, Action(Check{Instance: 1})):
+				if checks++; test.error != "" {
+					m.Step(now, Checked{Instance: 1, Error: test.error})
+				}
+			}
+			if reported == never && m.Failing() != "" {
+				reported = at - first
+				m.Step(now, Shun{On: test.shunned})
+			}
+		}
+		if reported != test.reported || ended != test.ended || checks > test.mostChecks {
+			t.Errorf("program that %s: reported after %v, stopped after %v (0 is never), %d checks; want %v, %v, at most %d",
+				name, reported, ended, checks, test.reported, test.ended, test.mostChecks)
+		}
+		if ended == never {
+			if m.Step(m.Next, Checked{Instance: 1}); m.Failing() != "" || m.Shunned() {
+				t.Errorf("program that %s: after a late pass, Failing() = %q and Shunned() = %v; want neither", name, m.Failing(), m.Shunned())
+			}
+			continue
+		}
+		m.Step(m.Since, Ended{Instance: 1, Signal: "SIGKILL"})
+		if crash := m.TakeCrash(); crash == "" || m.State != Starting || m.Failing() != "" {
+			t.Errorf("program that %s: after its exit it is %v with the crash %q, want starting with a cause", name, m.State, crash)
+		}
+	}
+}
+
+func TestSlowCheckTakesLittleOfAProgramsTime(t *testing.T) {
+	m, began := &Machine{}, int64(time.Hour)
+	m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
+	m.Step(began, Listening{Instance: 1, Port: 3000})
+	var spent time.Duration
+	for now := m.Next; now < began+int64(time.Hour); now = m.Next {
+		if slices.Contains(m.Step(now, Observed{LastArrival: now}), Action(Check{Instance: 1})) {
+			spent += 3 * time.Second
+			m.Step(now+int64(3*time.Second), Checked{Instance: 1, Error: "status 503"})
+		}
+	}
+	if spent < time.Minute || spent > 6*time.Minute {
+		t.Errorf("checks took %v of an hour, want 1 to 6 minutes", spent)
+	}
+}
+
+func TestHungInstanceIsShunnedOnceASpareIsReady(t *testing.T) {
+	s := newSite(15)
+	s.calm = false
+	s.shop.Min = 1
+	s.configure()
+	s.settle()
+	v := s.members[0]
+	s.processOf(v.current[0]).hungAt = s.now
+	v.queued++
+	s.wait(25*time.Second, 0)
+	states := []State{s.members[1].current[0].State, s.members[2].current[0].State}
+	if !v.current[0].Shunned() || !slices.Equal(states, []State{Running, Stopped}) || s.bad != "" {
+		t.Errorf("Shunned() = %v, and the others are %v; want true, and one running. %s", v.current[0].Shunned(), states, s.bad)
+	}
+}
