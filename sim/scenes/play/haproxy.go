@@ -7,11 +7,13 @@ import (
 	"roost/sim/scenes/scene"
 )
 
-// This file models HAProxy 2.6 with the settings of haproxyFile. It differs in two ways: all balancers share
+// This file models HAProxy with the settings of haproxyFile. It differs in two ways: all balancers share
 // their stick table without delay, and each attempt has a new connection.
 
-// ringPoints is the number of a.target's points on the ring of the hash.
+// ringPoints is the number of a server's points on the ring of the hash.
 const ringPoints = 400
+
+const fullHealth = checkRise + checkFall - 1
 
 type haproxyCluster struct {
 	*world
@@ -24,7 +26,7 @@ type haproxyCluster struct {
 type ringPoint struct {
 	hash  uint64
 	node  *node
-	index int // a.target in slow start has only its first points
+	index int // a server in slow start has only its first points
 }
 
 // haproxy is one balancer.
@@ -40,9 +42,8 @@ type server struct {
 	*node
 	listed bool
 	down   bool
-	health int // as in HAProxy: up from checkRise, to at most checkRise+checkFall-1
+	health int // as in HAProxy: up from checkRise, to at most fullHealth
 	upAt   float64
-	errors int // consecutive ones
 	served int
 	queue  []*stream
 }
@@ -54,6 +55,7 @@ type stream struct {
 	last     *server
 	queue    *[]*stream // in which it waits, or nil
 	queuedAt float64
+	inOutage bool // it arrived while no server was up, and uses the second backend
 }
 
 func newHAProxyCluster(w *world) *haproxyCluster {
@@ -98,7 +100,7 @@ func (c *haproxyCluster) listChanged() {
 func (s *server) up() bool     { return s.listed && !s.down }
 func (s *server) usable() bool { return s.up() && !s.draining }
 
-// weight returns the part of its weight that a.target has in slow start.
+// weight returns the part of its weight that a server has in slow start.
 func (h *haproxy) weight(s *server) float64 {
 	if h.Scene.SlowStart == 0 || s.upAt == 0 {
 		return 1
@@ -117,24 +119,33 @@ func (h *haproxy) probe(s *server) {
 		took = h.tuning.interval
 	}
 	h.after(took, func() {
-		h.after(h.tuning.interval, func() { h.probe(s) })
-		switch {
-		case !s.listed:
-		case result != checkPasses && s.health > checkRise:
-			s.health--
-		case result != checkPasses:
-			h.markDown(s)
-		case s.health+1 < checkRise:
-			s.health++
-		case s.down:
-			s.down = false
-			s.health = checkRise + checkFall - 1
-			s.upAt = h.now
-			h.admit(s)
-		default:
-			s.health = min(s.health+1, checkRise+checkFall-1)
+		interval := h.tuning.interval
+		if s.listed {
+			h.checked(s, result == checkPasses)
+			if s.health < fullHealth {
+				interval = fastInterval
+			}
 		}
+		h.after(interval, func() { h.probe(s) })
 	})
+}
+
+func (h *haproxy) checked(s *server, passed bool) {
+	switch {
+	case !passed && s.health > checkRise:
+		s.health--
+	case !passed:
+		h.markDown(s)
+	case s.health+1 < checkRise:
+		s.health++
+	case s.down:
+		s.down = false
+		s.health = fullHealth
+		s.upAt = h.now
+		h.admit(s)
+	default:
+		s.health = min(s.health+1, fullHealth)
+	}
 }
 
 func (h *haproxy) markDown(s *server) {
@@ -143,7 +154,7 @@ func (h *haproxy) markDown(s *server) {
 	h.redistribute(s)
 }
 
-// redistribute chooses again for the streams that wait for a.target which takes no more.
+// redistribute chooses again for the streams that wait for a server which takes no more.
 func (h *haproxy) redistribute(s *server) {
 	for _, st := range slices.Clone(s.queue) {
 		if h.stuckTo(st) != s {
@@ -156,10 +167,34 @@ func (h *haproxy) redistribute(s *server) {
 func (c *haproxyCluster) send(t *try, index int) {
 	h := c.proxies[index]
 	st := &stream{try: t}
-	h.dispatch(st)
+	if s := h.chooseInOutage(st); s != nil {
+		st.inOutage = true
+		h.connect(st, s)
+	} else {
+		h.dispatch(st)
+	}
 	if !c.tuning.abortsOnClose {
 		t.leave = func() {}
 	}
+}
+
+// chooseInOutage returns a server of the second backend, which has neither checks nor limits. It returns nil
+// while the first backend has a usable server.
+func (h *haproxy) chooseInOutage(st *stream) (best *server) {
+	if slices.ContainsFunc(h.servers, (*server).usable) {
+		return nil
+	}
+	h.turn++
+	for i := range h.servers {
+		switch s := h.servers[(h.turn+i)%len(h.servers)]; {
+		case !s.listed:
+		case s.name == st.cookie || h.stuck[st.key] == s.node:
+			return s
+		case !s.draining && (best == nil || s.served < best.served):
+			best = s
+		}
+	}
+	return best
 }
 
 // stuckTo returns the server that a stream's cookie or stick table names, if that is up.
@@ -234,8 +269,12 @@ func (h *haproxy) chooseByHash(st *stream) *server {
 			total += h.weight(s)
 		}
 	}
-	slots := float64(((h.served+1)*balanceFactor + 99) / 100)
+	slots := float64(((h.served+1)*h.tuning.factor + 99) / 100)
+	anyHasRoom := slices.ContainsFunc(h.servers, func(s *server) bool { return s.usable() && !h.full(s) })
 	hasSlot := func(s *server) bool {
+		if anyHasRoom && h.full(s) { // hash-preserve-affinity
+			return false
+		}
 		before := 0.0
 		for _, other := range h.servers[:s.number-1] {
 			if other.usable() {
@@ -284,7 +323,7 @@ func (st *stream) dequeue() {
 	}
 }
 
-// admit fills a.target with the oldest streams of its own queue and the common one.
+// admit fills a server with the oldest streams of its own queue and the common one.
 func (h *haproxy) admit(s *server) {
 	for s.up() && !h.full(s) {
 		var next *stream
@@ -302,7 +341,7 @@ func (h *haproxy) admit(s *server) {
 	}
 }
 
-// attempt is a stream's connection to a.target.
+// attempt is a stream's connection to a server.
 type attempt struct {
 	job
 	proxy  *haproxy
@@ -322,17 +361,17 @@ func (h *haproxy) connect(st *stream, s *server) {
 	}
 	switch {
 	case s.silent > 0:
-		h.after(connectTimeout, func() { a.fail(503, true) })
+		h.after(connectTimeout, a.connectFailed)
 	case !s.listens():
-		h.after(roundTrip, func() { a.fail(503, true) })
+		h.after(roundTrip, a.connectFailed)
 	default:
 		s.process.conns = append(s.process.conns, a)
-		h.after(h.tuning.serverTimeout, func() { a.fail(504, false) })
+		h.after(h.tuning.serverTimeout, func() { a.fail(504) })
 		s.process.submit(&a.job)
 	}
 }
 
-func (a *attempt) reset()     { a.fail(502, !a.post) }
+func (a *attempt) reset()     { a.fail(502) }
 func (a *attempt) closeIdle() {}
 
 // end frees the attempt's slot and calls then, unless the attempt has already ended.
@@ -347,10 +386,34 @@ func (a *attempt) end(then func()) {
 	a.proxy.admit(a.target)
 }
 
-func (a *attempt) fail(status int, mayRetry bool) {
+func (a *attempt) connectFailed() {
 	a.end(func() {
-		a.observe(false)
-		if mayRetry && a.stream.attempts <= retries {
+		h, st := a.proxy, a.stream
+		if !st.inOutage {
+			h.markDown(a.target) // the passive check
+		}
+		switch {
+		case !st.inOutage && st.attempts <= retries:
+			h.dispatch(st)
+		case st.inOutage && st.attempts <= outageRetries:
+			h.after(turnAround, func() {
+				if !st.ended || !h.tuning.abortsOnClose {
+					h.connect(st, a.target)
+				}
+			})
+		default:
+			h.finish(a.try, 503, "")
+		}
+	})
+}
+
+// mayResend reports whether a request that has reached a server is retried after an error.
+func (st *stream) mayResend() bool { return !st.post && !st.inOutage && st.attempts <= retries }
+
+// fail ends an attempt that got no response.
+func (a *attempt) fail(status int) {
+	a.end(func() {
+		if a.stream.mayResend() {
 			a.proxy.dispatch(a.stream)
 		} else {
 			a.proxy.finish(a.try, status, "")
@@ -360,28 +423,16 @@ func (a *attempt) fail(status int, mayRetry bool) {
 
 func (a *attempt) responded(status int) {
 	a.end(func() {
-		h := a.proxy
-		a.observe(status == statusOK || h.Scene.GRPC)
-		cookie := ""
+		h, cookie := a.proxy, ""
 		switch {
+		case status != statusOK && a.stream.mayResend():
+			h.dispatch(a.stream)
+			return
 		case h.Scene.Kind == scene.Cookie:
 			cookie = a.target.name
-		case h.tuning.sticks:
+		case h.tuning.sticks && !a.stream.inOutage:
 			h.stuck[a.key] = a.target.node
 		}
 		h.finish(a.try, status, cookie)
 	})
-}
-
-// observe is the passive check.
-func (a *attempt) observe(good bool) {
-	s := a.target
-	s.errors++
-	switch {
-	case good:
-		s.errors = 0
-	case s.errors >= errorLimit:
-		s.errors = 0
-		a.proxy.markDown(s)
-	}
 }

@@ -55,17 +55,18 @@ func (w *realWorld) startRoost() {
 
 func (w *realWorld) startHAProxy() {
 	socket := filepath.Join(w.dir, "socket")
-	text := haproxyFile(&w.Scene, w.front(), socket)
+	servers := ""
 	states := map[*node]string{}
 	for number := 1; number <= maxRealNodes; number++ {
-		text += fmt.Sprintf("server s%d %s cookie s%[1]d", number, w.addressOf(number))
+		servers += fmt.Sprintf("server s%d %s cookie s%[1]d", number, w.addressOf(number))
 		if number > len(w.listed) {
-			text += " disabled"
+			servers += " disabled"
 		} else {
 			states[w.listed[number-1]] = "ready"
 		}
-		text += "\n"
+		servers += "\n"
 	}
+	text := haproxyFile(&w.Scene, w.front(), socket, servers)
 	w.startBalancer(filepath.Join(w.dir, "haproxy.cfg"), text, w.programs.HAProxy, "-db", "-f")
 	w.update = func() {
 		for _, n := range w.nodes {
@@ -77,7 +78,7 @@ func (w *realWorld) startHAProxy() {
 			}
 			if states[n] != state {
 				states[n] = state
-				w.fail(sendLine(socket, fmt.Sprintf("set server app/s%d state %s\n", n.number, state)))
+				w.fail(sendLine(socket, fmt.Sprintf("set server app/s%d state %s; set server outage/s%[1]d state %[2]s\n", n.number, state)))
 			}
 		}
 	}
