@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -20,10 +19,7 @@ import (
 // The flag is not named update, so that make golden cannot accept a worse scene.
 var record = flag.Bool("record", false, "store the figures of this tree, after a release or a change of the models")
 
-const (
-	gateScenes   = "0:200"
-	gateAccepted = "testdata/accepted.txt"
-)
+const gateScenes = "0:200"
 
 func playRoost(s scene.Scene, seed uint64) (play.Figures, error) {
 	f, err := play.Play(play.Run{Scene: s, Program: play.Roost, Seed: seed}, nil)
@@ -68,19 +64,6 @@ func storedFigures(t *testing.T) source {
 	}
 }
 
-func acceptedTrades(t *testing.T) map[uint64]bool {
-	accepted := map[uint64]bool{}
-	for _, line := range dataLines(t, gateAccepted) {
-		number, reason, _ := strings.Cut(line, " ")
-		id, err := strconv.ParseUint(number, 10, 32)
-		if err != nil || reason == "" {
-			t.Fatalf("%s: %q: want a scene and a reason", gateAccepted, line)
-		}
-		accepted[id] = true
-	}
-	return accepted
-}
-
 func recordFigures(t *testing.T, scenes []scene.Scene) {
 	text := []byte("# scene, seed, lost, delay, cold, logouts, twice. Written by go test -run Gate -record.\n")
 	lines := make([][]byte, len(scenes))
@@ -100,9 +83,7 @@ func recordFigures(t *testing.T, scenes []scene.Scene) {
 	}
 	workers.Wait()
 	text = append(text, slices.Concat(lines...)...)
-	err := errors.Join(os.WriteFile(gateFigures, text, 0o644),
-		os.WriteFile(gateAccepted, []byte("# Scenes that may be worse than in figures.txt, each with the reason for the trade.\n"), 0o644))
-	if err != nil {
+	if err := os.WriteFile(gateFigures, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -119,10 +100,13 @@ func TestGateFindsNoWorseScene(t *testing.T) {
 		recordFigures(t, scenes)
 		return
 	}
-	accepted := acceptedTrades(t)
+	accepted, err := acceptedTrades(acceptedList, "release")
+	if err != nil {
+		t.Fatal(err)
+	}
 	err = compareAll(playRoost, storedFigures(t), scenes, func(s scene.Scene, c comparison) {
-		if c.verdict == worse && !accepted[s.ID] {
-			t.Errorf("scene %d is worse: %v (%s); study it with make scenes ARGS='-reduce %[1]d', or add it to %[4]s", s.ID, c, describe(s), gateAccepted)
+		if (c.verdict == worse || c.collapsed()) && !accepted[s.ID] {
+			t.Errorf("scene %d is worse: %v (%s); study it with make scenes ARGS='-reduce %[1]d', or add it to %[4]s", s.ID, c, describe(s), acceptedFile)
 		}
 	})
 	if err != nil {

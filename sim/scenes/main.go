@@ -9,7 +9,7 @@
 //
 //   - release, the latest release
 //   - a commit that has the simulator, or a folder with such a checkout
-//   - haproxy, a model of HAProxy 2.6 with bounded hashing at 125 and passive checks
+//   - haproxy, a model of HAProxy with an expert's file; see play/haproxy_file.go
 //   - jitter, this tree with other timing and random numbers, which should differ in no scene
 //
 // Package scene describes the scenes, and package play the models.
@@ -29,6 +29,10 @@
 // better measure is a trade, and counts as neither; for that, lost calls need only their amount.
 // A verdict counts only if three fresh seeds give the same
 // one for the same measure. The printed figures are means of all six seeds, the base's first.
+//
+// A scene has collapsed if the tree loses ten points more of its calls, as the mean of six seeds. That needs no
+// verdict, because an overloaded pool may collapse with some seeds only. With -most, a collapse fails the run,
+// unless testdata/accepted.txt names its cause.
 //
 // -reduce removes all that a scene does not need for its verdict, and prints the timelines of both sides.
 // -real plays scenes in real time against the installed haproxy and bin/roost, beside the simulation.
@@ -63,7 +67,7 @@ func run(args []string, out io.Writer) error {
 	baseName := flags.String("base", "release", "release, a commit, a folder, haproxy or jitter")
 	list := flags.String("scenes", "0:360", "scenes, as a list of numbers and ranges FROM:TO, without TO")
 	kinds := flags.String("kinds", "", "play only the scenes of these kinds")
-	most := flags.Int("most", -1, "fail if more scenes than this are worse")
+	most := flags.Int("most", -1, "fail if more scenes than this are worse, or if one collapses without an accepted cause")
 	reduced := flags.Int64("reduce", -1, "reduce this `scene`, and print its timelines")
 	realTime := flags.Bool("real", false, "compare the simulation with real programs")
 	serve := flags.Bool("serve", false, "play the runs on standard input; for this program itself")
@@ -94,11 +98,15 @@ func run(args []string, out io.Writer) error {
 	if *reduced >= 0 {
 		return reduce(tree, base, scene.Generate(uint64(*reduced)), out)
 	}
-	worse, err := report(tree.figures, base.figures, scenes, out)
-	if err == nil && *most >= 0 && worse > *most {
-		err = fmt.Errorf("%d scenes are worse, want at most %d", worse, *most)
+	found, err := report(tree.figures, base.figures, scenes, out)
+	if err != nil || *most < 0 {
+		return err
 	}
-	return err
+	accepted, err := acceptedTrades(acceptedList, *baseName)
+	if err != nil {
+		return err
+	}
+	return found.check(*most, accepted)
 }
 
 // maxScenes would take a day to play.

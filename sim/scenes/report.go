@@ -33,6 +33,9 @@ func compareAll(tree, base source, scenes []scene.Scene, each func(scene.Scene, 
 		workers.Go(func() {
 			for i := range next {
 				c, err := compare(tree, base, scenes[i])
+				if err == nil {
+					c, err = confirmCollapse(tree, base, scenes[i], c)
+				}
 				results[i] <- result{c, err}
 			}
 		})
@@ -65,8 +68,8 @@ func (t tally) String() string {
 	return fmt.Sprintf("%d scenes: %d worse, %d better", t.scenes, t.worse, t.better)
 }
 
-// report prints the scenes that differ and the totals. It returns the number of worse scenes.
-func report(tree, base source, scenes []scene.Scene, out io.Writer) (int, error) {
+// report prints the scenes that differ and the totals.
+func report(tree, base source, scenes []scene.Scene, out io.Writer) (found regressions, _ error) {
 	var all, lostByBoth tally
 	byKind := map[scene.Kind]tally{}
 	err := compareAll(tree, base, scenes, func(s scene.Scene, c comparison) {
@@ -77,12 +80,15 @@ func report(tree, base source, scenes []scene.Scene, out io.Writer) (int, error)
 		if lost := measures()[0]; min(lost.mean(c.tree), lost.mean(c.base)) >= hopeless {
 			lostByBoth.add(c.verdict)
 		}
-		if c.verdict != same {
+		if c.collapsed() {
+			found.collapsed = append(found.collapsed, s.ID)
+			fmt.Fprintf(out, "%5d collapsed: %v (%s)\n", s.ID, c, describe(s))
+		} else if c.verdict != same {
 			fmt.Fprintf(out, "%5d %-6s %v (%s)\n", s.ID, c.verdict, c, describe(s))
 		}
 	})
 	if err != nil {
-		return 0, err
+		return found, err
 	}
 	for _, kind := range scene.Kinds() {
 		if t := byKind[kind]; t.scenes > 0 {
@@ -90,7 +96,8 @@ func report(tree, base source, scenes []scene.Scene, out io.Writer) (int, error)
 		}
 	}
 	fmt.Fprintf(out, "both sides lose a quarter of the calls in %v\n%v\n", lostByBoth, all)
-	return all.worse, nil
+	found.worse = all.worse
+	return found, nil
 }
 
 func describe(s scene.Scene) string {

@@ -98,19 +98,24 @@ func outweighing(a, b []play.Figures) []string {
 	return names
 }
 
+// play adds the runs with one seed.
+func (c *comparison) play(tree, base source, s scene.Scene, seed uint64) error {
+	a, err := tree(s, seed)
+	if err != nil {
+		return err
+	}
+	b, err := base(s, seed)
+	c.tree = append(c.tree, a)
+	c.base = append(c.base, b)
+	return err
+}
+
 // playRound plays one round of seeds. It stops early once no measure can have the same sign for all.
 func playRound(tree, base source, s scene.Scene, round uint64) (c comparison, _ error) {
 	for seed := round*seedsPerRound + 1; seed <= (round+1)*seedsPerRound; seed++ {
-		a, err := tree(s, seed)
-		if err != nil {
+		if err := c.play(tree, base, s, seed); err != nil {
 			return c, err
 		}
-		b, err := base(s, seed)
-		if err != nil {
-			return c, err
-		}
-		c.tree = append(c.tree, a)
-		c.base = append(c.base, b)
 		if !slices.ContainsFunc(measures(), func(m measure) bool { return m.alwaysAbove(c.tree, c.base) || m.alwaysAbove(c.base, c.tree) }) {
 			break
 		}
@@ -133,6 +138,26 @@ func compare(tree, base source, s scene.Scene) (comparison, error) {
 		c.verdict = same
 	}
 	return c, err
+}
+
+// collapsePoints is the rise of lost calls, in percentage points, that must never ship without a known cause.
+const collapsePoints = 10
+
+// confirmCollapse plays the remaining seeds of both rounds, if a run of c has come near a collapse.
+func confirmCollapse(tree, base source, s scene.Scene, c comparison) (_ comparison, err error) {
+	near := false
+	for i := range c.tree {
+		near = near || c.tree[i].Lost-c.base[i].Lost >= collapsePoints/2
+	}
+	for near && err == nil && len(c.tree) < 2*seedsPerRound {
+		err = c.play(tree, base, s, uint64(len(c.tree)+1))
+	}
+	return c, err
+}
+
+func (c comparison) collapsed() bool {
+	lost := measures()[0]
+	return lost.mean(c.tree)-lost.mean(c.base) >= collapsePoints
 }
 
 // String lists the measures whose means differ by at least half of their amount.

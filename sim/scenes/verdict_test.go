@@ -52,7 +52,7 @@ func TestReportEndsWithTheTotals(t *testing.T) {
 	}
 	var out strings.Builder
 	tree := func(s scene.Scene, _ uint64) (play.Figures, error) { return play.Figures{Lost: float64(s.ID)}, nil }
-	if n, err := report(tree, bySeed(play.Figures{Lost: 2}), scenes, &out); n != 1 || err != nil || !strings.HasSuffix(out.String(), "\n4 scenes: 1 worse, 2 better\n") {
+	if n, err := report(tree, bySeed(play.Figures{Lost: 2}), scenes, &out); n.worse != 1 || err != nil || !strings.HasSuffix(out.String(), "\n4 scenes: 1 worse, 2 better\n") {
 		t.Errorf("report = %d, %v, and printed:\n%swant 1 worse and 2 better", n, err, &out)
 	}
 }
@@ -61,6 +61,40 @@ func TestInvalidSelectionsAreRefused(t *testing.T) {
 	for _, args := range []string{"-scenes 5:5", "-scenes x", "-scenes 0:9999999", "-scenes 1,", "-kinds caches"} {
 		if err := run(strings.Fields(args), nil); err == nil || !strings.Contains(err.Error(), "want") {
 			t.Errorf("run(%q) = %v, want an error that lists the valid values", args, err)
+		}
+	}
+}
+
+func TestCollapseFailsARunUnlessItsCauseIsNamed(t *testing.T) {
+	lost := func(points ...float64) source {
+		return func(_ scene.Scene, seed uint64) (play.Figures, error) {
+			return play.Figures{Lost: points[int(seed-1)%len(points)]}, nil
+		}
+	}
+	for name, c := range map[string]struct {
+		tree, base source
+		list       string
+		fails      bool
+	}{
+		"nine points":            {lost(22), lost(13), "", false},
+		"with every seed":        {lost(55), lost(13), "", true},
+		"with half of the seeds": {lost(1, 60), lost(2), "", true},
+		"with one seed":          {lost(30, 1, 1, 1, 1, 1), lost(2), "", false},
+		"by a small factor":      {lost(71), lost(60), "", true},
+		"accepted":               {lost(55), lost(13), "abc 416 A cause.", false},
+		"for another release":    {lost(55), lost(13), "def 416 A cause.", true},
+		"without a cause":        {lost(55), lost(13), "abc 416", true},
+	} {
+		found, err := report(c.tree, c.base, []scene.Scene{scene.Generate(416)}, new(strings.Builder))
+		if err != nil {
+			t.Fatal(err)
+		}
+		accepted, err := acceptedTrades(c.list, "abc")
+		if err == nil {
+			err = found.check(40, accepted)
+		}
+		if (err != nil) != c.fails {
+			t.Errorf("%s: the run ends with %v, want a failure: %v", name, err, c.fails)
 		}
 	}
 }
