@@ -179,7 +179,7 @@ func Catalog() []Description {
 				"own, such as `body_too_large`.",
 			"Find them in the access log, and look up the error code."},
 		{"duplicate_id", "warn",
-			"Within the last `remember`, a node responded to a POST with an ID that belongs to another node, as happens if each counts from 1. The ID moves only if the status is 201.",
+			"Within the last `remember`, a node responded to a POST with an ID that belongs to another node, as happens if each counts from 1. The ID moves only if it is in a header of a 201.",
 			"Make the IDs random, or give each node its own prefix. If the response only repeats an ID, nothing is lost."},
 		{"rate_table_full", "warn",
 			"In the last minute, a request passed uncounted because the table for rate limits had no room.",

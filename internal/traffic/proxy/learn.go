@@ -13,8 +13,18 @@ import (
 )
 
 // A pool of sessions learns a key from the response that issues it, before the client receives the
-// key. A response may also just echo a text from its client, so only Set-Cookie and the status 201 move
-// a known key, and neither does if the request has the key in the same cookie or header field.
+// key. A response may also just echo a text from its client, or refer to another resource. A known key
+// therefore moves only by Set-Cookie, or by the Location or the key's header field of a 201. It stays if the
+// request has it in the same cookie or field.
+
+// mention is the way in which a response names a key.
+type mention uint8
+
+const (
+	inHead mention = iota
+	inBody
+	echoed // in the same header field as in the request
+)
 
 // learn binds the keys in the response head h to its node, and starts the search of the body.
 func (x *Exchange) learn(h *h1.Head, text string, now int64) {
@@ -65,11 +75,18 @@ func (x *Exchange) learnField(name, value string, now int64) {
 		for i := range x.Record.Route.Learns {
 			if p := &x.Record.Route.Learns[i]; route.IssuedIn(p) == route.InField && equalFold(name, p.Ops[0].Field) {
 				if key, ok := route.KeyOf(p, value, x.spare()); ok {
-					x.learnKey(key, x.requestHas(p, key), now)
+					x.learnKey(key, x.mentionInField(p, key), now)
 				}
 			}
 		}
 	}
+}
+
+func (x *Exchange) mentionInField(p *core.KeyProgram, key []byte) mention {
+	if x.requestHas(p, key) {
+		return echoed
+	}
+	return inHead
 }
 
 // requestHas reports whether the request has key in the cookie or header field that p consists of. It
@@ -117,21 +134,21 @@ func (x *Exchange) learnLocation(location string, now int64) {
 		return
 	}
 	if key, i, _ := route.ExtractValue(rt, &r, scratch, now/1e9); i >= 0 && route.IssuedIn(&rt.Keys[i])&route.InLocation != 0 {
-		x.learnKey(key, false, now)
+		x.learnKey(key, inHead, now)
 	}
 }
 
-func (x *Exchange) learnKey(key []byte, echoed bool, now int64) {
+func (x *Exchange) learnKey(key []byte, how mention, now int64) {
 	if m, ok := choices.Of(x.Pool); ok {
-		x.bindIssued(m, &x.Pool.Table.Hash, key, echoed, now)
+		x.bindIssued(m, &x.Pool.Table.Hash, key, how, now)
 	}
 }
 
-func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, echoed bool, now int64) {
-	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) || echoed {
+func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, how mention, now int64) {
+	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) || how == echoed {
 		return
 	}
-	if x.status == 201 {
+	if x.status == 201 && how == inHead {
 		m.Put(hash.Sum(key), x.Attempt.Node, 0, now)
 	}
 	if x.method == h1.POST && x.status/100 == 2 { // other requests may list existing IDs
@@ -176,7 +193,7 @@ func (x *Exchange) searchBody(payload []byte) {
 	s.missing = slices.DeleteFunc(s.missing, func(p *core.KeyProgram) bool {
 		key, ok := route.FindIssued(p, x.Env.Scratch.Text(s.seen), searched, complete, x.spare())
 		if ok {
-			x.bindIssued(s.memory, &s.hash, key, false, *x.Env.Now)
+			x.bindIssued(s.memory, &s.hash, key, inBody, *x.Env.Now)
 		}
 		return ok
 	})

@@ -27,6 +27,7 @@ func issues() map[string]issue {
 	return map[string]issue{
 		"cookie":                {"GET /", "200", "Set-Cookie: s=new", "", true},
 		"header":                {"GET /", "200", "X-JOB: new", "", true},
+		"header of a 201":       {"POST /", "201", "X-Job: new", "", true},
 		"other header":          {"GET /", "200", "X-Jab: new", "", false},
 		"location":              {"POST /", "201", "Location: http://h/?job=new", "", true},
 		"relative location":     {"POST /", "202", "Location: poll?job=new", "", true},
@@ -101,7 +102,7 @@ func TestIssuedKeyOfAnotherNode(t *testing.T) {
 		m.Learn(s.pool.Table.Hash.Sum([]byte("new")), 2, noon)
 		s.setNode(2, core.AdminDraining, core.Healthy) // so that another node responds
 		run()
-		wantMoved := c.learned && (name == "cookie" || c.status == "201")
+		wantMoved := name == "cookie" || name == "location" || name == "header of a 201"
 		wantReported := c.learned && strings.HasPrefix(c.request, "POST")
 		if moved, reported := s.nodeOf("new") != 2, s.pool.Live.DuplicateAt.Load() != 0; moved != wantMoved || reported != wantReported {
 			t.Errorf("%s: moved = %t, reported = %t; want %t and %t", name, moved, reported, wantMoved, wantReported)
