@@ -80,7 +80,7 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) (probe, host, exp
 			d.advise(v, CodeValue, cmp.Or(variableAdvice(text), semicolonAdvice(text)))
 			h.Kind, h.Path = core.HealthHTTP, text
 		}
-	}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT without a client ID, which a broker refuses before any login; any CONNACK passes, so it detects a hung broker and needs no account. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`; the service's `ready.http` checks its instances."}.storeIn(&at.probe)
+	}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT without a client ID, which a broker must refuse before any login. A broker that does not gets an anonymous login with a clean session instead. Any CONNACK passes, so it detects a hung broker and needs no account. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`; the service's `ready.http` checks its instances."}.storeIn(&at.probe)
 	host = setting{name: "host", kind: "host", read: func(v value) {
 		if text, ok := d.text(v); ok {
 			if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`/\?#@`, r) }) || text == "" {

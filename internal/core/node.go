@@ -301,6 +301,8 @@ type Target struct {
 	// StartedAt is when the node was added or undrained, or 0 if that was before the balancer started.
 	// A new value cancels a check that is under way, and begins another at once.
 	StartedAt int64
+	// OtherAddrs are the further ports of an owner with several. They are tried if Addr refuses connections.
+	OtherAddrs []string
 }
 
 // ProbeResult is the result of one health check.
@@ -315,4 +317,6 @@ type ProbeResult struct {
 	Failure   CheckFailure
 	At        int64   // Unix nanoseconds
 	Memory    float64 // fraction in use, as reported in the response; 0 if not reported
+
+	OtherPortOpen bool // Addr has refused the connection, but one of Target.OtherAddrs has not
 }

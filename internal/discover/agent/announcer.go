@@ -12,6 +12,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/plan/apps"
 	"roost/internal/plan/control"
+	"roost/internal/plan/probe"
 )
 
 const (
@@ -36,7 +37,7 @@ type announcer struct {
 	host     netip.Addr // address at which balancers reach this machine
 	local    netip.Addr // this machine's own address, if host is a NAT address
 	programs *programs
-	check    func(context.Context, *core.Target) (reason string, ok bool)
+	check    func(context.Context, *core.Target, *probe.Dialect) (reason string, ok bool)
 	publish  func(control.Announcements) error
 
 	services  []*service
@@ -52,8 +53,9 @@ type service struct {
 	since     time.Time
 	draining  time.Time // start of the drain; zero if not draining
 	probing   bool
-	hasHealth bool   // has a health result, which it needs to be announced
-	down      string // reason why the service is down; "" if it is up
+	dialect   probe.Dialect // used only by the probe in progress
+	hasHealth bool          // has a health result, which it needs to be announced
+	down      string        // reason why the service is down; "" if it is up
 }
 
 // probeResult is the result of probing a service.
@@ -177,7 +179,7 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 			at := netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.local, a.host), s.Address.Port())
 			target, wasDown := &core.Target{Addr: at.String(), Settings: s.Health}, s.down != ""
 			probes.Go(func() {
-				down, ok := a.confirm(ctx, target, wasDown)
+				down, ok := a.confirm(ctx, target, &s.dialect, wasDown)
 				select {
 				case verdicts <- probeResult{s, down, ok}:
 				case <-ctx.Done():
@@ -189,9 +191,9 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 
 // confirm probes until a result matches the service's previous state, or until enough consecutive
 // results confirm a change.
-func (a *announcer) confirm(ctx context.Context, t *core.Target, wasDown bool) (down string, ok bool) {
+func (a *announcer) confirm(ctx context.Context, t *core.Target, dialect *probe.Dialect, wasDown bool) (down string, ok bool) {
 	for n := 1; ; n++ {
-		down, ok = a.check(ctx, t)
+		down, ok = a.check(ctx, t, dialect)
 		if !ok || (down != "") == wasDown || wasDown && n == rise || n == fall {
 			return down, ok
 		}

@@ -16,6 +16,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
+	"roost/internal/plan/probe"
 )
 
 // startAnnouncer runs an announcer until the test ends. faults maps an address to the result of its health check: "refuses", "hangs",
@@ -25,7 +26,7 @@ func startAnnouncer(t *testing.T) (faults *sync.Map, files chan reading, leave c
 	published := make(chan string, 100)
 	o := &Options{Drain: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}
 	a := &announcer{o: o, host: netip.MustParseAddr("10.0.0.1"), programs: newPrograms(o),
-		check: func(_ context.Context, target *core.Target) (string, bool) {
+		check: func(_ context.Context, target *core.Target, _ *probe.Dialect) (string, bool) {
 			how, faulty := faults.Load(target.Addr)
 			if !faulty {
 				return "", true

@@ -41,7 +41,7 @@ func (e connectionError) Unwrap() error { return e.error }
 // Each probe opens a new connection, to test whether the node still accepts connections as a new
 // request would need. With a persistent connection, a node that can no longer accept would look
 // healthy, and one that closes idle connections would look unhealthy.
-func (p *Prober) attempt(ctx context.Context, t *core.Target) (memory float64, err error) {
+func (p *Prober) attempt(ctx context.Context, t *core.Target, mqtt *mqttDialect) (memory float64, err error) {
 	c, err := p.dial(ctx, t)
 	if err != nil {
 		return 0, connectionError{explain(ctx, t, "connect", err)}
@@ -65,8 +65,8 @@ func (p *Prober) attempt(ctx context.Context, t *core.Target) (memory float64, e
 		return 0, nil
 	}
 	if t.Settings.Kind == core.HealthMQTT {
-		if err := checkMQTT(c); err != nil {
-			return 0, connectionError{explain(ctx, t, "MQTT CONNECT", err)}
+		if err := mqtt.check(c); err != nil {
+			return 0, connectionError{connackError{explain(ctx, t, "MQTT CONNECT", err)}}
 		}
 		return 0, nil
 	}

@@ -30,7 +30,7 @@ func httpTarget(addr string) core.Target {
 // reason runs one probe, and returns its error text or "ok".
 func reason(t *testing.T, tg core.Target) string {
 	t.Helper()
-	if _, err := New(Options{Version: "1.2.3"}).check(context.Background(), &tg, new(framing)); err != nil {
+	if _, err := New(Options{Version: "1.2.3"}).check(context.Background(), &tg, new(Dialect)); err != nil {
 		return err.Error()
 	}
 	return "ok"

@@ -23,9 +23,23 @@ func TestFailedProbeReportsWhetherItsConnectionWorked(t *testing.T) {
 		var got core.ProbeResult
 		p := New(Options{})
 		p.report = func(r core.ProbeResult) { got = r }
-		p.probe(t.Context(), new(httpTarget(addr)), new(framing))
+		p.probe(t.Context(), new(httpTarget(addr)), new(Dialect))
 		if got.Reason == "" || got.Connected != want {
 			t.Errorf("probe = %+v, want a failure with Connected = %t", got, want)
+		}
+	}
+}
+
+func TestRefusedProbeReportsWhetherAnotherPortIsOpen(t *testing.T) {
+	s := httptest.NewServer(nil)
+	defer s.Close()
+	for other, want := range map[string]bool{s.Listener.Addr().String(): true, porttest.Free(t): false} {
+		var got core.ProbeResult
+		p, tg := New(Options{}), httpTarget(porttest.Free(t))
+		p.report = func(r core.ProbeResult) { got = r }
+		tg.OtherAddrs = []string{porttest.Free(t), other}
+		if p.probe(t.Context(), &tg, new(Dialect)); got.OK || got.OtherPortOpen != want {
+			t.Errorf("probe = %+v, want a failure with OtherPortOpen = %t", got, want)
 		}
 	}
 }

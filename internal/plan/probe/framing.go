@@ -10,6 +10,12 @@ import (
 	"roost/internal/core"
 )
 
+// Dialect holds the form of check that a node has accepted so far. The zero value is for a new node.
+type Dialect struct {
+	framing framing
+	mqtt    mqttDialect
+}
+
 // framing selects the connection settings of the pool that a probe leaves out.
 type framing struct{ noProxy, noTLS bool }
 
@@ -28,13 +34,13 @@ func (e handshakeError) Unwrap() error { return e.error }
 //
 // A separate port may or may not expect the pool's PROXY header and TLS. If it rejects the framing
 // in last, check tries the others within the same timeout, and stores the accepted one in last.
-func (p *Prober) check(ctx context.Context, t *core.Target, last *framing) (memory float64, failure error) {
+func (p *Prober) check(ctx context.Context, t *core.Target, last *Dialect) (memory float64, failure error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Settings.Timeout)
 	defer cancel()
 	hasTLS := false                                 // the port responded with TLS, which rules out cleartext
 	needsProof := t.Settings.Kind == core.HealthTCP // without TLS it always passes, so a mere close is not enough
-	for i, f := range [...]framing{*last, {}, {noProxy: true}, {noTLS: true}, {noProxy: true, noTLS: true}} {
-		if i > 0 && (f == *last || f.noProxy && t.Settings.SendProxy == 0 || f.noTLS && (t.Settings.TLS == nil || hasTLS || needsProof)) {
+	for i, f := range [...]framing{last.framing, {}, {noProxy: true}, {noTLS: true}, {noProxy: true, noTLS: true}} {
+		if i > 0 && (f == last.framing || f.noProxy && t.Settings.SendProxy == 0 || f.noTLS && (t.Settings.TLS == nil || hasTLS || needsProof)) {
 			continue
 		}
 		framed := *t
@@ -44,7 +50,7 @@ func (p *Prober) check(ctx context.Context, t *core.Target, last *framing) (memo
 		if f.noTLS {
 			framed.Settings.TLS = nil
 		}
-		memory, err := p.attempt(ctx, &framed)
+		memory, err := p.attemptAnyConnect(ctx, &framed, &last.mqtt)
 		if i == 0 {
 			failure = err
 		}
@@ -53,7 +59,7 @@ func (p *Prober) check(ctx context.Context, t *core.Target, last *framing) (memo
 		case !t.Settings.SeparatePort, !machineAnswered(err), errors.Is(err, syscall.ECONNREFUSED):
 			return memory, failure
 		case !errors.As(err, new(connectionError)) && !errors.As(err, new(badRequestError)):
-			*last = f
+			last.framing = f
 			return memory, err
 		case errors.As(handshake.cause, new(tls.RecordHeaderError)):
 			needsProof = false

@@ -84,7 +84,7 @@ func TestSeparatePortGetsOnlyTheFramingThatItAccepts(t *testing.T) {
 		tg.Settings.SendProxy = 1
 		tg.Settings.TLS = &core.NodeTLS{CA: ca.PEM}
 		tg.Settings.SeparatePort = !c.routed
-		var last framing
+		var last Dialect
 		for range 2 {
 			conns.Store(0)
 			if _, err := New(Options{}).check(t.Context(), &tg, &last); !strings.Contains(fmt.Sprint(err), c.want) {

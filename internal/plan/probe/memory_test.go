@@ -30,9 +30,9 @@ func TestResultCarriesReportedMemory(t *testing.T) {
 		tg.Settings.Protocol = protocol
 		var got []float64
 		p := New(Options{Report: func(r core.ProbeResult) { got = append(got, r.Memory) }})
-		p.probe(t.Context(), &tg, new(framing))
+		p.probe(t.Context(), &tg, new(Dialect))
 		tg.Settings.MinVersion = "1.0.0"
-		p.probe(t.Context(), &tg, new(framing))
+		p.probe(t.Context(), &tg, new(Dialect))
 		want(t, "memory in two probe results", fmt.Sprint(got), "[0.1 0.2]")
 	}
 }

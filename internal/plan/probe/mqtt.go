@@ -1,26 +1,78 @@
 package probe
 
 import (
+	"context"
+	"crypto/rand"
 	"errors"
 	"io"
+	"syscall"
+
+	"roost/internal/core"
 )
+
+// No single CONNECT suits every broker:
+//
+//	broker      mqttWithoutID                      mqttLogin
+//	most        refuse it at once                  accept or refuse it at once
+//	RabbitMQ    refuses it at once                 refuses it after 3 s
+//	NanoMQ      accepts it, and keeps a session    accepts or refuses it at once
+//	MQTTnet     closes without a CONNACK           accepts or refuses it at once
+//
+// A check prefers mqttWithoutID, which reaches no login backend. A node that does not refuse it gets mqttLogin.
 
 // MQTT 3.1.1 packets, which MQTT 5 brokers also accept.
 const (
-	// mqttConnect has an empty client ID and no clean session, which a broker must refuse with a
-	// CONNACK (MQTT-3.1.3-8). A refused login would be slower: RabbitMQ delays that by 3 s.
-	mqttConnect    = "\x10\x0c" + "\x00\x04MQTT\x04" + "\x00" + "\x00\x3c" + "\x00\x00"
+	// mqttWithoutID has an empty client ID and no clean session, which a broker must refuse with a
+	// CONNACK (MQTT-3.1.3-8).
+	mqttWithoutID = "\x10\x0c" + "\x00\x04MQTT\x04" + "\x00" + "\x00\x3c" + "\x00\x00"
+	// mqttLogin requests a clean session. It is followed by a client ID of 23 letters and digits, the
+	// longest that every broker must accept (MQTT-3.1.3-5).
+	mqttLogin      = "\x10\x23" + "\x00\x04MQTT\x04" + "\x02" + "\x00\x3c" + "\x00\x17"
 	mqttConnack    = 0x20
 	mqttDisconnect = "\xe0\x00"
 )
 
 var errNoConnack = errors.New("the response is not a CONNACK")
 
-// checkMQTT sends a CONNECT and accepts any CONNACK as success, because it shows that the broker
+// mqttDialect is the choice of CONNECT for one node.
+type mqttDialect struct {
+	logsIn  bool // send mqttLogin
+	settled bool // a CONNACK has confirmed the choice
+}
+
+// connackError is the failure of a check whose CONNECT got no CONNACK.
+type connackError struct{ error }
+
+func (e connackError) Unwrap() error { return e.error }
+
+// attemptAnyConnect is like attempt. Until a broker has sent a CONNACK, it alternates between the two packets: at once
+// if the broker closes the connection, and in the next check after a timeout.
+func (p *Prober) attemptAnyConnect(ctx context.Context, t *core.Target, d *mqttDialect) (memory float64, err error) {
+	for range 2 {
+		memory, err = p.attempt(ctx, t, d)
+		if errors.Is(err, syscall.ECONNREFUSED) { // the next broker at this address may be of another kind
+			*d = mqttDialect{}
+		}
+		if d.settled || !errors.As(err, new(connackError)) {
+			break
+		}
+		d.logsIn = !d.logsIn
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return memory, err
+}
+
+// check sends a CONNECT and accepts any CONNACK as success, because it shows that the broker
 // responds. That includes "server unavailable", which brokers return when they are full or busy;
 // marking such a broker dead would send all its devices to the others.
-func checkMQTT(c io.ReadWriter) error {
-	if _, err := io.WriteString(c, mqttConnect); err != nil {
+func (d *mqttDialect) check(c io.ReadWriter) error {
+	packet := mqttWithoutID
+	if d.logsIn {
+		packet = mqttLogin + "roostprobe" + rand.Text()[:13] // a broker disconnects the older of two clients with one ID
+	}
+	if _, err := io.WriteString(c, packet); err != nil {
 		return err
 	}
 	var answer [4]byte
@@ -31,7 +83,9 @@ func checkMQTT(c io.ReadWriter) error {
 	if kind != mqttConnack || length < 2 || flags > 1 {
 		return errNoConnack
 	}
+	d.settled = true
 	if code == 0 {
+		d.logsIn = true
 		io.WriteString(c, mqttDisconnect) // avoids an error in the broker's log; failure is harmless
 	}
 	return nil

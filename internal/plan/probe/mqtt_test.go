@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
@@ -60,6 +61,50 @@ func TestMQTTProbeSendsNoClientIDWithPROXYAndTLS(t *testing.T) {
 	want(t, "the probe's packets", <-received, "\x10\x0c\x00\x04MQTT\x04\x00\x00\x3c\x00\x00"+"\xe0\x00")
 }
 
+func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
+	const accepts, refuses, closes, ignores = "\x20\x02\x00\x00", "\x20\x02\x00\x02", "", "-"
+	for name, c := range map[string]struct {
+		withoutID, login string
+		want             string // packets in four checks: W without an ID, L for a login, and ! after a failure
+	}{
+		"mosquitto":       {refuses, accepts, "WWWW"},
+		"RabbitMQ":        {refuses, ignores, "WWWW"},
+		"NanoMQ":          {accepts, accepts, "WLLL"},
+		"MQTTnet":         {closes, refuses, "WLLLL"},
+		"a silent broker": {ignores, accepts, "W!LLL"},
+		"no broker":       {closes, closes, "WL!WL!WL!WL!"},
+	} {
+		packets := make(chan string, 20)
+		tg := mqttTarget(node(t, func(conn net.Conn) {
+			defer conn.Close()
+			kind, answer := "W", c.withoutID
+			if packet := answerConnect(conn, ""); packet[9] == 2 && len(packet) == 14+23 { // a clean session, and an ID
+				kind, answer = "L", c.login
+			}
+			if packets <- kind; answer == ignores {
+				io.Copy(io.Discard, conn)
+			}
+			io.WriteString(conn, answer)
+		}))
+		var last Dialect
+		got := ""
+		for n := range 4 {
+			tg.Settings.Timeout = longTimeout
+			if n == 0 && c.withoutID == ignores {
+				tg.Settings.Timeout = time.Second
+			}
+			reason, _ := New(Options{}).Check(t.Context(), &tg, &last)
+			for got += <-packets; len(packets) > 0; {
+				got += <-packets
+			}
+			if reason != "" {
+				got += "!"
+			}
+		}
+		want(t, "the packets for "+name, got, c.want)
+	}
+}
+
 func FuzzAnswer(f *testing.F) {
 	f.Add([]byte("\x20\x02\x00\x00"))
 	f.Add([]byte(`{"memory": 0.98}`))
@@ -68,8 +113,8 @@ func FuzzAnswer(f *testing.F) {
 			io.Reader
 			io.Writer
 		}{bytes.NewReader(answer), io.Discard}
-		if checkMQTT(broker) == nil && answer[0] != 0x20 {
-			t.Errorf("checkMQTT accepted %q, which is not a CONNACK", answer)
+		if new(mqttDialect).check(broker) == nil && answer[0] != 0x20 {
+			t.Errorf("the check accepted %q, which is not a CONNACK", answer)
 		}
 		if used := memoryOf(answer); !(used >= 0 && used <= 1) {
 			t.Errorf("memoryOf(%q) = %v, want 0 to 1", answer, used)

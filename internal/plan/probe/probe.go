@@ -18,6 +18,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"roost/internal/core"
@@ -161,7 +162,7 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 		<-s.after
 	}
 	var timing Timing
-	var last framing
+	var last Dialect
 	timer := time.NewTimer(timing.First(&s.target, rand.Float64()))
 	defer timer.Stop()
 	for {
@@ -185,9 +186,9 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 
 // Check probes t once, for callers that have their own schedule, and returns the reason for a
 // failure or "". It does not require Run. ok is false if the probe was canceled or failed for a
-// local reason, and so is no evidence about the node.
-func (p *Prober) Check(ctx context.Context, t *core.Target) (reason string, ok bool) {
-	_, err := p.check(ctx, t, new(framing))
+// local reason, and so is no evidence about the node. Pass the same last for all checks of a node.
+func (p *Prober) Check(ctx context.Context, t *core.Target, last *Dialect) (reason string, ok bool) {
+	_, err := p.check(ctx, t, last)
 	if err == nil {
 		return "", true
 	}
@@ -196,13 +197,14 @@ func (p *Prober) Check(ctx context.Context, t *core.Target) (reason string, ok b
 
 // probe probes t once and reports the result, unless ctx is done or the probe failed for a local
 // reason.
-func (p *Prober) probe(ctx context.Context, t *core.Target, last *framing) {
+func (p *Prober) probe(ctx context.Context, t *core.Target, last *Dialect) {
 	select {
 	case p.running <- struct{}{}:
 	case <-ctx.Done():
 		return
 	}
 	memory, err := p.check(ctx, t, last)
+	otherPortOpen := errors.Is(err, syscall.ECONNREFUSED) && p.mayListenElsewhere(ctx, t)
 	<-p.running
 	if ctx.Err() != nil {
 		return
@@ -221,9 +223,25 @@ func (p *Prober) probe(ctx context.Context, t *core.Target, last *framing) {
 		r.Reason, r.Refused = sanitize(err.Error()), machineAnswered(err)
 		_, broken := errors.AsType[connectionError](err)
 		r.Connected = !broken
+		r.OtherPortOpen = otherPortOpen
 	}
 	if e, ok := errors.AsType[classifiedError](err); ok {
 		r.Failure = e.failure
 	}
 	p.report(r)
+}
+
+// mayListenElsewhere reports whether any of t.OtherAddrs does not refuse a connection.
+func (p *Prober) mayListenElsewhere(ctx context.Context, t *core.Target) bool {
+	ctx, cancel := context.WithTimeout(ctx, t.Settings.Timeout)
+	defer cancel()
+	return slices.ContainsFunc(t.OtherAddrs, func(addr string) bool {
+		other := *t
+		other.Addr = addr
+		c, err := p.dial(ctx, &other)
+		if err == nil {
+			c.Close()
+		}
+		return !errors.Is(err, syscall.ECONNREFUSED)
+	})
 }

@@ -70,7 +70,7 @@ func TestTimeoutNamesTheStepThatHangs(t *testing.T) {
 				return near, nil
 			}
 			began := time.Now()
-			_, err := p.check(t.Context(), &tg, new(framing))
+			_, err := p.check(t.Context(), &tg, new(Dialect))
 			want := c.step + ": no answer within 50ms"
 			if took := time.Since(began); err == nil || err.Error() != want || took != timeout {
 				t.Fatalf("%s: the probe returned %v after %v, want %q after %v", c.name, err, took, want, timeout)
