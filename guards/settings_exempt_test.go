@@ -40,7 +40,7 @@ func notSettings() []exemption {
 		{reason: "set from the listings of node sources", paths: under("Pools", "Exact Central Unready Unready.* Intent.Nodes.Label")},
 		{reason: "a copy of the settings before the key implied defaults", paths: "Pools.BeforeImplied Pools.BeforeImplied.* Routes.BeforeImplied Routes.BeforeImplied.*"},
 		{reason: "derived from the instances of a local service", paths: "Routes.AnyInstance Pools.FollowsLoad"},
-		{reason: "derived from the ports of the routes and of the health check", paths: "Pools.ChecksRoutedPort"},
+		{reason: "derived from the ports of the routes", paths: "Pools.RoutedPorts"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.ByPath.* Listeners.ByValue.* Listeners.NeedsSNI Pools.UsedPorts"},
 		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
 		{reason: "records where values came from", paths: "Variables Variables.* Listeners.Settings.Variables Listeners.Settings.Variables.* Pools.SlowStartWritten"},

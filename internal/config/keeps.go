@@ -135,7 +135,9 @@ func (d *decoder) resolveKeeps(f *configDraft) {
 				d.resolveOmittedKey(r, &p.conf, keyed)
 			}
 			f.followLoad(p, r)
-			p.conf.ChecksRoutedPort = p.conf.ChecksRoutedPort || r.rt.Port == p.conf.Health.Port
+			if !slices.Contains(p.conf.RoutedPorts, r.rt.Port) {
+				p.conf.RoutedPorts = append(p.conf.RoutedPorts, r.rt.Port)
+			}
 			if hashesClients(&r.rt) && f.servesHTTP(r) {
 				p.keepClients()
 			}

@@ -272,7 +272,7 @@ type Pool struct {
 	// FollowsLoad is set if Service has a varying number of instances, and some requests may go to any of them.
 	FollowsLoad bool `setting:"-"`
 
-	ChecksRoutedPort bool `setting:"-"` // a route uses the port of the health check
+	RoutedPorts []string `setting:"-"` // ports that routes use, with "" for the nodes' main address
 
 	BeforeImplied *PoolBasis `setting:"-"` // nil if the key implies nothing
 }

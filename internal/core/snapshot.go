@@ -356,6 +356,8 @@ type PoolLive struct {
 	// MoveSettings.WhenIdle, those of requests. Package control empties it. It is nil in a pool
 	// without moves.
 	Used atomic.Pointer[KeyRangeSet]
+	// Transfer is set while groups are changing their owners.
+	Transfer atomic.Pointer[Transfer]
 	// Choices holds the node of each key. It is nil without PoolSettings.Remember.
 	Choices atomic.Pointer[choicetable.Table]
 	// DuplicateAt is the last time at which a node issued a key of another node, in Unix nanoseconds.

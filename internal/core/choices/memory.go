@@ -125,6 +125,16 @@ func (m Memory) Describe(p *core.PoolStatus, now int64) {
 	}
 }
 
+// Count returns the number of keys that each node has had lately. It reads the whole memory.
+func (m Memory) Count(within time.Duration, now int64) map[core.NodeID]int {
+	byTag := m.table.Count(min(within, m.life.Active), now)
+	counts := make(map[core.NodeID]int, len(m.roster))
+	for i := range m.roster {
+		counts[m.roster[i].ID] = byTag[tagOf(m.roster[i].ID)]
+	}
+	return counts
+}
+
 // KeepsSessions reports whether the keys are sessions.
 func (m Memory) KeepsSessions() bool { return m.life.Sessions }
 

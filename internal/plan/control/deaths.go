@@ -284,7 +284,8 @@ func (w *World) probeTargets() []core.Target {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
 			if n.listed && p.healthSettings(n).Kind != core.HealthNone && w.shouldProbe(p, n) {
-				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health, StartedAt: n.startedAt})
+				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health, StartedAt: n.startedAt,
+					OtherAddrs: p.otherAddrs(n)})
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"roost/internal/core"
@@ -49,26 +48,11 @@ func (n *node) recover(p *pool) {
 	}
 }
 
-// isClosed reports whether the cause of a failed connection is that nothing listens.
-func isClosed(reason string) bool {
-	return strings.Contains(reason, "connection refused") || strings.Contains(reason, "no such file")
-}
-
-// checksTraffic reports whether the health check uses a port of the routes.
-func (p *pool) checksTraffic() bool { return p.conf.ChecksRoutedPort || len(p.conf.UsedPorts) == 0 }
-
-// canTakeGroups reports whether n could take the groups of a node that is leaving.
-func (n *node) canTakeGroups() bool {
-	return n.listed && !n.closed && n.health.State != core.Unhealthy && core.AdminStateOf(n.conf.Holds) < core.AdminDraining
-}
-
 // isServing reports whether a node that fails its health checks still has live long connections
 // from this balancer. If the node's machine responds, open connections count as alive, because it
-// would have closed those of an exited program. Otherwise they must carry traffic. A node that has closed
-// its listener is leaving, and not full: it can never admit the rest of a group. Its connections count only while
-// its groups have nowhere to go.
+// would have closed those of an exited program. Otherwise they must carry traffic.
 func (w *World) isServing(now int64, p *pool, n *node) bool {
-	if p.mover == nil || !n.reach(p).unreachable() || n.closed && slices.ContainsFunc(p.nodes, (*node).canTakeGroups) {
+	if p.mover == nil || !n.reach(p).unreachable() || p.isLeaving(n) {
 		return false
 	}
 	// The census includes the connections of replaced processes.

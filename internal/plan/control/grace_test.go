@@ -195,19 +195,25 @@ func TestRecoveringNodeKeepsItsIdleConnections(t *testing.T) {
 func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 	const refused = "dial tcp: connect: connection refused"
 	for name, test := range map[string]struct {
-		usedPorts                    []string
+		usedPorts, routedPorts       []string
+		whenIdle, otherPortOpen      bool
 		dialFails, reopens, allClose bool
 		want                         bool
 	}{
 		"the check is refused":          {want: true},
 		"a separate health port closes": {usedPorts: []string{"api"}},
 		"the listener opens again":      {usedPorts: []string{"api"}, dialFails: true, reopens: true},
+		"matches may finish":            {whenIdle: true},
+		"both ports close":              {usedPorts: []string{"api"}, routedPorts: []string{"", "api"}, want: true},
+		"only the checked port closes":  {usedPorts: []string{"api"}, routedPorts: []string{"", "api"}, dialFails: true, otherPortOpen: true},
 		"all nodes close":               {allClose: true},
 		"clients are refused too":       {usedPorts: []string{"api"}, dialFails: true, want: true},
 	} {
 		c, cfg := newGraceFleet(t, "lb1", "lb2"), graceConfig(core.Available, "ab")
 		c.expectErrors = test.allClose
 		cfg.Pools[0].UsedPorts = test.usedPorts
+		cfg.Pools[0].RoutedPorts = test.routedPorts
+		cfg.Pools[0].Settings.Moves.WhenIdle = test.whenIdle
 		for i := range cfg.Pools[0].Intent.Nodes {
 			cfg.Pools[0].Intent.Nodes[i].Ports = map[string]uint16{"api": 81}
 		}
@@ -223,7 +229,7 @@ func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 			}
 		}
 		for range 3 {
-			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, Reason: refused}})
+			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, Reason: refused, OtherPortOpen: test.otherPortOpen}})
 			if test.allClose {
 				c.all(Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", Refused: true, Reason: refused}})
 			}
@@ -238,6 +244,33 @@ func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 		c.wantDeadA(name+", within the grace time", false)
 		c.runFor(2 * time.Second)
 		c.wantDeadA(name, test.want)
+	}
+}
+
+func TestClosedPortMovesNoGroupWhileTheCheckedPortWorks(t *testing.T) {
+	c, cfg := newGraceFleet(t, "lb1"), graceConfig(core.Available, "ab")
+	p := &cfg.Pools[0]
+	p.UsedPorts, p.RoutedPorts, p.Settings.Moves.Grace = []string{"ws"}, []string{"", "ws"}, 0
+	for i := range p.Intent.Nodes {
+		p.Intent.Nodes[i].Ports = map[string]uint16{"ws": 81}
+	}
+	c.all(cfg)
+	c.all(fleetCensus())
+	c.runFor(time.Second)
+	live := c.pool("lb1").Nodes[0].Live
+	live.Conns.Store(100)
+	for tick := range 600 {
+		live.DialError.Store(new("dial tcp: connect: connection refused"))
+		live.ConnectFail.Add(1)
+		lb := c.balancers["lb1"]
+		lb.probedNow = nil
+		if c.run(1); tick%25 == 0 || lb.probedNow != nil {
+			c.now += int64(time.Millisecond)
+			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", OK: true}})
+		}
+		if c.pool("lb1").Liveness.IsDead(0) {
+			t.Fatalf("node a has lost its groups after %d ticks, want it to keep them", tick)
+		}
 	}
 }
 

@@ -33,9 +33,7 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 	if r.OK {
 		n.passedAt = now
 	}
-	if r.OK || p.checksTraffic() {
-		n.closed = !r.OK && !r.Connected && isClosed(r.Reason)
-	}
+	p.noteListenersByCheck(n, r)
 	n.unproven = n.unproven && n.health.State == core.Unhealthy
 	n.memory = r.Memory
 	n.trackSilence(r, now)
@@ -97,16 +95,20 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 	}
 	if passive != (health.Passive{}) {
 		n.fault.noteRequests(now, &passive, before.State)
-		if passive.ConnectFail > 0 || passive.Good > 0 && !p.checksTraffic() {
-			n.closed = passive.ConnectFail > 0 && (n.closed || isClosed(passive.LastReason))
-		}
+		p.noteListenersByRequests(n, &passive)
 		trouble := passive.ConnectFail+passive.Broken > 0
 		silent := p.adjustPassive(n, &passive)
 		n.health.RequestsEnded(settings, now, passive)
 		n.deadByResponses = !silent && (n.deadByResponses || before.State != core.Unhealthy)
+		if before.State != core.Unhealthy && n.isEjectedForResponses() {
+			p.outliers.NoteEjection()
+		}
 		if trouble && before.State != core.Unhealthy && settings.Kind != core.HealthNone {
 			w.do(ProbeNow{p.conf.ID, n.conf.ID})
 		}
+	}
+	if n.isEjectedForResponses() && p.outliers.Crowded() {
+		n.health.Readmit(now)
 	}
 	if changed := n.health.Tick(settings, now); !changed && passive == (health.Passive{}) && w.isQuietNode(p, n) {
 		return
@@ -225,7 +227,7 @@ func (p *pool) adjustPassive(n *node, passive *health.Passive) (silent bool) {
 	}
 	probed := p.healthSettings(n).Kind != core.HealthNone
 	silent = passive.ConnectFail > 0 || passive.Broken > 0 && !probed
-	if !silent && p.countDeadByResponses() >= p.maxDeadByResponses() {
+	if !silent && !p.outliers.MayEject() {
 		passive.Errors = 0
 		passive.Broken = 0
 		return false // without AtFault, or errors that were counted earlier would eject the node
@@ -234,28 +236,8 @@ func (p *pool) adjustPassive(n *node, passive *health.Passive) (silent bool) {
 	return silent
 }
 
-// countDeadByResponses returns the number of nodes ejected only for bad responses.
-func (p *pool) countDeadByResponses() int {
-	n := 0
-	for _, o := range p.nodes {
-		if o.listed && o.health.State == core.Unhealthy && o.deadByResponses {
-			n++
-		}
-	}
-	return n
-}
-
-// maxDeadByResponses returns how many nodes may be ejected only for bad responses: a third, and at
-// least one. Without a limit, a function that always fails would eject its home, then the next one,
-// and so the whole pool.
-func (p *pool) maxDeadByResponses() int {
-	listed := 0
-	for _, o := range p.nodes {
-		if o.listed {
-			listed++
-		}
-	}
-	return max(1, listed/3)
+func (n *node) isEjectedForResponses() bool {
+	return n.health.State == core.Unhealthy && n.deadByResponses
 }
 
 const (

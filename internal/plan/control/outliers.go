@@ -15,10 +15,16 @@ func (w *World) judgeOutliers(now int64, p *pool) {
 		p.outliers.Rest = 0
 	}
 	p.outliers.IgnoreSlow = p.view.RemembersKeys()
+	p.outliers.Queued = 0
+	if !p.view.WaitsForNodes() {
+		p.outliers.Queued = p.live.Waiting.Load()
+	}
 	w.judged = w.judged[:0]
 	for _, n := range p.nodes {
 		if n.listed {
-			n.outlier.Out = n.health.State == core.Unhealthy || p.view.Nodes[n.ref].AdminState != core.AdminUp
+			up := p.view.Nodes[n.ref].AdminState == core.AdminUp
+			n.outlier.Out = n.health.State == core.Unhealthy || !up
+			n.outlier.Ejected = n.isEjectedForResponses() && up
 			p.outliers.Collect(&n.outlier, n.live, now)
 			w.judged = append(w.judged, &n.outlier)
 		} else {

@@ -76,7 +76,7 @@ type node struct {
 	unproven        bool  // has not been healthy since startedAt
 	withheld        bool  // gets no traffic while it awaits a check
 	deadByResponses bool  // unhealthy because of bad responses, not silence
-	closed          bool  // its listener for traffic has refused a connection, and has not been reached since
+	closed          bool  // it listens on none of the ports for traffic; see leaving.go
 	refuses         bool  // the last probe failed, but the machine responded
 	lastReach       Reach // last Reach seen by applyHealth
 	serving         bool  // see NodeReport.Serving
@@ -131,6 +131,8 @@ func (w *World) updatePools(now int64, plans map[core.PoolID]*plan, notes map[co
 		p.rollout = p.rollout.Expire(now)
 		if t != p.table {
 			p.rollout, p.gains = p.rollout.Next(t, w.isInUse(now, p), now)
+			p.settleNewcomers(now)
+			w.beginTransfer(now, p)
 			level := slog.LevelDebug
 			if p.setTable(now, t) {
 				if newTables++; newTables <= maxTableLogs {

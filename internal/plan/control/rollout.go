@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/choices"
 	"roost/internal/plan/place"
 )
 
@@ -53,4 +54,14 @@ func (p *pool) warmUp(now int64, n *node, joins, inUse bool) {
 // none. A node that joins gets only new sessions, and needs neither a wait nor, by default, a slow start.
 func placesSessions(conf *core.Pool) bool {
 	return conf.Settings.Keeps == core.KeepsSessions && conf.Settings.Remember > 0
+}
+
+// settleNewcomers lets package rollout count the sessions of the pool's nodes.
+func (p *pool) settleNewcomers(now int64) {
+	if p.view.Table == nil || !p.view.KeepsSessions() {
+		return
+	}
+	if m, ok := choices.Of(&p.view); ok {
+		p.rollout = p.rollout.Settle(func(within time.Duration) map[core.NodeID]int { return m.Count(within, now) }, now)
+	}
 }

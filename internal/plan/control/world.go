@@ -63,8 +63,9 @@ type World struct {
 	unknownNodes   NodeNames // nodes of the installed tables without an address
 	loads          loads.Tracker
 	activity       activity
-	actions        []Action // actions of the current step
-	logs           []Action // logs of the current step, emitted after its actions
+	transfers      []*transfer // oldest first
+	actions        []Action    // actions of the current step
+	logs           []Action    // logs of the current step, emitted after its actions
 }
 
 // never is a time later than any other.
@@ -166,6 +167,7 @@ func (w *World) Step(now int64, e Event) []Action {
 		w.dropQuietPools()
 	}
 	w.installHeld(now)
+	w.advanceTransfers(now)
 	w.resetSeat(now)
 	w.keepManifest()
 	w.keepSeat()

@@ -2,8 +2,8 @@
 //
 // A dead node always has a Reason. It recovers when its probes succeed or, if it has no probes, on
 // probation, but never before its ejection ends. An ejection lasts cfg.Eject, and up to 32 times as
-// long if the node keeps failing. The exception is the first ejection for a failed connection,
-// which ends as soon as probes show that the node accepts connections.
+// long if the node keeps failing. The exceptions are Readmit, and the first ejection for a failed
+// connection, which ends as soon as probes show that the node accepts connections.
 //
 // Times must come from a monotonic clock. Callers must call Tick regularly; otherwise ejections do
 // not end and slow start does not advance.
@@ -166,6 +166,14 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 	}
 	n.errorsInRow = 0
 	n.returnedAt = now
+}
+
+// Readmit ends an ejection at once and without slow start, because the pool needs the node.
+func (n *Node) Readmit(now int64) {
+	n.setState(core.Healthy, "", now)
+	n.ejectedUntil = now
+	n.errorsInRow = 0
+	n.returnedAt = 0
 }
 
 // StartSlowly begins the slow start of a node that joins a pool which is already serving. With a

@@ -7,7 +7,7 @@
 // other nodes (trial.go).
 //
 // A failing node rests, and then returns gradually. A slow node may only have a queue, so it loses keys
-// only while the other nodes respond clearly faster.
+// only while the other nodes respond clearly faster. budget.go limits how many nodes are taken out.
 //
 // The constants were chosen with sim/scenes.
 package outlier
@@ -60,6 +60,8 @@ type Pool struct {
 	Rest  time.Duration // the first time for which a failing node gets no keys
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
+	// Queued is the number of requests that wait in the balancer, and that any node could serve.
+	Queued int64
 
 	keys      keyMemory
 	served    recentKeys
@@ -67,6 +69,9 @@ type Pool struct {
 	typical   float32    // the level below which most keys of most nodes respond
 	noise     [2]float64 // by kind
 	steppedAt int64
+	budget    budget
+	lag       float32 // of the nodes in good standing, in the last step in which they responded
+	crowded   bool
 }
 
 // A kind of bad response is an index of the scores.
@@ -81,6 +86,8 @@ type Node struct {
 	Evidence string
 	// Out is set by the caller while the node takes no new keys anyway.
 	Out bool
+	// Ejected is set together with Out if the only reason is the node's responses.
+	Ejected bool
 
 	wasOut    bool
 	failing   bool // its errors stand out
@@ -122,31 +129,18 @@ func (p *Pool) AtFault(n *Node) bool {
 	return n.failedKeys.Len() == 1 && p.served.all()&^n.failedKeys == 0
 }
 
-// Judge updates the scores and shares with the responses that Collect has taken. At most half of the nodes
-// in service are suspect.
+// Judge updates the scores and shares with the responses that Collect has taken.
 func (p *Pool) Judge(nodes []*Node, now int64) {
 	p.keys.setLimit(len(nodes))
 	p.addToScores(nodes, now)
 	if now-p.steppedAt >= stepEvery {
 		p.step(nodes, now)
 	}
-	inService, suspects := 0, 0
+	p.budget = budgetOf(nodes)
 	for _, n := range nodes {
-		if !n.Out {
-			inService++
-		}
-		if n.Evidence != "" {
-			suspects++
-		}
-	}
-	for _, n := range nodes {
-		wasSuspect := n.Evidence != ""
-		p.decide(n, !n.Out && (suspects < inService/2 || wasSuspect && suspects == inService/2), now)
-		if isSuspect := n.Evidence != ""; isSuspect && !wasSuspect {
-			suspects++
-		} else if wasSuspect && !isSuspect {
-			suspects--
-		}
+		p.budget.count(n, -1)
+		p.decide(n, !n.Out && p.budget.allowsSuspect(), now)
+		p.budget.count(n, 1)
 	}
 }
 
@@ -198,20 +192,20 @@ func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
 	}
 	n.wasOut = n.Out
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
+	needsRest := n.failing && !p.crowded
 	switch resting := n.restUntil != 0; {
-	case !maySuspect || resting && !n.failing:
+	case !maySuspect || resting && !needsRest:
 		if n.Evidence != "" {
 			n.setShare(fullShare, now)
 		}
 	case resting:
-	case n.failing:
+	case needsRest:
 		if now-n.changedAt > int64(10*p.Rest) {
 			n.rests = 0
 		}
 		n.Evidence = n.describe(failed, "failed")
 		n.setShare(0, now)
 		n.restUntil = now + int64(p.Rest)<<n.rests
-		n.rests = min(n.rests+1, maxDoublings)
 	case n.Evidence != "":
 	case n.slowTrial.evidence != "":
 		n.Evidence = n.slowTrial.evidence
@@ -222,6 +216,7 @@ func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
 		n.setShare(fullShare/2, now)
 	}
 	if n.restUntil != 0 && now >= n.restUntil { // last, so that a rest of 0 s is never seen
+		n.rests = min(n.rests+1, maxDoublings) // only a whole rest doubles the next
 		p.endRest(n, now)
 	}
 }
@@ -272,6 +267,7 @@ func (p *Pool) step(nodes []*Node, now int64) {
 			inFlight = mean{inFlight.sum + n.inFlight, inFlight.count + 1}
 		}
 	}
+	p.noteCrowding(others, inFlight)
 	for _, n := range nodes {
 		n.served.expire(now)
 		n.expireKeyTrials(now)

@@ -40,6 +40,7 @@ type State struct {
 	newcomers map[core.NodeID]int64 // by time of their join
 	leavers   map[core.NodeID]int64 // by time of their departure
 	lastJoin  int64
+	settled   map[core.NodeID]bool // newcomers that already have their sessions
 }
 
 type vacancy struct {
@@ -167,11 +168,36 @@ func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, no
 	}
 }
 
+// Settle returns the state in which a newcomer adopts no sessions if it already has half of its share. Those of a
+// node that leaves would overfill it. Call it after Next. It has no effect within maxGap of a join, because
+// more newcomers may follow.
+//
+// count returns the sessions that each node has served lately. Only the time since the last join counts, because
+// a node that has restarted under its name has lost its earlier ones.
+func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now int64) State {
+	if len(s.newcomers) == 0 || now-s.lastJoin < maxGap {
+		return s
+	}
+	sessions := count(time.Duration(now - s.lastJoin))
+	var all, shares float64
+	for _, n := range s.table.Roster {
+		if place.IsOpen(&n) {
+			all += float64(sessions[n.ID])
+			shares += float64(n.Share)
+		}
+	}
+	s.settled = map[core.NodeID]bool{}
+	for _, n := range s.table.Roster {
+		s.settled[n.ID] = float64(sessions[n.ID]) > all*float64(n.Share)/shares/2
+	}
+	return s
+}
+
 // IsNewcomer reports whether a node should get the sessions and conversations of nodes that leave.
 // None should while more than twice as many nodes have left as joined.
 func (s *State) IsNewcomer(id core.NodeID) bool {
 	_, ok := s.newcomers[id]
-	return ok && len(s.leavers) <= 2*len(s.newcomers)
+	return ok && !s.settled[id] && len(s.leavers) <= 2*len(s.newcomers)
 }
 
 // IsWaiting reports whether a node has joined, and has yet to get its slots.

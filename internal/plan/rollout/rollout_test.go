@@ -229,3 +229,23 @@ func TestHistoryAppliesOnlyToItsOwnTables(t *testing.T) {
 		}
 	}
 }
+
+func TestNewcomerThatHasItsSessionsAdoptsNoMore(t *testing.T) {
+	for _, c := range []struct {
+		after    time.Duration
+		sessions int // of the newcomer; the others have 100
+		want     string
+	}{{70 * time.Second, 100, ""}, {70 * time.Second, 30, "e"}, {time.Hour, 0, "e"}, {10 * time.Second, 100, "e"}} {
+		p := newPool(t, "abcd")
+		p.list("abcde")
+		p.wait(c.after)
+		p.list("Abcde")
+		p.State = p.Settle(func(within time.Duration) map[core.NodeID]int {
+			if within != c.after {
+				t.Errorf("sessions are counted for %v, want the %v since the join", within, c.after)
+			}
+			return map[core.NodeID]int{"a": 100, "b": 100, "c": 100, "d": 100, "e": c.sessions}
+		}, p.now)
+		p.wantNewcomers(c.want)
+	}
+}

@@ -90,19 +90,24 @@ func (l *loop) runWaiter(d *dialing) {
 // park makes d wait for its key's owner, or for a ready node. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
 func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool {
-	if d.parkedAt == 0 {
-		d.parkedAt = l.mono
-	}
-	full := l.parked-l.parkedTunnels == maxParked
-	if d.isLong() {
-		full = l.parkedTunnels == maxParkedTunnels
-	}
 	limit := pool.Table.Policy.HoldFor
 	if pool.MajorityInDoubt {
 		limit = core.MajorityWait
 	}
 	if refusal == core.RefusedEmpty {
 		limit = core.NodeWait
+	}
+	return l.parkFor(d, limit)
+}
+
+// parkFor is like park, with a given limit for all the time that d is parked.
+func (l *loop) parkFor(d *dialing, limit time.Duration) bool {
+	if d.parkedAt == 0 {
+		d.parkedAt = l.mono
+	}
+	full := l.parked-l.parkedTunnels == maxParked
+	if d.isLong() {
+		full = l.parkedTunnels == maxParkedTunnels
 	}
 	if full || time.Duration(l.mono-d.parkedAt) >= limit {
 		return false

@@ -1,0 +1,76 @@
+package control
+
+import (
+	"slices"
+	"strings"
+
+	"roost/internal/core"
+	"roost/internal/plan/health"
+)
+
+// A server that stops gracefully closes its listeners, and keeps its connections. Unlike a full one, it will
+// never admit the rest of a group, so those connections must not hold its groups in place. That does not apply:
+//
+//   - while it still listens on any port that routes use,
+//   - with moves: when_idle, which promises that a room in use may finish,
+//   - while no other node could take the groups.
+
+// isLeaving reports whether n should lose its groups although its connections are alive.
+func (p *pool) isLeaving(n *node) bool {
+	return n.closed && !p.conf.Settings.Moves.WhenIdle && slices.ContainsFunc(p.nodes, (*node).canTakeGroups)
+}
+
+func (n *node) canTakeGroups() bool {
+	works := !n.closed && n.health.State != core.Unhealthy
+	return works && n.listed && core.AdminStateOf(n.conf.Holds) < core.AdminDraining
+}
+
+// checksTraffic reports whether the health check of n finds out if it listens on the routes' ports. With several
+// such ports, a refused check tries them all.
+func (p *pool) checksTraffic(n *node) bool {
+	if p.healthSettings(n).Kind == core.HealthNone {
+		return false
+	}
+	return len(p.conf.UsedPorts) == 0 || len(p.conf.RoutedPorts) > 1 || slices.Contains(p.conf.RoutedPorts, p.conf.Health.Port)
+}
+
+// otherAddrs returns core.Target.OtherAddrs for n.
+func (p *pool) otherAddrs(n *node) (addrs []string) {
+	if p.mover == nil || len(p.conf.RoutedPorts) < 2 {
+		return nil
+	}
+	v := core.NodeView{Addr: n.conf.Addr, Ports: n.ports}
+	for _, port := range p.conf.RoutedPorts {
+		if port != p.conf.Health.Port {
+			addrs = append(addrs, v.AddrOf(port))
+		}
+	}
+	return addrs
+}
+
+// noteListenersByCheck updates n.closed from a health check.
+func (p *pool) noteListenersByCheck(n *node, r *core.ProbeResult) {
+	switch {
+	case r.OK:
+		n.closed = false
+	case p.checksTraffic(n):
+		n.closed = !r.Connected && isClosed(r.Reason) && !r.OtherPortOpen
+	}
+}
+
+// noteListenersByRequests updates n.closed from requests, if no check can. They do not show which of several ports
+// has refused them.
+func (p *pool) noteListenersByRequests(n *node, passive *health.Passive) {
+	switch {
+	case p.checksTraffic(n) || len(p.conf.RoutedPorts) > 1:
+	case passive.ConnectFail > 0:
+		n.closed = n.closed || isClosed(passive.LastReason)
+	case passive.Good > 0:
+		n.closed = false
+	}
+}
+
+// isClosed reports whether the cause of a failed connection is that nothing listens.
+func isClosed(reason string) bool {
+	return strings.Contains(reason, "connection refused") || strings.Contains(reason, "no such file")
+}
