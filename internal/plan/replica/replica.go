@@ -37,6 +37,9 @@ const (
 	// time. NTP keeps clocks within a second.
 	MaxAhead = 5 * time.Minute
 
+	// keptForAbsentPeers is the number of expired tombstones that wait for the next merge.
+	keptForAbsentPeers = 1000
+
 	// day is the granularity of Edits.LastMerge, the time of the last merge, so that it is written only
 	// once a day.
 	day = 24 * time.Hour
@@ -100,7 +103,38 @@ func Mark(prev, next *core.Edits, now int64, self core.MemberID, subjects ...cor
 	for _, r := range d.New {
 		marked.Stamps[core.EditKey(r.Key)] = s
 	}
+	if err := expireWithoutPeers(&marked, now); err != nil {
+		return nil, fmt.Errorf("timestamp edits: %w", err)
+	}
 	return &marked, nil
+}
+
+// expireWithoutPeers drops the expired tombstones of a balancer that no longer merges, or never has. One that had peers
+// keeps the oldest, because they are the likeliest to concern edits that a returning peer still has.
+func expireWithoutPeers(e *core.Edits, now int64) error {
+	expired := func(wall uint64) bool { return wall+uint64(TombstoneTTL) < startOfDay(now) }
+	if !expired(e.LastMerge) {
+		return nil
+	}
+	all, err := byKey(e)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(all, func(_ core.EditKey, s stampedEdit) bool { return s.value != "" || !expired(s.stamp.Wall) })
+	gone := slices.SortedFunc(maps.Keys(all), newestFirst(all))
+	if e.LastMerge != 0 {
+		gone = gone[:max(len(gone)-keptForAbsentPeers, 0)]
+	}
+	for _, k := range gone {
+		delete(e.Stamps, k)
+	}
+	return nil
+}
+
+func newestFirst(edits map[core.EditKey]stampedEdit) func(a, b core.EditKey) int {
+	return func(a, b core.EditKey) int {
+		return cmp.Or(edits[b].stamp.Compare(edits[a].stamp), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
+	}
 }
 
 // nextStamp returns a stamp later than all marks in e, using a hybrid logical clock (Kulkarni et
@@ -237,9 +271,7 @@ func dropTombstones(edits map[core.EditKey]stampedEdit, lastMerge uint64) {
 	if len(gone) <= MaxTombstones {
 		return
 	}
-	slices.SortFunc(gone, func(a, b core.EditKey) int {
-		return cmp.Or(edits[b].stamp.Compare(edits[a].stamp), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(gone, newestFirst(edits))
 	for _, k := range gone[MaxTombstones:] {
 		delete(edits, k)
 	}
