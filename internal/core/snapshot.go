@@ -59,6 +59,9 @@ type ListenerView struct {
 	// NeedsSNI is set if routes use the TLS server name. A listener that does not terminate TLS then
 	// waits for the ClientHello.
 	NeedsSNI bool
+	// WithoutRoutes, if not nil, has only Name and Settings. Responses use it, so that a long one does not keep all routes of
+	// its configuration in memory.
+	WithoutRoutes *ListenerView
 }
 
 // HostIndex finds the routes of a listener that may match a host. Package route builds and reads

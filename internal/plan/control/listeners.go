@@ -31,6 +31,9 @@ func listenerViews(old []core.ListenerView, cfg *core.Config) []core.ListenerVie
 		views[l.ID] = core.ListenerView{Name: l.Name, Address: l.Address, Retry: l.Retry, Settings: l.Settings, Routes: l.Routes, ByHost: l.ByHost, ByPath: l.ByPath, ByValue: l.ByValue,
 			FieldNames: l.FieldNames, NeedsSNI: l.NeedsSNI}
 	}
+	for i := range views {
+		views[i].WithoutRoutes = &core.ListenerView{Name: views[i].Name, Settings: views[i].Settings}
+	}
 	return views
 }
 

@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	"roost/internal/core"
 	"roost/internal/traffic/h1"
@@ -201,4 +203,22 @@ func TestStreamingResponseRetainsNoTable(t *testing.T) {
 	if step := w.x.End(core.StageBody, core.FaultReset, nil, noon); step != core.StepFail {
 		t.Errorf("End after a reset in the body = %v, want StepFail", step)
 	}
+}
+
+func TestLongResponseDoesNotKeepTheRoutesOfItsListener(t *testing.T) {
+	w := newWorld(t)
+	l, other := &w.snap.Listeners[0], &core.Route{Name: "other"}
+	l.Routes = append(l.Routes, other)
+	l.WithoutRoutes = &core.ListenerView{Name: l.Name, Settings: l.Settings}
+	kept := weak.Make(other)
+	w.request(lines("GET /events HTTP/1.1", "Host: h"))
+	var head h1.Head
+	response := lines("HTTP/1.1 200 OK", "Transfer-Encoding: chunked")
+	parse(t, h1.Response, response, &head)
+	w.x.HandleResponse(&head, response, noon)
+	w.snap.Listeners = nil // as a reload does
+	if runtime.GC(); kept.Value() != nil {
+		t.Error("during the response, the exchange still keeps a route that it did not match")
+	}
+	runtime.KeepAlive(w)
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -116,11 +117,12 @@ func (x *Exchange) retryBusy(h *h1.Head, text string, now int64) bool {
 	return busy && x.end(core.StageHead, core.NoFault, now) == core.StepRetry
 }
 
-// dropSnapshot releases the reference to the pool's table once no further attempt is possible. A
-// response may last for days, and would otherwise keep the table in memory.
+// dropSnapshot releases the pool's table and the listener's other routes once no further attempt is
+// possible. A response may last for days, and would otherwise keep them in memory.
 func (x *Exchange) dropSnapshot() {
 	x.pool.ID, x.pool.Live = x.Pool.ID, x.Pool.Live
 	x.Pool = &x.pool
+	x.listener = cmp.Or(x.listener.WithoutRoutes, x.listener)
 }
 
 // Shrink releases the key scratch buffer once the response is being forwarded. The next request has
