@@ -17,6 +17,9 @@ func (s *supervisor) end(within time.Duration) {
 		return
 	}
 	s.ending = true
+	if len(s.services) > 0 { // otherwise no configuration may have arrived
+		s.pruneFiles() // for services that were removed while no supervisor ran
+	}
 	if within > 0 {
 		s.deadline = now() + int64(within)
 	}

@@ -133,6 +133,7 @@ func (s *supervisor) open() (err error) {
 		}
 		return fmt.Errorf("lock %s: %w", s.o.State, err)
 	}
+	rotateOwnLog(s.o.State, os.Stderr, os.Stdout)
 	s.endOrphans()
 	if c, err := net.Dial("unix", s.o.Socket); err == nil {
 		c.Close()
@@ -179,6 +180,7 @@ func (s *supervisor) log(warn bool, text string) {
 	s.o.Log.Log(context.Background(), level, text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	rotateOwnLog(s.o.State, os.Stderr, os.Stdout)
 	s.broadcast(Event{Log: &Log{Warn: warn, Text: text}})
 }
 
@@ -254,6 +256,8 @@ func (s *supervisor) removed(v *service) {
 		v.close()
 		if s.ending {
 			s.endNext()
+		} else if len(s.services) == len(s.keys) { // the last of those that a reload has removed
+			s.pruneFiles()
 		}
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,11 +40,7 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	name := filepath.Join(o.State, "supervisor.err")
-	if info, err := os.Stat(name); err == nil && info.Size() > logSize {
-		os.Rename(name, name+".1")
-	}
-	log, err := os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := openOwnLog(o.State)
 	if err != nil {
 		return nil, err
 	}
