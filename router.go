@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/health"
 	"roost/internal/plan/place"
 )
@@ -48,14 +49,13 @@ type RouterOptions struct {
 // and starts no goroutines, so it need not be closed.
 type Router struct {
 	input   place.Input // without nodes
-	started time.Time
 	live    core.PoolLive
 	current atomic.Pointer[routerView]
 	listed  atomic.Pointer[map[Endpoint]int] // the position of each node in the list given to SetNodes
 
 	// dueAt is the earliest time for the next update of the nodes' health, or 0 if no node has failed
 	// recently.
-	dueAt atomic.Int64
+	dueAt mono.Atomic
 
 	mu sync.Mutex // serializes changes to current, listed, dueAt and routerNode.health
 }
@@ -82,7 +82,7 @@ func NewRouter(nodes []Endpoint, opts *RouterOptions) (*Router, error) {
 	if o.PeakNodes < 0 || o.PeakNodes > maxEndpoints {
 		return nil, fmt.Errorf("roost: PeakNodes is %d, but must be 0 to %d", o.PeakNodes, maxEndpoints)
 	}
-	r := &Router{started: time.Now(), input: place.Input{
+	r := &Router{input: place.Input{
 		Pool:      "router",
 		Hash:      place.HashFor(cmp.Or(o.Cluster, "roost")),
 		Policy:    core.Policy{Homes: uint8(cmp.Or(o.Homes, core.DefaultHomes)), WalkFloor: core.DefaultWalkFloor},
@@ -208,9 +208,6 @@ func (v *routerView) hash(key string) core.KeyHash {
 	return v.pool.Table.Hash.Sum([]byte(key[:min(len(key), core.MaxKey)]))
 }
 
-// now returns Unix nanoseconds that never decrease.
-func (r *Router) now() int64 { return r.started.UnixNano() + int64(time.Since(r.started)) }
-
 // A router has no health checks. It ejects a node for a second after a failed connection, and
 // package health doubles that time while the node keeps failing.
 const (
@@ -227,7 +224,7 @@ func healthSettings() *core.HealthSettings {
 
 // view returns the state for a new request. With no goroutine to end ejections, the requests do so.
 func (r *Router) view() *routerView {
-	now := r.now()
+	now := mono.Now()
 	if due := r.dueAt.Load(); due != 0 && now >= due && r.mu.TryLock() {
 		defer r.mu.Unlock()
 		r.updateHealth(now)
@@ -236,14 +233,14 @@ func (r *Router) view() *routerView {
 }
 
 // updateHealth ends the ejections that have expired. The caller must hold r.mu.
-func (r *Router) updateHealth(now int64) {
+func (r *Router) updateHealth(now mono.Time) {
 	v := r.current.Load()
 	changed := false
-	due := int64(0)
+	due := mono.Time(0)
 	for _, n := range v.nodes {
 		changed = n.health.Tick(healthSettings(), now) || changed
-		if n.health.State == core.Unhealthy || now-n.health.Since < int64(healthFor) {
-			due = now + int64(healthEvery)
+		if n.health.State == core.Unhealthy || now.Sub(n.health.Since) < healthFor {
+			due = now.Add(healthEvery)
 		}
 	}
 	r.dueAt.Store(due)
@@ -256,11 +253,11 @@ func (r *Router) updateHealth(now int64) {
 func (r *Router) eject(n *routerNode) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.now()
+	now := mono.Now()
 	if n.health.RequestsEnded(healthSettings(), now, health.Passive{ConnectFail: 1}) {
 		v := r.current.Load()
 		r.publish(v.pool.Table, v.nodes)
-		r.dueAt.Store(now + int64(healthEvery))
+		r.dueAt.Store(now.Add(healthEvery))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -130,7 +131,7 @@ type exchange struct {
 func (x *exchange) run() (resp *http.Response, err error) {
 	err = ErrNoNodes
 	for retry := true; retry; {
-		attempt, refusal := pick.Begin(&x.view.pool, x.key, &x.tried, rand.Uint64(), x.router.now())
+		attempt, refusal := pick.Begin(&x.view.pool, x.key, &x.tried, rand.Uint64(), mono.Now())
 		if refusal != core.NotRefused {
 			break
 		}
@@ -150,9 +151,9 @@ func (x *exchange) try(a *core.Attempt) (_ *http.Response, retry bool, _ error) 
 		pick.Release(a)
 		return nil, false, err
 	}
-	began := x.router.now()
+	began := mono.Now()
 	resp, err := x.base.RoundTrip(out)
-	o := core.Outcome{Stage: core.StageHead, Sent: true, Nanos: x.router.now() - began}
+	o := core.Outcome{Stage: core.StageHead, Sent: true, Nanos: int64(mono.Now().Sub(began))}
 	if err != nil {
 		progress.classify(&o, x.req, err)
 		if lent != nil && lent.takeBack() {
@@ -201,7 +202,7 @@ func (x *exchange) finish(a *core.Attempt, o *core.Outcome) (retry bool) {
 	case "", http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:
 		replay.Idempotent = true
 	}
-	step := pick.Finish(&x.view.pool, a, o, replay, &x.tried, x.router.now())
+	step := pick.Finish(&x.view.pool, a, o, replay, &x.tried, mono.Now())
 	if o.Stage == core.StageConnect && (o.Fault == core.FaultRefused || o.Fault == core.FaultConnect) {
 		x.router.eject(&x.view.nodes[a.Node])
 	}

@@ -17,6 +17,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/view"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
@@ -110,9 +111,9 @@ func (l *largePool) round(keys int) {
 	for key := range keys {
 		now := time.Now().UnixNano()
 		record.Key = strconv.AppendInt(record.Key[:0], int64(key), 10)
-		a, _ := pick.Begin(pool, &core.Key{Hash: l.input.Hash.Sum(record.Key)}, new(core.Tried), 0, now)
+		a, _ := pick.Begin(pool, &core.Key{Hash: l.input.Hash.Sum(record.Key)}, new(core.Tried), 0, mono.Time(now))
 		pick.Release(&a)
-		l.tracker.Observe(&a, &record, rand.Uint64(), now)
+		l.tracker.Observe(&a, &record, rand.Uint64(), mono.Time(now))
 		pool.Nodes[a.Node].Live.Requests.Add(1)
 		l.served.Add(1)
 	}

@@ -36,7 +36,7 @@ cli
 
 // Pure packages hold the decision logic. They take time and random numbers as arguments, start no goroutine, and import only other pure packages.
 var (
-	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/sourcekind compat/frozen
+	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/mono core/sourcekind compat/frozen
 		format/dburl format/dockerrun format/htpasswd format/human format/pki format/proxyproto format/textfile
 		traffic/admit traffic/buffer traffic/census traffic/compress traffic/forwardauth traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/redirect traffic/route
 		traffic/jwt traffic/shadow traffic/sniff traffic/sticky traffic/warm traffic/wsframe
@@ -236,9 +236,12 @@ func TestRootPackageDependsOnlyOnPurePackages(t *testing.T) {
 }
 
 func TestTidy(t *testing.T) {
-	clock := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
+	clock := map[string][]string{
+		"time": {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
+		"mono": {"Now", "Read", "CurrentOffset"},
+	}
 	for name, p := range load(t) {
-		isPure := slices.Contains(pure, name)
+		isPure := slices.Contains(pure, name) && name != "core/mono" // like package time, it has both the types and the clock
 		for _, file := range p.files {
 			ast.Inspect(file, func(n ast.Node) bool {
 				switch n := n.(type) {
@@ -252,7 +255,7 @@ func TestTidy(t *testing.T) {
 						t.Errorf("%v: %s is pure; it may not start goroutines", p.fset.Position(n.Pos()), name)
 					}
 				case *ast.SelectorExpr:
-					if x, ok := n.X.(*ast.Ident); ok && isPure && x.Name == "time" && slices.Contains(clock, n.Sel.Name) {
+					if x, ok := n.X.(*ast.Ident); ok && isPure && slices.Contains(clock[x.Name], n.Sel.Name) {
 						t.Errorf("%v: %s is pure; it must take the time as an argument", p.fset.Position(n.Pos()), name)
 					}
 				}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
 	"roost/internal/plan/ledger"
@@ -25,6 +26,7 @@ type balancer struct {
 	paused        bool
 	diskFull      bool // writes to its disk fail
 	draining      bool
+	stopsAtOnce   bool          // like releases up to 4b0eedb1, it does not wait for an admission that is under way
 	hasLent       bool          // it has lent its vote at a shutdown
 	formerName    core.MemberID // the balancer whose disk it took over
 	hadRequest    bool          // since the last tick
@@ -43,10 +45,10 @@ type balancer struct {
 	lastPool       *core.PoolView // of the last snapshot, also of an earlier process; only with a fleet
 	ready          bool           // it has a configuration, and may serve
 	targets        map[nodeKey]*target
-	reachableUntil map[core.MemberID]int64 // when each peer times out, unless it is reached again
-	members        []core.MemberID         // as last reported to the world
-	lives          map[core.MemberID]int   // of members
-	topics         map[topic]message       // the latest message on each
+	reachableUntil map[core.MemberID]mono.Time // when each peer times out, unless it is reached again
+	members        []core.MemberID             // as last reported to the world
+	lives          map[core.MemberID]int       // of members
+	topics         map[topic]message           // the latest message on each
 	version        uint64
 
 	agents         []core.Member          // reachable agents
@@ -54,7 +56,7 @@ type balancer struct {
 	announced      func([]core.Announcer) // needed once there are agents
 
 	lease      store.Lease
-	leaseUntil int64      // when the balancer stops relying on its lease
+	leaseUntil mono.Time  // when the balancer stops relying on its lease
 	storeEpoch core.Epoch // the store's epoch at the last read
 
 	ledger     *ledger.Ledger
@@ -62,7 +64,7 @@ type balancer struct {
 	needsMend  bool
 	schedule   catchup.Schedule
 	fetchDelay time.Duration
-	fetchAt    int64 // when fetchDue runs next
+	fetchAt    mono.Time // when fetchDue runs next
 }
 
 // disk is the state that survives a restart.
@@ -86,10 +88,10 @@ type nodeKey struct {
 
 type target struct {
 	core.Target
-	scheduled    int   // identifies the latest scheduled probe
-	running      bool  // a probe is in progress
-	burstLeft    int   // remaining probes of a burst
-	noBurstUntil int64 // until then, probeNow has no effect
+	scheduled    int       // identifies the latest scheduled probe
+	running      bool      // a probe is in progress
+	burstLeft    int       // remaining probes of a burst
+	noBurstUntil mono.Time // until then, probeNow has no effect
 }
 
 const (
@@ -98,7 +100,7 @@ const (
 )
 
 // clock returns the time as the process reads it.
-func (b *balancer) clock() int64 { return b.sim.now + b.clockOffset }
+func (b *balancer) clock() mono.Time { return b.sim.now.Add(time.Duration(b.clockOffset)) }
 
 // after runs do in this process after d, unless the process has ended. A paused process runs it on resuming.
 func (b *balancer) after(d time.Duration, do func()) {
@@ -139,7 +141,7 @@ func (b *balancer) boot() {
 	if b.store != nil {
 		o.Store = b.store.id
 	}
-	b.snap, b.targets, b.reachableUntil, b.members, b.topics = nil, map[nodeKey]*target{}, map[core.MemberID]int64{}, nil, map[topic]message{}
+	b.snap, b.targets, b.reachableUntil, b.members, b.topics = nil, map[nodeKey]*target{}, map[core.MemberID]mono.Time{}, nil, map[topic]message{}
 	b.lives = map[core.MemberID]int{}
 	b.lease, b.leaseUntil, b.storeEpoch = store.Lease{}, 0, core.Epoch{}
 	b.schedule = catchup.Schedule{}
@@ -370,7 +372,7 @@ func (b *balancer) probeNow(key nodeKey) {
 	if o == nil || b.sim.now < o.noBurstUntil {
 		return
 	}
-	o.burstLeft, o.noBurstUntil = 3, b.sim.now+int64(o.Settings.Interval)
+	o.burstLeft, o.noBurstUntil = 3, b.sim.now.Add(o.Settings.Interval)
 	if !o.running {
 		b.scheduleProbe(0, key, o)
 	}

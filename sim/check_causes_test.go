@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A group may change its owner only for a cause that docs/uses/devices.md lists. The checker records each
@@ -23,7 +24,7 @@ type excuses struct {
 	held   bool // it was drained or removed
 	memory bool
 
-	outFrom, outTo int64 // its last outage; one that follows within recoveryTime extends it
+	outFrom, outTo mono.Time // its last outage; one that follows within recoveryTime extends it
 }
 
 // disrupt records that balancers may disagree about nodes or tables.
@@ -78,14 +79,14 @@ func (f *fleet) watchNodes() {
 			e.outFrom = f.now
 		}
 		e.outTo = f.now
-		if out && time.Duration(f.now-e.outFrom)+recoveryTime >= f.grace {
+		if out && f.now.Sub(e.outFrom)+recoveryTime >= f.grace {
 			e.failed = true
 		}
 	}
 }
 
 func (f *fleet) failedLately(n *node) bool {
-	return n != nil && n.excuses.outTo != 0 && f.now-n.excuses.outTo < int64(recoveryTime)
+	return n != nil && n.excuses.outTo != 0 && f.now.Sub(n.excuses.outTo) < recoveryTime
 }
 
 // awaitKnown starts to check a group when it has been connected for a while.

@@ -98,7 +98,7 @@ func (c *checker) noteOffer(b *balancer, e control.Event) {
 // allowed only after its wait has timed out, or if other balancers lack the address too.
 func (c *checker) checkAddresses(b *balancer, was, is *core.PoolView) {
 	offeredAt := c.records[b.id].offeredAt
-	waited := offeredAt != 0 && c.sim.now-offeredAt >= int64(longestHold)
+	waited := offeredAt != 0 && c.sim.now.Sub(offeredAt) >= longestHold
 	if was.Table == is.Table || waited || !slices.Contains(c.sim.pools(), is.ID) || is.Table.Epoch.Leader == b.member.Incarnation {
 		return
 	}

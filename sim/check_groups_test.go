@@ -41,7 +41,7 @@ func (f *fleet) checkArrival(b *balancer, d *batch, to *node) {
 	f.addToDigest(uint64(b.site), uint64(to.site), uint64(d.group.key.Hash))
 	f.check.notAtRest(b, "connects", d.group)
 	if d.node == nil {
-		if f.gentle && f.now-to.roomAt > int64(fullNoticed) && f.check.started && f.leaderPlaces(b, d.group) {
+		if f.gentle && f.now.Sub(to.roomAt) > fullNoticed && f.check.started && f.leaderPlaces(b, d.group) {
 			f.check.fail("new group %v goes to the full node %s, which uses %.2f of its memory; want a node with room", d.group, to.id, to.memory())
 		}
 		return
@@ -95,7 +95,7 @@ func (f *fleet) watchGroups() {
 		g.scattered = g.scattered || g.split() && slices.ContainsFunc(g.batches, func(d *batch) bool { return f.failedLately(d.node) })
 		if !g.split() || g.scattered {
 			g.wholeAt = f.now
-		} else if lasted := time.Duration(f.now - g.wholeAt); lasted > maxSplit+time.Duration(g.size)*time.Second/time.Duration(f.rate) {
+		} else if lasted := f.now.Sub(g.wholeAt); lasted > maxSplit+time.Duration(g.size)*time.Second/time.Duration(f.rate) {
 			f.check.fail("group %v has been on two nodes for %v, longer than a move may take", g, lasted)
 		}
 	}
@@ -115,7 +115,7 @@ func (f *fleet) checkSides() {
 		for j, b := range f.balancers[:i] {
 			if pair := [2]int{i, j}; side[i] == side[j] || !f.takesDevices(a) || !f.takesDevices(b) || f.lostDisks > 1 { // two balancers without state may form their own cluster
 				f.agreedAt[pair] = f.now
-			} else if lasted := time.Duration(f.now - f.agreedAt[pair]); lasted > maxTwoSides {
+			} else if lasted := f.now.Sub(f.agreedAt[pair]); lasted > maxTwoSides {
 				f.check.fail("%s and %s have accepted devices with strict owners on both sides of a partition for %v, want at most %v", a.id, b.id, lasted, maxTwoSides)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -35,7 +36,7 @@ type record struct {
 	epoch        core.Epoch // of its last manifest in this life
 	tables       map[core.PoolID]*core.Table
 	moved        map[core.PoolID]float64
-	offeredAt    int64      // see noteOffer
+	offeredAt    mono.Time  // see noteOffer
 	offeredTerm  uint64     // a held manifest is installed in a later step, and its successor may follow in the same one
 	alone        bool       // it started without state, so moves do not count while it uses its own tables
 	wronglyDead  wrongSince // reachable nodes that it considers dead
@@ -260,18 +261,18 @@ func (c *checker) checkVerdicts() {
 		}
 	}
 	if sim.troubleEnded > 0 && c.settled == 0 && c.allAgree(false) {
-		c.settled = time.Duration(sim.now - sim.troubleEnded)
+		c.settled = sim.now.Sub(sim.troubleEnded)
 	}
 }
 
 // wrongSince records, for each node, since when a balancer's verdict has been wrong.
-type wrongSince map[nodeKey]int64
+type wrongSince map[nodeKey]mono.Time
 
-func (e wrongSince) update(key nodeKey, now int64, wrong bool) int64 {
+func (e wrongSince) update(key nodeKey, now mono.Time, wrong bool) time.Duration {
 	if _, known := e[key]; !known || !wrong {
 		e[key] = now
 	}
-	return now - e[key]
+	return now.Sub(e[key])
 }
 
 // checkVerdict fails if a balancer has been wrong about a node for too long.
@@ -286,15 +287,15 @@ func (c *checker) checkVerdict(b *balancer, key nodeKey, dead bool) {
 		sure = sure || o.ready && !o.paused && sim.connected(b.site, o.site)
 	}
 	r := c.records[b.id]
-	if since := r.wronglyDead.update(key, sim.now, dead && sure); since > int64(maxWronglyDead) {
-		c.fail("%s has considered the reachable node %v dead for %v, want at most %v", b.id, key, time.Duration(since), maxWronglyDead)
+	if since := r.wronglyDead.update(key, sim.now, dead && sure); since > maxWronglyDead {
+		c.fail("%s has considered the reachable node %v dead for %v, want at most %v", b.id, key, since, maxWronglyDead)
 	}
-	bound := int64(maxWronglyAlive)
+	bound := maxWronglyAlive
 	if key.pool == devices {
-		bound += int64(time.Minute) // a minority is frozen that long
+		bound += time.Minute // a minority is frozen that long
 	}
 	if since := r.wronglyAlive.update(key, sim.now, !dead && !maybe && !n.full); since > bound {
-		c.fail("%s has considered the unreachable node %v alive for %v, want at most %v", b.id, key, time.Duration(since), time.Duration(bound))
+		c.fail("%s has considered the unreachable node %v alive for %v, want at most %v", b.id, key, since, bound)
 	}
 }
 

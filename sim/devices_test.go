@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -14,8 +15,8 @@ type group struct {
 	key       core.Key
 	size      int
 	batches   []*batch
-	scattered bool  // split by a node's death, or by a step during its first connects; cleared once it is on one node
-	wholeAt   int64 // when it was last seen on one node
+	scattered bool      // split by a node's death, or by a step during its first connects; cleared once it is on one node
+	wholeAt   mono.Time // when it was last seen on one node
 
 	known     bool    // the balancers have had time to learn of it, and to save that
 	neverLeft bool    // its owner had not changed by then

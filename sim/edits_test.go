@@ -17,7 +17,7 @@ import (
 
 // editEpoch is the wall clock for edits at the start of a history. Unlike the clocks of the control loops,
 // those for edits agree unless one is set ahead, because the later change must win.
-const editEpoch = 1_800_000_000 * int64(time.Second)
+const editEpoch = 1_800_000_000 * time.Second
 
 var errStoreDown = errors.New("the store does not respond")
 
@@ -95,7 +95,7 @@ func (b *balancer) openLedger() {
 // editClock never returns the same time twice, so that changes in one instant have an order.
 func (b *balancer) editClock() time.Time {
 	b.sim.editTicks++
-	return time.Unix(0, editEpoch+b.sim.now+b.sim.editTicks+int64(b.editsAhead))
+	return time.Unix(0, int64(b.sim.now.Add(editEpoch).Add(time.Duration(b.sim.editTicks)).Add(b.editsAhead)))
 }
 
 // change makes an operator's change on this balancer. The change sets or clears a subject.

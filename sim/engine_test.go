@@ -97,11 +97,11 @@ func (e *engine) broken(d *batch) bool {
 // mayMove reports whether this balancer's part of the move rate admits the batch, and if so reserves it.
 func (e *engine) mayMove(d *batch, to core.NodeRef) bool {
 	p, now := e.devicePool(), e.clock()
-	next, gap := &p.Nodes[to].Live.NextMove, int64(time.Second)/int64(p.Pace.Rate)
-	if burst := gap * int64(p.Settings.Moves.Rate) / 2; next.Load()-burst > now {
+	next, gap := &p.Nodes[to].Live.NextMove, time.Second/time.Duration(p.Pace.Rate)
+	if burst := gap * time.Duration(p.Settings.Moves.Rate) / 2; next.Load().Add(-burst) > now {
 		return false
 	}
-	next.Store(max(next.Load(), now) + gap*int64(d.size))
+	next.Store(max(next.Load(), now).Add(gap * time.Duration(d.size)))
 	return true
 }
 

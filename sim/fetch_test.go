@@ -27,7 +27,7 @@ func (b *balancer) fetchDue() {
 	}
 	if next != catchup.Never && next != b.fetchAt {
 		b.fetchAt = next
-		b.after(time.Duration(next-b.clock()), b.fetchDue)
+		b.after(next.Sub(b.clock()), b.fetchDue)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/control"
 )
 
@@ -25,14 +26,14 @@ type fleet struct {
 	rebalanced bool // a rebalance may have run
 	lostDisks  int
 
-	causes   int              // events so far for which groups may move
-	agreedAt map[[2]int]int64 // when each pair of balancers last was not accepting devices on both sides of a partition
+	causes   int                  // events so far for which groups may move
+	agreedAt map[[2]int]mono.Time // when each pair of balancers last was not accepting devices on both sides of a partition
 }
 
 // RunGroups plays another history of a seed, in which devices hold long connections.
 func RunGroups(seed uint64, transcript bool) Result {
 	return playHistory(seed, transcript, func(sim *simulation) {
-		sim.fleet = &fleet{simulation: sim, owner: core.Available, agreedAt: map[[2]int]int64{}}
+		sim.fleet = &fleet{simulation: sim, owner: core.Available, agreedAt: map[[2]int]mono.Time{}}
 		sim.fleet.run()
 	})
 }

@@ -101,7 +101,7 @@ func (b *balancer) detectMembers() {
 			continue
 		}
 		_, reachable := b.reachableUntil[o.id]
-		b.reachableUntil[o.id] = sim.now + int64(silentAfter)
+		b.reachableUntil[o.id] = sim.now.Add(silentAfter)
 		if !reachable && direct {
 			b.after(sim.latency(), func() { b.syncTopicsWith(o) })
 		}

@@ -22,7 +22,7 @@ const (
 
 // sendLongRequests sends two requests a second to the first pool.
 func (sim *simulation) sendLongRequests() {
-	if sim.troubleEnded > 0 && sim.now > sim.troubleEnded+int64(settleTimeout-idleBefore) {
+	if sim.troubleEnded > 0 && sim.now > sim.troubleEnded.Add(settleTimeout-idleBefore) {
 		return
 	}
 	sim.after(500*time.Millisecond, sim.sendLongRequests)

@@ -33,7 +33,8 @@ type machines struct {
 	stopped []*balancer // they still have their disks
 }
 
-func (m *machines) run() {
+// form starts a cluster of the given size.
+func (m *machines) form(size func() int) {
 	m.strict = true
 	m.setUp(maxMachines, 6, false, false)
 	if m.chance(0.3) {
@@ -44,9 +45,13 @@ func (m *machines) run() {
 	}
 	m.unused = slices.Clone(m.balancers)
 	m.rnd.Shuffle(len(m.unused), func(i, j int) { m.unused[i], m.unused[j] = m.unused[j], m.unused[i] })
-	m.start(2 + m.rnd.IntN(4))
+	m.start(size())
 	m.checkWorking()
 	m.check.started = true
+}
+
+func (m *machines) run() {
+	m.form(func() int { return 2 + m.rnd.IntN(4) })
 	changes := []func(){m.replace, m.replace, m.replace, m.rename, m.restart, m.restartAll, m.scaleIn}
 	for range 1 + m.rnd.IntN(3) {
 		changes[m.rnd.IntN(len(changes))]()
@@ -172,7 +177,7 @@ func (m *machines) returnBehindPartition() {
 	for _, b := range far {
 		m.after(m.randomTime(0, 2*time.Second), b.boot)
 	}
-	for end := m.now + int64(regroupTime); m.now < end && m.check.failure == ""; {
+	for end := m.now.Add(regroupTime); m.now < end && m.check.failure == ""; {
 		m.wait(tickEvery)
 		i, j := slices.IndexFunc(near, (*balancer).routesStrictKeys), slices.IndexFunc(far, (*balancer).routesStrictKeys)
 		if i >= 0 && j >= 0 {

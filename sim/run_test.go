@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Result is the outcome of one history.
@@ -137,7 +138,7 @@ func (sim *simulation) runTrouble(begin time.Duration) {
 	}
 	end := sim.end
 	sim.logf("all faults have ended")
-	sim.troubleEnded = int64(end)
+	sim.troubleEnded = mono.Time(end)
 	sim.runUntil(end + settleTimeout)
 	sim.check.allAgree(true)
 	sim.check.checkChanges()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // simulation is everything that exists in one history: balancers, nodes, stores, clients, the network between them, and the time.
@@ -14,7 +15,7 @@ type simulation struct {
 	editTicks    int64 // see editClock
 	rnd          *rand.Rand
 	loadRnd      *rand.Rand // for long requests and load reports
-	now          int64      // virtual nanoseconds since the beginning
+	now          mono.Time  // virtual nanoseconds since the beginning
 	queue        queue
 	seq          uint64
 	balancers    []*balancer
@@ -32,12 +33,12 @@ type simulation struct {
 	lines        []string // the transcript, when one is wanted
 	verbose      bool
 	end          time.Duration // when all faults end
-	troubleEnded int64         // when the last fault ended, or 0
+	troubleEnded mono.Time     // when the last fault ended, or 0
 }
 
 // event is a scheduled action.
 type event struct {
-	at  int64
+	at  mono.Time
 	seq uint64 // breaks ties in the order of scheduling
 	do  func()
 }
@@ -82,17 +83,17 @@ func (q *queue) pop() event {
 
 func (sim *simulation) after(d time.Duration, do func()) {
 	sim.seq++
-	sim.queue.push(event{sim.now + int64(d), sim.seq, do})
+	sim.queue.push(event{sim.now.Add(d), sim.seq, do})
 }
 
 // runUntil advances the time to until, and stops running events at the first failure.
 func (sim *simulation) runUntil(until time.Duration) {
-	for len(sim.queue) > 0 && sim.queue[0].at <= int64(until) && sim.check.failure == "" {
+	for len(sim.queue) > 0 && sim.queue[0].at <= mono.Time(until) && sim.check.failure == "" {
 		e := sim.queue.pop()
 		sim.now = e.at
 		e.do()
 	}
-	sim.now = max(sim.now, int64(until))
+	sim.now = max(sim.now, mono.Time(until))
 }
 
 // randomTime returns a random duration between from and to, inclusive.
@@ -144,9 +145,9 @@ type node struct {
 
 	excuses excuses
 
-	devices int     // number of connected devices
-	leak    float64 // memory per device, if above the usual amount
-	roomAt  int64   // when it was last allowed to get a new group
+	devices int       // number of connected devices
+	leak    float64   // memory per device, if above the usual amount
+	roomAt  mono.Time // when it was last allowed to get a new group
 }
 
 // probe returns the result of a health check of n from b.

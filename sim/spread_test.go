@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
@@ -28,7 +29,7 @@ func TestNewTableReachesAllBalancersQuickly(t *testing.T) {
 		begin := time.Duration(sim.now)
 		sim.drainNode(sim.balancers[i%balancers], functions, "n0", i%2 == 0)
 		served, decided := map[*balancer]time.Duration{}, time.Duration(0)
-		for sim.now < int64(begin+5*time.Second) && len(served) < balancers {
+		for sim.now < mono.Time(begin+5*time.Second) && len(served) < balancers {
 			sim.runUntil(time.Duration(sim.now) + time.Millisecond/4)
 			for _, b := range sim.balancers {
 				if table := b.snap.Pools[0].Table; served[b] == 0 && table.Roster[0].Closed == (i%2 == 0) {

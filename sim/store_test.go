@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -18,7 +19,7 @@ type sharedStore struct {
 	lostAnswers float64       // how often a call is carried out and its answer is lost
 	slow        time.Duration // of each call
 	lease       store.Lease
-	until       int64
+	until       mono.Time
 	manifest    *core.Manifest
 	tables      map[core.Digest]*core.Table
 	edits       *core.Edits
@@ -70,7 +71,7 @@ func (b *balancer) renewLease() {
 	b.callStore(func() {
 		if got, err = bid.Grant("store", s.lease, b.sim.now >= s.until); err == nil {
 			changed := got != s.lease
-			s.lease, s.until = got, b.sim.now+int64(leaseFor)
+			s.lease, s.until = got, b.sim.now.Add(leaseFor)
 			if late := s.lateWrite; late != nil && changed {
 				s.lateWrite = nil
 				late()
@@ -87,7 +88,7 @@ func (b *balancer) renewLease() {
 			b.leaseChanged(store.Lease{}, epoch)
 			return
 		}
-		b.leaseUntil = sent + int64(leaseUse)
+		b.leaseUntil = sent.Add(leaseUse)
 		if b.sim.now < b.leaseUntil {
 			b.leaseChanged(got, epoch)
 		}

@@ -9,6 +9,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/place"
 	"roost/internal/plan/wire"
@@ -99,7 +100,7 @@ func (m *member) serve(nodes int) {
 	m.choices.Follow(views)
 }
 
-func (c *roostCluster) clock() int64 { return int64(c.now * 1e9) }
+func (c *roostCluster) clock() mono.Time { return mono.Time(c.now * 1e9) }
 
 // tick simulates packages control and gossip: it sends a member's load reports to its peers.
 func (c *roostCluster) tick(from *member) {
@@ -175,7 +176,7 @@ func (c *roostCluster) begin(r *request) int {
 		r.ticket.Drop()
 		return int(r.attempt.Node)
 	case core.RefusedFull, core.RefusedFailingKey:
-		r.tried.QueuedAt = max(int64(r.at*1e9), 1)
+		r.tried.QueuedAt = mono.Time(max(int64(r.at*1e9), 1))
 		r.ticket.Hold(pool, r.tried.Full)
 		return mustWait
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // Why is the reason why a node was chosen for an attempt. Logs, metrics and roost explain use the
@@ -63,8 +64,8 @@ type Tried struct {
 	// Refs[:N] are the nodes that the next attempt avoids. They become eligible again when the request
 	// rests during an outage. The facts below are kept.
 	Refs [MaxTries]NodeRef
-	// QueuedAt is when the request began to wait in the queue, in Unix nanoseconds, or 0.
-	QueuedAt int64
+	// QueuedAt is when the request began to wait in the queue, or 0.
+	QueuedAt mono.Time
 	// Full is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
 	Full    NodeRef
 	N       uint8

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"sync/atomic"
+
+	"roost/internal/core/mono"
 )
 
 // LocalNode holds the live state of a node that is a local service. Package services writes it, and
@@ -14,9 +16,9 @@ type LocalNode struct {
 	Asleep  atomic.Bool // the next client wakes the program
 
 	Preferred atomic.Bool // requests without a written key, and new sessions, go here first
-	// Replaced is the time, in Unix nanoseconds, before which connections led to a program that is being
+	// Replaced is the time before which connections led to a program that is being
 	// stopped. The engine does not reuse them, and closes the upgraded ones.
-	Replaced atomic.Int64
+	Replaced mono.Atomic
 
 	Requests LocalRequests
 
@@ -24,7 +26,7 @@ type LocalNode struct {
 }
 
 // Replaced returns LocalNode.Replaced, or 0 for a node that is not a local service.
-func (l *Live) Replaced() int64 {
+func (l *Live) Replaced() mono.Time {
 	if local := l.Local.Load(); local != nil {
 		return local.Replaced.Load()
 	}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // Node is a destination for traffic, as listed by an operator, a file, the API or an agent.
@@ -300,7 +302,7 @@ type Target struct {
 	Settings HealthSettings
 	// StartedAt is when the node was added or undrained, or 0 if that was before the balancer started.
 	// A new value cancels a check that is under way, and begins another at once.
-	StartedAt int64
+	StartedAt mono.Time
 	// OtherAddrs are the further ports of an owner with several. They are tried if Addr refuses connections.
 	OtherAddrs []string
 }
@@ -315,7 +317,7 @@ type ProbeResult struct {
 	Connected bool   // the check failed with a bad or late response, on a working connection
 	Reason    string // why the check failed, for operators
 	Failure   CheckFailure
-	At        int64   // Unix nanoseconds
+	At        mono.Time
 	Memory    float64 // fraction in use, as reported in the response; 0 if not reported
 
 	OtherPortOpen bool // Addr has refused the connection, but one of Target.OtherAddrs has not

@@ -3,6 +3,9 @@ package core
 import (
 	"encoding/binary"
 	"net/netip"
+	"time"
+
+	"roost/internal/core/mono"
 )
 
 // MaxRouteFields is the maximum number of distinct header fields that the routes of one listener may use.
@@ -71,6 +74,8 @@ type Key struct {
 	MayBeNew  bool // the client may have chosen the key, and it is recalled if it is unknown
 	Recall    bool // another balancer may have just learned the key; see RefusedUnknownKey
 	AwaitNode bool // another balancer may have a newer table; see RefusedUnknownNode
+
+	CookieAge int32 // seconds since Roost issued the cookie; see sticky.SetAge
 }
 
 // ProtoTCP is the Record.Proto of a raw connection. Such a record has no method, target or status.
@@ -79,8 +84,9 @@ const ProtoTCP = "TCP"
 // Record describes a finished exchange or raw connection, for the access log, metrics and events.
 // Its strings and byte slices are valid only during the call that receives it.
 type Record struct {
-	Start      int64  // Unix nanoseconds
-	Route      *Route // nil if no route matched
+	Start      mono.Time
+	Offset     mono.Offset // converts Start, and the times of the trace, to the time of day
+	Route      *Route      // nil if no route matched
 	Pool       PoolID
 	Key        []byte   // nil if there is no key
 	Node       NodeID   // node of the last attempt
@@ -211,8 +217,8 @@ type AttemptSpan struct {
 	Span       SpanID
 	Node       NodeID
 	Addr       string
-	Start, End int64  // Unix nanoseconds; End is 0 while the attempt is in progress
-	Status     uint16 // the node's response status; 0 if there was no response
+	Start, End mono.Time // End is 0 while the attempt is in progress
+	Status     uint16    // the node's response status; 0 if there was no response
 	Why        Why
 	Fault      Fault
 	GRPC       GRPCStatus
@@ -220,3 +226,6 @@ type AttemptSpan struct {
 
 // GRPCStatus is the status code of a gRPC call plus one. The zero value means that there is none.
 type GRPCStatus uint8
+
+// End returns when the request or connection ended.
+func (r *Record) End() mono.Time { return r.Start.Add(time.Duration(max(r.Nanos, 0))) }

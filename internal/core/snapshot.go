@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core/choicetable"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // Snapshot holds everything that a request needs, behind one atomic pointer. It is immutable except
@@ -191,11 +192,11 @@ type Live struct {
 	// Conns counts upgraded and raw connections. It is separate from InFlight so that idle
 	// WebSockets do not raise the load limit.
 	Conns atomic.Int64
-	// HoldUntil is the time, in Unix nanoseconds, until which this balancer sends the node nothing
+	// HoldUntil is the time until which this balancer sends the node nothing
 	// new. In an exclusive pool, requests for the node's keys wait.
-	HoldUntil atomic.Int64
+	HoldUntil mono.Atomic
 	// Load packs the node's last load report: the pressure in units of 1/65535 (upper 16 bits) and
-	// the time in Unix milliseconds (lower 48 bits). It is zero if there has been no report. Report
+	// the time in milliseconds (lower 48 bits). It is zero if there has been no report. Report
 	// writes it, and Pressure reads it.
 	Load atomic.Uint64
 
@@ -239,23 +240,23 @@ type Live struct {
 	Errors      atomic.Uint64 // Requests with a status of 500 or more, except busy responses (Outcome.Busy)
 	DoubleEnds  atomic.Uint64 // attempts that ended twice, which is a bug and raises an alarm
 
-	// RecoveredAt is the time when the node last recovered, in Unix nanoseconds. Package control sets it.
+	// RecoveredAt is the time when the node last recovered. Package control sets it.
 	// Attempts that began earlier do not reflect on the recovered node.
-	RecoveredAt atomic.Int64
+	RecoveredAt mono.Atomic
 
 	// LastData is the time when data last arrived from the node, accurate to a second. Lost is the
 	// time when package control decided to close all connections to the node because it is
-	// unhealthy and sends nothing, or 0. Both are in Unix nanoseconds.
-	LastData atomic.Int64
-	Lost     atomic.Int64
+	// unhealthy and sends nothing, or 0.
+	LastData mono.Atomic
+	Lost     mono.Atomic
 
 	// NextConn and NextMove are the earliest times, on the engine's clock, for the next new long
 	// connection to the node and for the next move to it from another node.
-	NextConn atomic.Int64
-	NextMove atomic.Int64
+	NextConn mono.Atomic
+	NextMove mono.Atomic
 	// NextRelease is the earliest time at which a balancer that is shutting down may disconnect the
 	// next of the node's clients.
-	NextRelease atomic.Int64
+	NextRelease mono.Atomic
 
 	// DialError is the cause of the last failed connection or TLS handshake. It is stored before the
 	// failure is counted, and package control takes it.
@@ -269,10 +270,10 @@ type Live struct {
 	_       [200 - 4*LatencyBuckets]byte // to 640 bytes with the allocator's header
 }
 
-// NoteData records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
+// NoteData records that data arrived from the node at now. It writes at most once a
 // second, so it is cheap enough to call on every read.
-func (l *Live) NoteData(now int64) {
-	if now-l.LastData.Load() >= int64(time.Second) {
+func (l *Live) NoteData(now mono.Time) {
+	if now.Sub(l.LastData.Load()) >= time.Second {
 		l.LastData.Store(now)
 	}
 }
@@ -309,22 +310,22 @@ func (a *AvoidedKeys) Has(k KeyHash) bool {
 // gaps between requests in an active pool.
 const LoadHalfLife = 10 * time.Second
 
-// Report records the load that the node reported at now (Unix nanoseconds), replacing the previous
+// Report records the load that the node reported at now, replacing the previous
 // report.
-func (l *Live) Report(load Load, now int64) {
+func (l *Live) Report(load Load, now mono.Time) {
 	if load.Has {
-		l.Load.Store(uint64(load.Pressure)<<48 | uint64(now/1e6)&(1<<48-1))
+		l.Load.Store(uint64(load.Pressure)<<48 | uint64(now.Milliseconds())&(1<<48-1))
 	}
 }
 
 // Pressure returns the node's last reported pressure, decayed until now. It ranges from 0 (accepts
 // everything) to 1 (prefer any other node).
-func (l *Live) Pressure(now int64) float64 {
+func (l *Live) Pressure(now mono.Time) float64 {
 	w := l.Load.Load()
 	if w>>48 == 0 {
 		return 0
 	}
-	age := max(0, now/1e6-int64(w&(1<<48-1)))
+	age := max(0, now.Milliseconds()-int64(w&(1<<48-1)))
 	return float64(w>>48) / 65535 * math.Exp2(-float64(age)/float64(LoadHalfLife.Milliseconds()))
 }
 
@@ -339,9 +340,9 @@ type PoolLive struct {
 
 	Durations keyload.Durations
 	// Dominant is the KeyHash of the last key whose requests gave way in the queue, because it had over half of
-	// the requests in flight. DominantAt is that time, in Unix nanoseconds.
+	// the requests in flight. DominantAt is that time.
 	Dominant   atomic.Uint64
-	DominantAt atomic.Int64
+	DominantAt mono.Atomic
 	// HomeTime and AwayTime are the recent median times of good responses, in nanoseconds, at a key's homes
 	// and at other nodes. They are kept only with a hard limit.
 	HomeTime, AwayTime atomic.Int64
@@ -363,8 +364,8 @@ type PoolLive struct {
 	Transfer atomic.Pointer[Transfer]
 	// Choices holds the node of each key. It is nil without PoolSettings.Remember.
 	Choices atomic.Pointer[choicetable.Table]
-	// DuplicateAt is the last time at which a node issued a key of another node, in Unix nanoseconds.
-	DuplicateAt atomic.Int64
+	// DuplicateAt is the last time at which a node issued a key of another node.
+	DuplicateAt mono.Atomic
 	// LackedChoices is set if the pool has run without Choices, so that keys went by the table unrecorded.
 	LackedChoices atomic.Bool
 	_             [128 - 84]byte

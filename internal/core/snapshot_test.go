@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 func TestPressureHalvesEveryHalfLife(t *testing.T) {
@@ -23,7 +24,7 @@ func TestPressureHalvesEveryHalfLife(t *testing.T) {
 		0: 1, core.LoadHalfLife: 0.5, 2 * core.LoadHalfLife: 0.25, 5 * time.Second: math.Sqrt2 / 2, time.Hour: 0,
 		-time.Minute: 1, // a clock that stepped back
 	} {
-		if got := l.Pressure(now + int64(after)); math.Abs(got-want) > 1e-6 {
+		if got := l.Pressure(mono.Time(now + int64(after))); math.Abs(got-want) > 1e-6 {
 			t.Errorf("Pressure after %v = %v, want %v", after, got, want)
 		}
 	}

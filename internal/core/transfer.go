@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"time"
+
+	"roost/internal/core/mono"
+)
 
 // TransferWait is the longest time for which a request waits because its key is in a Transfer.
 const TransferWait = 2 * time.Second
@@ -10,11 +14,11 @@ const TransferWait = 2 * time.Second
 type Transfer struct {
 	Table    *Table
 	Liveness *Liveness
-	Until    int64 // in Unix nanoseconds; package control normally ends the transfer earlier
+	Until    mono.Time //; package control normally ends the transfer earlier
 }
 
 // Includes reports whether a key has another owner in p than it had before the transfer.
-func (t *Transfer) Includes(p *PoolView, k KeyHash, now int64) bool {
+func (t *Transfer) Includes(p *PoolView, k KeyHash, now mono.Time) bool {
 	if now >= t.Until || t.Table.Hash != p.Table.Hash {
 		return false
 	}

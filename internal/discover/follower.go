@@ -197,8 +197,8 @@ func (f *follower) answered(next core.Listing, renew bool, notes []string) (chan
 	}
 	now := time.Now().UTC()
 	if changed = renew || !reflect.DeepEqual(next, f.listed); changed {
+		next.Source.Rev = max(uint64(now.UnixNano()), f.listed.Source.Rev+1) // the clock may have been set back
 		f.listed = next
-		f.listed.Source.Rev = uint64(now.UnixNano())
 	}
 	f.status.Answered, f.status.SilentSince, f.status.Problem, f.status.Notes = &now, nil, "", notes[:min(len(notes), maxNotes)]
 	f.markQueried()

@@ -4,8 +4,9 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"sync/atomic"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // Clients keep arriving after a balancer receives SIGTERM. Kubernetes removes a pod from its
@@ -25,12 +26,12 @@ const (
 )
 
 // visits records approximately when the last client exchange ended.
-type visits struct{ last atomic.Int64 } // Unix nanoseconds
+type visits struct{ last mono.Atomic }
 
 // note records that an exchange ended. All event loops call it on the request path, so it writes at
 // most ten times a second to avoid cache line contention.
-func (v *visits) note(now int64) {
-	if now-v.last.Load() > int64(100*time.Millisecond) {
+func (v *visits) note(now mono.Time) {
+	if now.Sub(v.last.Load()) > 100*time.Millisecond {
 		v.last.Store(now)
 	}
 }
@@ -38,19 +39,17 @@ func (v *visits) note(now int64) {
 // arrivals tracks recent client activity to estimate whether more clients will arrive.
 type arrivals struct {
 	clients int64     // open connections at the last check
-	last    time.Time // time of the last observed client activity
+	last    mono.Time // time of the last observed client activity
 }
 
 // expected reports whether a client was active within quietAfter. Call it frequently, with the end
 // time of the last exchange and the number of open connections.
-func (a *arrivals) expected(now, ended time.Time, clients int64) bool {
+func (a *arrivals) expected(now, ended mono.Time, clients int64) bool {
 	if clients > a.clients {
 		a.last = now
 	}
 	a.clients = clients
-	if ended.After(a.last) {
-		a.last = ended
-	}
+	a.last = max(a.last, ended)
 	return now.Sub(a.last) < quietAfter
 }
 
@@ -69,7 +68,7 @@ func (b *Balancer) delayDrain(ctx context.Context, began time.Time) {
 	defer check.Stop()
 	clients := arrivals{clients: b.open()}
 	for {
-		if b.o.DelayWhileBusy && !clients.expected(time.Now(), time.Unix(0, b.visits.last.Load()), b.open()) {
+		if b.o.DelayWhileBusy && !clients.expected(mono.Now(), b.visits.last.Load(), b.open()) {
 			return
 		}
 		select {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"roost/internal/core/mono"
 	"roost/internal/discover/announced"
 	"roost/internal/machine/clocktest"
 	"roost/internal/machine/waittest"
@@ -159,7 +160,7 @@ func TestAbortDrainEndsDrainDelay(t *testing.T) {
 func TestClientsAreExpectedWhileTheyKeepArriving(t *testing.T) {
 	t.Parallel()
 	var e arrivals
-	start := time.Unix(1000, 0)
+	start := mono.Now()
 	for _, x := range []struct {
 		at, ended time.Duration // since start
 		clients   int64

@@ -12,7 +12,7 @@ import (
 // newFeatures returns the list of all features. Control, the engine and peers exist by now, but do
 // not run yet, so a feature can still register a topic.
 func (b *Balancer) newFeatures() features {
-	limits := rates.New(rates.Options{Limiter: b.engine.rates, Start: b.engine.Started(), Memory: rateMemory(), Peers: b.peers, Log: b.log})
+	limits := rates.New(rates.Options{Limiter: b.engine.rates, Memory: rateMemory(), Peers: b.peers, Log: b.log})
 	keys := remember.New(remember.Options{Snapshot: &b.snapshot, Peers: b.peers, Older: &b.older, ReachesAll: b.control.ReachesAllBalancers,
 		State: b.startConfig.State, Log: b.log, Activity: b.activity})
 	b.engine.sessions.Keys = keys

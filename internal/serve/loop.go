@@ -14,7 +14,7 @@ func (b *Balancer) checkLoop(c core.Change, next *core.Edits) error {
 		return nil
 	}
 	cfg := b.copyConfig()
-	cfg.Pools, _ = intent.Merge(cfg, next, nil, 0)
+	cfg.Pools, _ = intent.Merge(cfg, next, nil, nil)
 	if err := config.CheckLoop(cfg, add.Pool, add.Node.ID); err != nil {
 		return &core.ChangeError{Code: core.CodeBadChange, Text: err.Error()}
 	}

@@ -201,7 +201,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	o.Metrics = b.metrics
 	b.admin = admin.New(o)
 	b.announced = announced.New(b.log)
-	b.control = control.New(control.Options{Snapshot: &b.snapshot, Log: b.log, Now: time.Now, Origin: origin, Version: b.o.Version,
+	b.control = control.New(control.Options{Snapshot: &b.snapshot, Log: b.log, Origin: origin, Version: b.o.Version,
 		Targets: b.prober.Set, ProbeNow: b.prober.ProbeNow, Keep: b.storage.Keep, SeatChanged: b.seat.schedule, Propose: b.storage.Propose,
 		PublishTopic: b.peers.PublishTopic, ReportLoad: b.peers.ReportLoad, SetMissing: b.peers.SetMissing,
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
@@ -217,7 +217,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 
 // record handles a finished exchange. It runs on the request path.
 func (b *Balancer) record(r *core.Record) {
-	b.visits.note(r.Start + r.Nanos)
+	b.visits.note(r.End())
 	b.metrics.Observe(r)
 	if l := b.access.current.Load(); l.Enabled() {
 		s := b.snapshot.Load()

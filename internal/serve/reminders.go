@@ -42,7 +42,7 @@ func (b *Balancer) reminders() (all []reminder, several bool) {
 			edited.Pools = append(edited.Pools, p)
 		}
 	}
-	pools, _ := intent.Merge(edited, edits, listed, 0)
+	pools, _ := intent.Merge(edited, edits, listed, nil)
 	for _, p := range pools {
 		for _, n := range p.Intent.Nodes {
 			_, held := edits.Pools[p.ID].Holds[n.ID]

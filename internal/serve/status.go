@@ -161,7 +161,7 @@ func (b *Balancer) Explain(q api.Request) (api.Explanation, error) {
 	if s == nil {
 		return api.Explanation{}, errNoTable
 	}
-	e, err := explain.Explain(s, q, &explain.Live{Rates: b.engine.rates, Started: b.engine.Started()})
+	e, err := explain.Explain(s, q, &explain.Live{Rates: b.engine.rates})
 	if err != nil {
 		return api.Explanation{}, err
 	}

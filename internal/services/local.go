@@ -2,20 +2,40 @@ package services
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/services/supervisor"
 )
 
+type localNode struct {
+	core.LocalNode
+	diverted time.Time // the supervisor.Status.Diverted from which Replaced was converted
+}
+
 // local returns the state that the engine shares for a service of the supervisor. The caller holds s.mu.
 func (s *Services) local(id core.ServiceID) *core.LocalNode {
 	if s.locals[id] == nil {
-		s.locals[id] = &core.LocalNode{}
+		s.locals[id] = &localNode{}
 	}
-	return s.locals[id]
+	return &s.locals[id].LocalNode
+}
+
+// forgetLocals drops the state of services that cfg lacks and that have stopped. The caller holds s.mu.
+func (s *Services) forgetLocals(cfg *core.Config) {
+	configured := make(map[core.ServiceID]bool, len(cfg.Services))
+	for i := range cfg.Services {
+		configured[cfg.Services[i].ID] = true
+	}
+	maps.DeleteFunc(s.locals, func(id core.ServiceID, _ *localNode) bool {
+		service, _ := serviceOf(id)
+		_, exists := s.states[id]
+		return !configured[service] && !exists
+	})
 }
 
 func isAwake(status *supervisor.Status) bool {

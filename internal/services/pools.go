@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/services/supervisor"
 )
 
@@ -77,9 +78,13 @@ func (s *Services) leavingInstances(wanted []core.Service) (all []core.Service) 
 func (s *Services) noteDiverted(status *supervisor.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l := s.locals[status.ID]; l != nil && !status.Diverted.IsZero() {
-		l.Replaced.Store(status.Diverted.UnixNano())
+	l := s.locals[status.ID]
+	if l == nil || status.Diverted.IsZero() || status.Diverted.Equal(l.diverted) {
+		return
 	}
+	l.diverted = status.Diverted
+	now, offset := mono.Read()
+	l.Replaced.Store(min(offset.FromUnixNano(status.Diverted.UnixNano()), now))
 }
 
 // Nodes returns a listing of service instances for each pool in cfg that uses a local service. It

@@ -24,7 +24,7 @@ func TestPoolInstancesMapToServicesAndNodes(t *testing.T) {
 	if got := supervised(config("shop")); !reflect.DeepEqual(got, want) {
 		t.Errorf("supervised() = %+v, want %+v", got, want)
 	}
-	s := Services{states: map[core.ServiceID]supervisor.Status{"shop@1": {Address: "127.0.0.1:4001"}}, locals: map[core.ServiceID]*core.LocalNode{}}
+	s := Services{states: map[core.ServiceID]supervisor.Status{"shop@1": {Address: "127.0.0.1:4001"}}, locals: map[core.ServiceID]*localNode{}}
 	source := core.Source{Kind: "service"}
 	nodes := []core.Node{{ID: "shop-1", Addr: "127.0.0.1:4001", Weight: core.WeightOne, Sleeps: true, Local: s.local("shop@1")},
 		{ID: "shop-2", Addr: "unix:/shop-2", Weight: core.WeightOne, Sleeps: true, Local: s.local("shop@2")}}

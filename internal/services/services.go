@@ -72,7 +72,7 @@ type Services struct {
 	leaving bool                    // the supervisor has instances that are no longer wanted
 	states  map[core.ServiceID]supervisor.Status
 	blocked map[core.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
-	locals  map[core.ServiceID]*core.LocalNode
+	locals  map[core.ServiceID]*localNode
 	scalers map[core.ServiceID]*scaler // replaced, but never modified
 	unwatch func()                     // stops watch; nil if it was not started
 	watched chan struct{}
@@ -85,7 +85,7 @@ type Services struct {
 // directory when the balancer's unit stops.
 func New(cfg *core.Config, o Options) *Services {
 	s := &Services{o: o, limit: applyTimeout, blocking: make(chan struct{}, 1), scaling: make(chan struct{}, 1),
-		states: map[core.ServiceID]supervisor.Status{}, locals: map[core.ServiceID]*core.LocalNode{}}
+		states: map[core.ServiceID]supervisor.Status{}, locals: map[core.ServiceID]*localNode{}}
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
@@ -232,6 +232,7 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 	s.mu.Lock()
 	s.noteChanged(wanted)
 	s.wanted, s.applied, s.leaving = wanted, true, len(leaving) > 0
+	s.forgetLocals(cfg)
 	s.setScalers(cfg)
 	s.mu.Unlock()
 	s.look(ctx, client)

@@ -11,6 +11,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/pick"
@@ -19,7 +20,7 @@ import (
 // cluster holds the balancers of one pool, its nodes and its clients.
 type cluster struct {
 	t         *testing.T
-	now       int64
+	now       mono.Time
 	cfg       *core.Config
 	balancers []*balancer
 	pending   []func() // messages in transit
@@ -197,7 +198,7 @@ func (c *cluster) change(ids []core.NodeID, edit func(core.NodeID)) {
 // advance lets time pass without requests.
 func (c *cluster) advance(d time.Duration) {
 	for range d / c.tick {
-		c.now += int64(c.tick)
+		c.now = c.now.Add(c.tick)
 		for _, b := range c.balancers {
 			c.probe(b)
 		}

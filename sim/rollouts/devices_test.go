@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
 	"roost/internal/plan/wire"
@@ -131,12 +132,12 @@ func (f *fleet) count() {
 // settle runs until no balancer has published a snapshot for longer than a census takes to arrive.
 func (f *fleet) settle() {
 	began := f.now
-	for last := began; f.now-last < int64(10*time.Second); {
+	for last := began; f.now.Sub(last) < 10*time.Second; {
 		if f.advance(f.tick); f.changed {
 			f.count()
 			last = f.now
 		}
-		if f.now-began > int64(5*time.Minute) {
+		if f.now.Sub(began) > 5*time.Minute {
 			f.t.Fatal("the cluster has not settled after 5 minutes")
 		}
 	}
@@ -204,8 +205,8 @@ func liveHeap() float64 {
 }
 
 // report logs each balancer's traffic, and measures its memory by discarding it.
-func (f *fleet) report(since int64) {
-	seconds := time.Duration(f.now - since).Seconds()
+func (f *fleet) report(since mono.Time) {
+	seconds := f.now.Sub(since).Seconds()
 	table := f.balancers[0].table
 	f.t.Logf("%.0f s; the table has %d slots and encodes to %d KB; the largest topic has %d KB", seconds, table.Slots(), len(place.Encode(table))/1000, f.largestMessage/1000)
 	f.pending = nil

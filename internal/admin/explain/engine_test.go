@@ -90,7 +90,7 @@ func startRig(t *testing.T, text string) *rig {
 	}
 	engine, err := reactor.New(reactor.Options{Snapshot: &current, Loops: 1, Rates: limiter, Passwords: passwords, Record: r.record})
 	r.check(err)
-	r.live = &explain.Live{Rates: limiter, Started: engine.Started()}
+	r.live = &explain.Live{Rates: limiter}
 
 	var loops, listeners sync.WaitGroup
 	running, stopLoops := context.WithCancel(context.Background())

@@ -50,7 +50,7 @@ func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found 
 // describeKey records the key and how it was derived. rt is the result of withGiven. It returns the
 // subject of the route's limits by key.
 func (s *report) describeKey(rt *core.Route) (subject string) {
-	a, r, now := s.a, &s.x.Request, s.now/1e9
+	a, r, now := s.a, &s.x.Request, s.x.Record.Offset.Unix(s.now)
 	if route.KeyNeedsAuth(rt) {
 		s.note("the key comes from authentication, so it and its node are an example; pass the real one with --given user=NAME or --given header:NAME=value")
 	}

@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/traffic/sticky"
 )
 
 // Key returns the placement of a key in a pool. If the pool does not exist, the error is a
@@ -32,7 +33,10 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		refs = hot
 	}
 	var kept core.NodeRef
-	a.Remembered, kept = remembered(p, &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool), MayBeNew: clientsChooseKeys(snap, p)}, time.Now().UnixNano())
+	now, offset := mono.Read()
+	k := &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool), MayBeNew: clientsChooseKeys(snap, p)}
+	sticky.SetAge(k, offset.UnixNano(now))
+	a.Remembered, kept = remembered(p, k, now)
 	if kept != core.NoNode && !a.Spread.Hot {
 		refs = slices.Insert(slices.DeleteFunc(refs, func(r core.NodeRef) bool { return r == kept }), 0, kept)
 	}

@@ -6,12 +6,13 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/format/human"
 )
 
 // remembered describes what a pool remembers about a key, or returns nil if that has no effect. It
 // also returns the remembered node if that takes requests, and otherwise NoNode.
-func remembered(p *core.PoolView, key *core.Key, now int64) (*api.Remembered, core.NodeRef) {
+func remembered(p *core.PoolView, key *core.Key, now mono.Time) (*api.Remembered, core.NodeRef) {
 	k := key.Hash
 	if p.KeepsSessions() && p.Table.Exception(k) == nil {
 		return describeSession(p, key, now)

@@ -69,7 +69,7 @@ func (s *report) describeCovering() {
 		s.noteCovering(rt)
 		s.describeAuth(rt.Auth, ", for route "+rt.Name)
 		subject := s.rateClient()
-		if _, hasKey := route.CoveringKey(rt, &r, nil, s.now/1e9); hasKey {
+		if _, hasKey := route.CoveringKey(rt, &r, nil, s.x.Record.Offset.Unix(s.now)); hasKey {
 			subject = "that route's key"
 		}
 		s.describeRates(rt, subject)

@@ -7,6 +7,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/format/human"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
@@ -15,7 +16,7 @@ import (
 
 // describeSession is like remembered, for a pool that keeps sessions. The node is the one that pick
 // chooses, or that the request would wait for.
-func describeSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered, core.NodeRef) {
+func describeSession(p *core.PoolView, k *core.Key, now mono.Time) (*api.Remembered, core.NodeRef) {
 	var tried core.Tried
 	attempt, refusal := pick.Begin(copyPool(p, k.Hash), k, &tried, 0, now)
 	chosen := core.NoNode
@@ -58,7 +59,7 @@ func describeSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered,
 }
 
 // findSession returns the node that has a session, or NoNode, and the start of a description.
-func findSession(p *core.PoolView, k *core.Key, now int64) (*api.Remembered, core.NodeRef) {
+func findSession(p *core.PoolView, k *core.Key, now mono.Time) (*api.Remembered, core.NodeRef) {
 	if tag, named := sticky.Node(k.Bytes); named && k.Cookie {
 		i := slices.IndexFunc(p.Nodes, func(n core.NodeView) bool { return n.Tag == tag })
 		if i < 0 {

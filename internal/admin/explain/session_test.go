@@ -13,6 +13,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/sticky"
@@ -95,7 +96,7 @@ func TestExplainAndWhereFindTheNodeOfASession(t *testing.T) {
 				q = api.Request{URL: "/", Fields: []string{"Cookie: lb=" + key}}
 			}
 			if !own || c.idle > 0 { // Roost's own cookie names its node; the binding only records idle time
-				pick.Bind(p, p.Table.Hash.Sum([]byte(key)), b, now.Add(-c.idle).UnixNano())
+				pick.Bind(p, p.Table.Hash.Sum([]byte(key)), b, mono.Of(now.Add(-c.idle)))
 			}
 			c.change(&p.Nodes[b])
 
@@ -104,7 +105,7 @@ func TestExplainAndWhereFindTheNodeOfASession(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			want, _ := pick.Begin(p, &core.Key{Bytes: []byte(key), Cookie: own}, &core.Tried{}, 0, now.UnixNano())
+			want, _ := pick.Begin(p, &core.Key{Bytes: []byte(key), Cookie: own, CookieAge: int32(c.idle.Seconds())}, &core.Tried{}, 0, mono.Of(now))
 			if a.Choice != want.ID || where.Homes[0] != want.ID || (want.ID == "b") != c.stays || where.Keeps != "sessions" {
 				t.Errorf("%s, own cookie %v: pick chose %s, Explain %s, Key %+v; want all to agree, on node b: %t", c.name, own, want.ID, a.Choice, where, c.stays)
 			}
@@ -120,7 +121,7 @@ func TestExplainDoesNotBindASession(t *testing.T) {
 	key := "00000000" + strings.Repeat("0", 16) + ".0123456789ab" // names no node, so pick binds it at once
 	a, text := explainText(t, snap, api.Request{URL: "/", Fields: []string{"Cookie: lb=" + key}})
 	m, _ := choices.Of(p)
-	if a.Why != "least_busy" || m.Get(p.Table.Hash.Sum([]byte(key)), time.Now().UnixNano()).Found {
+	if a.Why != "least_busy" || m.Get(p.Table.Hash.Sum([]byte(key)), mono.Now()).Found {
 		t.Errorf("the key was bound, or did not go to the least busy node:\n%s", text)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
@@ -25,7 +26,7 @@ type report struct {
 	lv    *core.ListenerView
 	x     *proxy.DryRun
 	found proxy.Findings
-	now   int64 // Unix nanoseconds
+	now   mono.Time
 }
 
 func (s *report) note(format string, args ...any) {
@@ -154,7 +155,7 @@ func (s *report) describeResponse(rt *core.Route) {
 
 func (s *report) headerChanges(ofListener, ofRoute []core.HeaderRule, caching route.Caching) (changes []api.HeaderChange) {
 	id := core.RequestID{Given: cmp.Or(s.x.Record.RequestID.Given, "<random>")}
-	facts := route.Facts{Request: &s.x.Request, ID: &id, Scheme: s.found.Scheme, Now: s.now / 1e9}
+	facts := route.Facts{Request: &s.x.Request, ID: &id, Scheme: s.found.Scheme, Now: s.x.Record.Offset.Unix(s.now)}
 	for i, rule := range slices.Concat(ofListener, ofRoute) {
 		c := api.HeaderChange{From: "listener", Name: rule.Name}
 		if i >= len(ofListener) {

@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/warm"
 )
 
@@ -30,7 +31,7 @@ func TestDominantKeyIsNamedForTenSeconds(t *testing.T) {
 			w.keys.report.Busiest = []warm.BusyKey{c.key}
 			w.serve(0, 1, 100, 0, time.Millisecond)
 			w.pool(0).Live.Dominant.Store(hash)
-			w.pool(0).Live.DominantAt.Store(time.Now().UnixNano())
+			w.pool(0).Live.DominantAt.Store(mono.Now())
 			w.pass(9)
 			for _, got := range []string{fmt.Sprint(w.described().Problems), w.look("p0").Headline.Text} {
 				if want := "Key " + c.want + " has most of the requests"; !strings.Contains(got, want) {

@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core/mono"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
@@ -185,7 +186,7 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 		var moved float64
 		for i := range s.report.Moves {
 			if m := &s.report.Moves[i]; m.Node == n.ID {
-				if m.Cause != cause || m.Last < n.Since.Add(-time.Minute).UnixNano() { // retries move keys before a node is marked unhealthy
+				if m.Cause != cause || mono.CurrentOffset().UTC(m.Last).Before(n.Since.Add(-time.Minute)) { // retries move keys before a node is marked unhealthy
 					break
 				}
 				moves, moved = append(moves, m), moved+m.Keys

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 	"unicode/utf8"
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
@@ -46,7 +46,7 @@ func (s *scene) busyKeys() []api.BusyKey {
 		spread, _ := explain.Spread(s.pool, k.Hash)
 		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
-		if node, ok := sessionNode(s.pool, k.Hash, s.now.UnixNano()); ok && ex == nil && !spread.Hot {
+		if node, ok := sessionNode(s.pool, k.Hash, mono.Of(s.now)); ok && ex == nil && !spread.Hot {
 			keys[i].Homes = []core.NodeID{node}
 		}
 		keys[i].Key, keys[i].Masked = keyName(k, s.showKeys)
@@ -58,7 +58,7 @@ func (s *scene) busyKeys() []api.BusyKey {
 }
 
 // sessionNode returns the node that has a session, which need not be one of its homes in the table.
-func sessionNode(p *core.PoolView, key core.KeyHash, now int64) (_ core.NodeID, ok bool) {
+func sessionNode(p *core.PoolView, key core.KeyHash, now mono.Time) (_ core.NodeID, ok bool) {
 	m, ok := choices.Of(p)
 	if !ok || !m.KeepsSessions() {
 		return "", false
@@ -114,7 +114,7 @@ func (s *scene) moves() []api.Move {
 	moves := make([]api.Move, min(len(s.report.Moves), maxMoves))
 	for i := range moves {
 		m := &s.report.Moves[i]
-		moves[i] = api.Move{Time: time.Unix(0, m.First).UTC(), Cause: string(m.Cause), Node: m.Node, Text: causeText(m) + ": " + s.movedText(m),
+		moves[i] = api.Move{Time: mono.CurrentOffset().UTC(m.First), Cause: string(m.Cause), Node: m.Node, Text: causeText(m) + ": " + s.movedText(m),
 			Keys: s.roundKeys(m.Keys), From: s.shares(m.From), To: s.shares(m.To)}
 	}
 	return moves

@@ -21,6 +21,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/idle"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
@@ -28,11 +29,11 @@ import (
 
 // Tracker is the subset of [warm.Tracker] that a Monitor uses.
 type Tracker interface {
-	Collect(s *core.Snapshot, now int64) (wait time.Duration)
+	Collect(s *core.Snapshot, now mono.Time) (wait time.Duration)
 	Counts(core.PoolID) warm.Counts
-	Report(p *core.PoolView, now int64) warm.Report
+	Report(p *core.PoolView, now mono.Time) warm.Report
 	Busiest(core.PoolID) []warm.BusyKey
-	Failing(id core.PoolID, now int64) []warm.FailingKey
+	Failing(id core.PoolID, now mono.Time) []warm.FailingKey
 	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
 
@@ -102,7 +103,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 func (m *Monitor) collect() <-chan time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if wait := m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()); wait < warm.CollectEvery {
+	if wait := m.opts.Warm.Collect(m.opts.Snapshot.Load(), mono.Now()); wait < warm.CollectEvery {
 		return time.After(wait)
 	}
 	return nil
@@ -224,13 +225,13 @@ func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
 			return nil, err
 		}
 	default:
-		m.opts.Warm.Collect(m.opts.Snapshot.Load(), s.now.UnixNano()) // otherwise keys would lag behind their requests
+		m.opts.Warm.Collect(m.opts.Snapshot.Load(), mono.Of(s.now)) // otherwise keys would lag behind their requests
 		pool, err := m.find(screen.Pool)
 		if err != nil {
 			return nil, err
 		}
 		if pool.ID != "" {
-			s.pool, s.report, s.meter = pool, m.opts.Warm.Report(pool, s.now.UnixNano()), cmp.Or(m.read(pool), s.meter)
+			s.pool, s.report, s.meter = pool, m.opts.Warm.Report(pool, mono.Of(s.now)), cmp.Or(m.read(pool), s.meter)
 		}
 	}
 	return s.view(), nil

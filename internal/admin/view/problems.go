@@ -11,6 +11,7 @@ import (
 	"roost/internal/admin/explain"
 	"roost/internal/admin/problems"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/warm"
 )
 
@@ -27,7 +28,7 @@ func (m *Monitor) Describe(s *core.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, snapshot, meters := time.Now(), m.snapshot(), map[core.PoolID]*poolMeter{}
-	m.opts.Warm.Collect(m.opts.Snapshot.Load(), now.UnixNano()) // otherwise a node could be blamed for a key that is still queued
+	m.opts.Warm.Collect(m.opts.Snapshot.Load(), mono.Of(now)) // otherwise a node could be blamed for a key that is still queued
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]
 		if p := m.read(pool); p != nil {
@@ -51,7 +52,7 @@ func (m *Monitor) Describe(s *core.Status) {
 }
 
 func (m *Monitor) failingKeys(pool core.PoolID, show core.ShowKeys, now time.Time) (keys []problems.Key) {
-	for _, k := range m.opts.Warm.Failing(pool, now.UnixNano()) {
+	for _, k := range m.opts.Warm.Failing(pool, mono.Of(now)) {
 		keys = append(keys, problems.Key{FailingKey: k, Shown: quoteKey(&k.BusyKey, show)})
 	}
 	return keys
@@ -68,7 +69,7 @@ func quoteKey(k *warm.BusyKey, show core.ShowKeys) string {
 
 // dominantKey returns the key that the pool's queue has recently put behind the others, or "".
 func (m *Monitor) dominantKey(pool *core.PoolView, show core.ShowKeys, now time.Time) string {
-	if now.Sub(time.Unix(0, pool.Live.DominantAt.Load())).Abs() > dominantFor {
+	if mono.Of(now).Sub(pool.Live.DominantAt.Load()) > dominantFor {
 		return ""
 	}
 	key := warm.BusyKey{Hash: core.KeyHash(pool.Live.Dominant.Load())} // has no name until one of its requests has ended

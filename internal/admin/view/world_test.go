@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/clocktest"
 	"roost/internal/traffic/warm"
 )
@@ -64,11 +65,11 @@ type tracker struct {
 	failing []warm.FailingKey
 }
 
-func (*tracker) Collect(*core.Snapshot, int64) time.Duration         { return time.Second }
-func (k *tracker) Failing(core.PoolID, int64) []warm.FailingKey      { return k.failing }
+func (*tracker) Collect(*core.Snapshot, mono.Time) time.Duration     { return time.Second }
+func (k *tracker) Failing(core.PoolID, mono.Time) []warm.FailingKey  { return k.failing }
 func (k *tracker) Busiest(core.PoolID) []warm.BusyKey                { return k.report.Busiest }
 func (k *tracker) Counts(core.PoolID) warm.Counts                    { return k.counts }
-func (k *tracker) Report(*core.PoolView, int64) warm.Report          { k.reports++; return k.report }
+func (k *tracker) Report(*core.PoolView, mono.Time) warm.Report      { k.reports++; return k.report }
 func (k *tracker) Keys(core.PoolID) iter.Seq2[core.KeyHash, float64] { return maps.All(k.sample) }
 
 // inWorld runs a test in virtual time, with pools p0, p1… of healthy nodes n0, n1… Every key has the homes n0 and n1.
@@ -134,7 +135,7 @@ func (w *world) judge(pool, node int, verdict core.Health, reason string) {
 
 // move records a move in which every node in to receives each keys.
 func (w *world) move(cause warm.Cause, node core.NodeID, each float64, to ...core.NodeID) {
-	m := warm.Move{First: time.Now().UnixNano(), Last: time.Now().UnixNano(), Cause: cause, Node: node, Keys: each * float64(len(to))}
+	m := warm.Move{First: mono.Now(), Last: mono.Now(), Cause: cause, Node: node, Keys: each * float64(len(to))}
 	for _, id := range to {
 		m.To = append(m.To, warm.Share{Node: id, Keys: each})
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/replica"
 )
@@ -28,7 +29,6 @@ type FetchFunc func(ctx context.Context, f catchup.Fetch) error
 type fetcher struct {
 	funcs map[catchup.Kind]FetchFunc // fixed once Open is called
 	wake  chan struct{}
-	start time.Time
 
 	mu       sync.Mutex // guards schedule
 	schedule catchup.Schedule
@@ -40,13 +40,13 @@ func (p *Peers) Replicate(kind catchup.Kind, fetch FetchFunc) { p.fetcher.funcs[
 
 // SetMissing replaces the list of the state of one kind that this balancer lacks. It does not block.
 func (p *Peers) SetMissing(kind catchup.Kind, wants []catchup.Want) {
-	p.fetcher.with(func(s *catchup.Schedule, now int64) { s.Set(kind, wants, now) })
+	p.fetcher.with(func(s *catchup.Schedule, now mono.Time) { s.Set(kind, wants, now) })
 	p.fetcher.signal()
 }
 
 // Lags returns the state that this balancer has lacked for some seconds.
 func (p *Peers) Lags() (lags []core.Lag) {
-	p.fetcher.with(func(s *catchup.Schedule, now int64) { lags = s.Lags(now) })
+	p.fetcher.with(func(s *catchup.Schedule, now mono.Time) { lags = s.Lags(now, mono.CurrentOffset()) })
 	return lags
 }
 
@@ -67,7 +67,7 @@ func (p *Peers) AwaitState(ctx context.Context) {
 	for {
 		found, _ := p.control.KnowsPeers(ctx)
 		settled := false
-		p.fetcher.with(func(s *catchup.Schedule, _ int64) { settled = s.Settled() })
+		p.fetcher.with(func(s *catchup.Schedule, _ mono.Time) { settled = s.Settled() })
 		if settled && (found || time.Since(p.awaitingSince) >= findTimeout) {
 			return
 		}
@@ -79,11 +79,11 @@ func (p *Peers) AwaitState(ctx context.Context) {
 	}
 }
 
-// with calls do with the schedule and a Unix time that never decreases.
-func (f *fetcher) with(do func(s *catchup.Schedule, now int64)) {
+// with calls do with the schedule and the current time.
+func (f *fetcher) with(do func(s *catchup.Schedule, now mono.Time)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	do(&f.schedule, f.start.UnixNano()+time.Since(f.start).Nanoseconds())
+	do(&f.schedule, mono.Now())
 }
 
 func (f *fetcher) signal() {
@@ -99,13 +99,13 @@ func (f *fetcher) run(ctx context.Context, log *slog.Logger) {
 	defer running.Wait()
 	for {
 		var later <-chan time.Time
-		f.with(func(s *catchup.Schedule, now int64) {
+		f.with(func(s *catchup.Schedule, now mono.Time) {
 			due, next := s.Due(now)
 			for _, fetch := range due {
 				running.Go(func() { f.fetch(ctx, fetch, log) })
 			}
 			if next != catchup.Never {
-				later = time.After(time.Duration(next - now))
+				later = time.After(next.Sub(now))
 			}
 		})
 		select {
@@ -120,7 +120,7 @@ func (f *fetcher) run(ctx context.Context, log *slog.Logger) {
 func (f *fetcher) fetch(ctx context.Context, fetch catchup.Fetch, log *slog.Logger) {
 	err := f.funcs[fetch.Kind](ctx, fetch)
 	isNew := false
-	f.with(func(s *catchup.Schedule, now int64) { isNew = s.Done(fetch, err, now) })
+	f.with(func(s *catchup.Schedule, now mono.Time) { isNew = s.Done(fetch, err, now) })
 	f.signal()
 	switch {
 	case !isNew || ctx.Err() != nil:

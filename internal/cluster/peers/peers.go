@@ -87,7 +87,7 @@ type Peers struct {
 // New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
 	p := &Peers{o: o, files: newFiles(o.Config.State, o.Log), unsent: map[string][]byte{},
-		fetcher: fetcher{funcs: map[catchup.Kind]FetchFunc{}, wake: make(chan struct{}, 1), start: time.Now()}}
+		fetcher: fetcher{funcs: map[catchup.Kind]FetchFunc{}, wake: make(chan struct{}, 1)}}
 	p.Replicate(catchup.Tables, p.fetchTables)
 	p.Replicate(catchup.Addresses, p.fetchAddresses)
 	p.Replicate(catchup.Edits, p.fetchEdits)

@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/cluster/peers"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/rate"
 )
 
@@ -31,8 +32,7 @@ func NewLimiter() *rate.Limiter { return rate.New([2]uint64{rand.Uint64(), rand.
 // Options configures Limits.
 type Options struct {
 	Limiter *rate.Limiter
-	Start   time.Time // when the clock of Limiter was zero
-	Memory  int64     // bytes to which the table of Limiter may grow
+	Memory  int64 // bytes to which the table of Limiter may grow
 	Peers   *peers.Peers
 	Log     *slog.Logger
 }
@@ -73,7 +73,7 @@ func (l *Limits) Run(ctx context.Context) error {
 }
 
 // Describe adds the state of the limiter's table to s.
-func (l *Limits) Describe(s *core.Status) { s.Rates = l.o.Limiter.Status(l.o.Start) }
+func (l *Limits) Describe(s *core.Status) { s.Rates = l.o.Limiter.Status(mono.CurrentOffset()) }
 
 func (l *Limits) receive(from core.Incarnation, body []byte) {
 	if !l.o.Limiter.Enabled() {
@@ -96,7 +96,6 @@ func (l *Limits) share(ctx context.Context) {
 	sharer := rate.NewSharer(l.o.Limiter)
 	ticker := time.NewTicker(rate.Interval)
 	defer ticker.Stop()
-	now := func() int64 { return int64(time.Since(l.o.Start)) }
 	for ticking := true; ; {
 		var busy <-chan struct{}
 		if !ticking {
@@ -106,11 +105,11 @@ func (l *Limits) share(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case r := <-l.reports:
-			sharer.Receive(r.from, r.Report, now())
+			sharer.Receive(r.from, r.Report, mono.Now())
 		case <-busy:
-			l.send(sharer.Tick(now()))
+			l.send(sharer.Tick(mono.Now()))
 		case <-ticker.C:
-			l.send(sharer.Tick(now()))
+			l.send(sharer.Tick(mono.Now()))
 		}
 		switch idle := sharer.Idle(); {
 		case idle && ticking:

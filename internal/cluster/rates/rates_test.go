@@ -13,6 +13,7 @@ import (
 	"roost/internal/cluster/peers"
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/clocktest"
 	"roost/internal/machine/waittest"
 	"roost/internal/traffic/rate"
@@ -20,10 +21,9 @@ import (
 
 func TestRateReportsPassOnlyBetweenBalancers(t *testing.T) {
 	limiter := rate.New([2]uint64{1, 3})
-	start := time.Now()
 	limiter.Enable()
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	lb := peerstest.Balancer(t, 'a', func(p *peers.Peers) { New(Options{Limiter: limiter, Start: start, Peers: p, Log: log}) })
+	lb := peerstest.Balancer(t, 'a', func(p *peers.Peers) { New(Options{Limiter: limiter, Peers: p, Log: log}) })
 	var toAgent, toBalancer atomic.Int64
 	count := func(into *atomic.Int64) func(core.Incarnation, string, []byte) {
 		return func(_ core.Incarnation, topic string, _ []byte) {
@@ -44,7 +44,7 @@ func TestRateReportsPassOnlyBetweenBalancers(t *testing.T) {
 	rt := &core.Route{Rates: []core.Rate{{Count: 100_000, Per: time.Hour, Burst: 100_000, ByKey: true}}}
 	rate.Compile([]*core.Route{rt})
 	refused := func(key core.KeyHash) bool {
-		return limiter.Take(rt, true, rate.Key(&core.Key{Hash: key}), int64(time.Since(start))) > 0
+		return limiter.Take(rt, true, rate.Key(&core.Key{Hash: key}), mono.Now()) > 0
 	}
 	exhaust := func(from *gossip.Cluster, key core.KeyHash) {
 		report := rate.Report{Sent: 1, Totals: []rate.Total{{Bucket: uint64(key) ^ rt.Rates[0].ID, Cost: int64(2 * time.Hour)}}}
@@ -58,11 +58,11 @@ func TestRateReportsPassOnlyBetweenBalancers(t *testing.T) {
 		return refused(2)
 	})
 	for range 50_000 {
-		limiter.Take(rt, true, rate.Client(netip.IPv6Loopback()), int64(time.Since(start)))
+		limiter.Take(rt, true, rate.Client(netip.IPv6Loopback()), mono.Now())
 	}
 	waittest.For(t, "a busy bucket is reported", func() bool {
 		exhaust(agent, 1)
-		limiter.Take(rt, true, rate.Client(netip.IPv6Loopback()), int64(time.Since(start)))
+		limiter.Take(rt, true, rate.Client(netip.IPv6Loopback()), mono.Now())
 		return toBalancer.Load() >= 3
 	})
 	if refused(1) || toAgent.Load() > 0 {
@@ -71,7 +71,7 @@ func TestRateReportsPassOnlyBetweenBalancers(t *testing.T) {
 }
 
 func TestTableIsAllocatedOnlyForAConfigurationWithLimits(t *testing.T) {
-	l := New(Options{Limiter: NewLimiter(), Start: time.Now(), Peers: peers.New(peers.Options{Config: &core.Config{}})})
+	l := New(Options{Limiter: NewLimiter(), Peers: peers.New(peers.Options{Config: &core.Config{}})})
 	for _, rates := range [][]core.Rate{nil, {{Count: 1, Per: time.Second}}} {
 		l.Configure(&core.Config{Routes: []*core.Route{{Rates: rates}}})
 		var s core.Status
@@ -95,7 +95,7 @@ func TestRunGrowsTheTable(t *testing.T) {
 				synctest.Wait()
 			}
 		}
-		if n := l.o.Limiter.Status(time.Time{}).Uncounted; n > 0 {
+		if n := l.o.Limiter.Status(0).Uncounted; n > 0 {
 			t.Errorf("%d of 250,000 keys passed uncounted, want 0", n)
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/atomicfile"
 )
 
@@ -67,7 +68,7 @@ type savedChoices struct {
 // memoriesToSave returns the memories of all pools, or none without a state directory.
 func (k *Keys) memoriesToSave() (all []choices.Memory) {
 	if k.o.State != "" && k.o.Snapshot.Load() != nil {
-		k.withSharer(func(s *choices.Sharer, _ int64) { all = s.Memories() })
+		k.withSharer(func(s *choices.Sharer, _ mono.Time) { all = s.Memories() })
 	}
 	return all
 }
@@ -114,7 +115,7 @@ func (k *Keys) saveChanges() {
 	memories := k.memoriesToSave()
 	changes := savedChoices{Saved: time.Now()}
 	for _, m := range memories {
-		if b := m.TakeUnsaved(changes.Saved.UnixNano()); b.Len() > 0 {
+		if b := m.TakeUnsaved(mono.Of(changes.Saved)); b.Len() > 0 {
 			changes.Pools = append(changes.Pools, b.Encode())
 		}
 	}
@@ -160,7 +161,7 @@ func writeAll(to io.Writer, memories []choices.Memory) error {
 	fmt.Fprintf(w, `{"saved":%q,"pools":[`, now.Format(time.RFC3339Nano))
 	comma := ""
 	for _, m := range memories {
-		for b := range m.Batches(now.UnixNano()) {
+		for b := range m.Batches(mono.Of(now)) {
 			fmt.Fprintf(w, `%s"%s"`, comma, base64.StdEncoding.EncodeToString(b.Encode()))
 			comma = ","
 		}
@@ -222,9 +223,9 @@ func (k *Keys) restorePools(d *json.Decoder, saved time.Time) error {
 		if err != nil {
 			return err
 		}
-		k.withSharer(func(s *choices.Sharer, now int64) {
+		k.withSharer(func(s *choices.Sharer, now mono.Time) {
 			if m, ok := s.Memory(batch.Pool); ok {
-				m.Merge(batch, time.Unix(0, now).Sub(saved), now)
+				m.Merge(batch, time.Since(saved), now)
 			}
 		})
 	}

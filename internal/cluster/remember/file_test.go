@@ -13,6 +13,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/clocktest"
 	"roost/internal/machine/upgrade"
 )
@@ -36,7 +37,7 @@ func startIn(t *testing.T, state string) (*Keys, choices.Memory) {
 // learn adds n sessions on node 1.
 func learn(m choices.Memory, n int) []core.KeyHash {
 	keys := make([]core.KeyHash, n)
-	now := time.Now().UnixNano()
+	now := mono.Now()
 	for i := range keys {
 		keys[i] = core.KeyHash(rand.Uint64())
 		m.Learn(keys[i], 1, now)
@@ -144,7 +145,7 @@ func TestSavedKeysAreLoadedInBatches(t *testing.T) {
 	if err := k.restore(io.LimitReader(&file, int64(file.Len())/2)); err == nil {
 		t.Error("restore of half a file succeeded, want an error")
 	}
-	if found := m.Select(keys, time.Now().UnixNano()).Len(); found < len(keys)/4 {
+	if found := m.Select(keys, mono.Now()).Len(); found < len(keys)/4 {
 		t.Errorf("half of the file restored %d of %d sessions, want at least a quarter", found, len(keys))
 	}
 }

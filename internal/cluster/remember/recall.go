@@ -11,6 +11,7 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/upgrade"
 )
 
@@ -190,7 +191,7 @@ func (k *Keys) upgrading() bool {
 
 // knows reports whether the key of r needs no further question.
 func (k *Keys) knows(r recall) (known bool) {
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		m, ok := s.Memory(r.pool)
 		known = !ok || m.Get(r.key, now).Found
 	})
@@ -259,7 +260,7 @@ func isFinal(err error) bool {
 
 // merge adds encoded batches to the memories. With adopt, they are passed on to the other balancers.
 func (k *Keys) merge(batches [][]byte, adopt bool) {
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		for _, encoded := range batches {
 			b, err := choices.Decode(encoded)
 			m, ok := s.Memory(b.Pool)

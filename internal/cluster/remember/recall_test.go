@@ -10,6 +10,7 @@ import (
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 )
 
@@ -52,7 +53,7 @@ func TestRecallFindsAKeyThatAPeerHasNotSent(t *testing.T) {
 
 	// A merged key is never sent in an update.
 	_, elsewhere := newOptions(t, "")
-	now := time.Now().UnixNano()
+	now := mono.Now()
 	elsewhere.Put(firstKey, 1, 0, now)
 	onA.Merge(elsewhere.TakeUnsent(now), 0, now)
 	if got := recallAndWait(t, keys, onB, firstKey); got != 1 {
@@ -81,7 +82,7 @@ func TestWaitingRecallsAreLimited(t *testing.T) {
 }
 
 func TestProcessAdoptsKeysAndAnswersForThem(t *testing.T) {
-	now := time.Now().UnixNano()
+	now := mono.Now()
 	_, older := newOptions(t, "")
 	older.Put(firstKey, 1, 0, now)
 	o, latest := newOptions(t, "")

@@ -13,6 +13,7 @@ import (
 	"roost/internal/cluster/peers"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/idle"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/catchup"
@@ -28,7 +29,7 @@ type Options struct {
 	State      string // the state directory; if empty, nothing is saved
 	Log        *slog.Logger
 	Activity   *idle.Activity   // may be nil
-	Now        func() time.Time // for the ages of keys; nil means time.Now
+	Now        func() mono.Time // for the ages of keys; nil means mono.Now
 }
 
 // Gossip carries the messages of Keys. The methods are those of [peers.Sender] and [peers.Peers].
@@ -83,7 +84,7 @@ func New(o Options) *Keys {
 // running goroutines, it calls Step, Fetch and AskPeers.
 func NewStepped(o Options, g Gossip) (*Keys, peers.Topic) {
 	if o.Now == nil {
-		o.Now = time.Now
+		o.Now = mono.Now
 	}
 	k := &Keys{o: o, sender: g, files: newFiles(o.State, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
 		replaced: make(chan struct{}), warned: map[core.PoolID]bool{}}
@@ -120,10 +121,10 @@ func (k *Keys) Describe(status *core.Status) {
 	if snap == nil {
 		return
 	}
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		for i := range status.Pools {
 			if m, ok := s.Memory(status.Pools[i].ID); ok {
-				m.Describe(&status.Pools[i], now)
+				m.Describe(&status.Pools[i], now, mono.CurrentOffset())
 				status.Pools[i].DuplicateID = lastDuplicate(snap.Pool(m.Pool()), now)
 			}
 		}
@@ -131,11 +132,11 @@ func (k *Keys) Describe(status *core.Status) {
 }
 
 // lastDuplicate returns the value of PoolStatus.DuplicateID. p may be nil.
-func lastDuplicate(p *core.PoolView, now int64) *time.Time {
-	if p == nil || now-p.Live.DuplicateAt.Load() >= int64(p.Settings.Remember) {
+func lastDuplicate(p *core.PoolView, now mono.Time) *time.Time {
+	if p == nil || now.Sub(p.Live.DuplicateAt.Load()) >= p.Settings.Remember {
 		return nil
 	}
-	return new(time.Unix(0, p.Live.DuplicateAt.Load()).UTC())
+	return new(mono.CurrentOffset().UTC(p.Live.DuplicateAt.Load()))
 }
 
 // PoolsChanged must be called after each new snapshot. It does not block.

@@ -14,6 +14,7 @@ import (
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/upgrade"
 	"roost/internal/machine/waittest"
 )
@@ -36,7 +37,7 @@ func newOptions(t *testing.T, state string) (Options, choices.Memory) {
 }
 
 func nodeOf(m choices.Memory, k core.KeyHash) core.NodeRef {
-	return m.Get(k, time.Now().UnixNano()).Node
+	return m.Get(k, mono.Now()).Node
 }
 
 func TestBalancersFetchOldKeysAndReceiveNewOnes(t *testing.T) {
@@ -48,11 +49,11 @@ func TestBalancersFetchOldKeysAndReceiveNewOnes(t *testing.T) {
 		}), m
 	}
 	a, onA := start('a')
-	onA.Put(firstKey, 1, 0, time.Now().UnixNano())
+	onA.Put(firstKey, 1, 0, mono.Now())
 	b, onB := start('b')
 	peerstest.Join(t, a, b.Cluster())
 	waittest.For(t, "b has the key from before it joined", func() bool { return nodeOf(onB, firstKey) == 1 })
-	onB.Put(secondKey, 0, 0, time.Now().UnixNano())
+	onB.Put(secondKey, 0, 0, mono.Now())
 	waittest.For(t, "a has the new key", func() bool { return nodeOf(onA, secondKey) == 0 })
 	waittest.For(t, "both place new keys by load", func() bool { return !onA.ByTable() && !onB.ByTable() })
 }
@@ -60,7 +61,7 @@ func TestBalancersFetchOldKeysAndReceiveNewOnes(t *testing.T) {
 func TestKeysSurviveARestart(t *testing.T) {
 	state := t.TempDir()
 	o, before := newOptions(t, state)
-	before.Put(firstKey, 1, 0, time.Now().UnixNano())
+	before.Put(firstKey, 1, 0, mono.Now())
 	New(o).Save(t.Context())
 
 	o, after := newOptions(t, state)

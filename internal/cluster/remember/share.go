@@ -9,18 +9,19 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 )
 
 // withSharer calls f with the Sharer, after updating its pools.
-func (k *Keys) withSharer(f func(s *choices.Sharer, now int64)) {
+func (k *Keys) withSharer(f func(s *choices.Sharer, now mono.Time)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if s := k.o.Snapshot.Load(); s != k.snapshot {
 		k.snapshot = s
 		k.sharer.Follow(s.Pools)
 	}
-	f(&k.sharer, k.o.Now().UnixNano())
+	f(&k.sharer, k.o.Now())
 }
 
 // share sends choices and finds gaps until ctx is done.
@@ -54,7 +55,7 @@ func (k *Keys) share(ctx context.Context) {
 // pending is set if the next step has work even without further requests.
 func (k *Keys) Step() (idle, pending bool) {
 	var work choices.Work
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		if k.successor.Load() != nil {
 			idle = true // handOver takes the new choices
 			return
@@ -99,7 +100,7 @@ func (k *Keys) logSwitches(pools []choices.Memory) {
 
 // reportGaps lists the choices to fetch. Each peer numbers its own updates, so only that peer can close
 // a gap. The caller holds mu.
-func (k *Keys) reportGaps(s *choices.Sharer, now int64) {
+func (k *Keys) reportGaps(s *choices.Sharer, now mono.Time) {
 	var wants []catchup.Want
 	for _, g := range s.Gaps(now) {
 		i := slices.IndexFunc(k.balancers, func(m core.Member) bool { return m.Incarnation == g.Peer })
@@ -116,7 +117,7 @@ func (k *Keys) Fetch(ctx context.Context, want catchup.Fetch) error {
 	_, pool, _ := strings.Cut(want.Subject, " ")
 	var f choices.Fetch
 	ok := false
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		if i := slices.IndexFunc(k.balancers, func(m core.Member) bool { return m.ID == want.From }); i >= 0 {
 			f, ok = s.Begin(k.balancers[i].Incarnation, core.PoolID(pool), now)
 		}
@@ -129,7 +130,7 @@ func (k *Keys) Fetch(ctx context.Context, want catchup.Fetch) error {
 	if err == nil {
 		response, err = choices.DecodeResponse(body)
 	}
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		s.Fetched(f, response, err, now)
 		k.reportGaps(s, now)
 	})
@@ -145,7 +146,7 @@ func (k *Keys) answer(ctx context.Context, r choices.Request) (body []byte, err 
 		k.askOlder(ctx, r)
 	}
 	var response choices.Response
-	k.withSharer(func(s *choices.Sharer, now int64) { response, err = s.Answer(r, now) })
+	k.withSharer(func(s *choices.Sharer, now mono.Time) { response, err = s.Answer(r, now) })
 	return response.Encode(), err
 }
 
@@ -155,7 +156,7 @@ func (k *Keys) receiveUpdate(from core.Incarnation, body []byte) {
 		k.o.Log.Warn("failed to read a peer's remembered keys", "incarnation", from.String(), "error", err)
 		return
 	}
-	k.withSharer(func(s *choices.Sharer, now int64) { s.Receive(from, update, now) })
+	k.withSharer(func(s *choices.Sharer, now mono.Time) { s.Receive(from, update, now) })
 }
 
 func (k *Keys) receiveAnnouncement(from core.Member, body []byte) {
@@ -164,7 +165,7 @@ func (k *Keys) receiveAnnouncement(from core.Member, body []byte) {
 		k.o.Log.Warn("failed to decode a peer's message", "member", string(from.ID), "topic", choices.Topic, "error", err)
 		return
 	}
-	k.withSharer(func(s *choices.Sharer, _ int64) { s.ReceiveAnnouncement(from.Incarnation, a) })
+	k.withSharer(func(s *choices.Sharer, _ mono.Time) { s.ReceiveAnnouncement(from.Incarnation, a) })
 	k.PoolsChanged()
 }
 
@@ -173,7 +174,7 @@ func (k *Keys) setBalancers(balancers []core.Member, _ bool) {
 	for _, m := range balancers {
 		ids = append(ids, m.Incarnation)
 	}
-	k.withSharer(func(s *choices.Sharer, _ int64) {
+	k.withSharer(func(s *choices.Sharer, _ mono.Time) {
 		k.balancers = balancers
 		k.setMissesPeer()
 		s.SetPeers(ids)

@@ -2,12 +2,12 @@ package remember
 
 import (
 	"testing"
-	"time"
 
 	"roost/internal/cluster/peers"
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 )
 
@@ -18,7 +18,7 @@ func TestNewBalancerFetchesMillionsOfKeys(t *testing.T) {
 	}
 	const spread = 0x9e3779b97f4a7c15
 	o, onA := newOptions(t, "")
-	now := time.Now().UnixNano()
+	now := mono.Now()
 	for i := range count {
 		onA.Put(i*spread, 1, 0, now)
 	}
@@ -30,7 +30,7 @@ func TestNewBalancerFetchesMillionsOfKeys(t *testing.T) {
 	b, keys, onB := startRecalling(t, 'b')
 	peerstest.Join(t, a, b.Cluster())
 	waittest.For(t, "b has fetched the last page", func() (done bool) {
-		keys.withSharer(func(s *choices.Sharer, now int64) { done = len(keys.balancers) == 1 && len(s.Gaps(now)) == 0 })
+		keys.withSharer(func(s *choices.Sharer, now mono.Time) { done = len(keys.balancers) == 1 && len(s.Gaps(now)) == 0 })
 		return done && nodeOf(onB, spread) == 1 // a failed first request also leaves no gap
 	})
 	for i := range count {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/upgrade"
 )
 
@@ -58,7 +59,7 @@ func (k *Keys) AnswerProcess(request []byte) []byte {
 		k.recallRound(context.Background(), round, false) // has its own timeout
 	}
 	var batches [][]byte
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		for pool, keys := range r.Recall {
 			if m, ok := s.Memory(pool); ok {
 				batches = append(batches, m.Reveal(keys, now).Encode())
@@ -146,7 +147,7 @@ func (k *Keys) sendChoices(notify func([]byte) error) error {
 	if err := k.sendUnsent(notify); err != nil {
 		return err
 	}
-	k.withSharer(func(s *choices.Sharer, now int64) {
+	k.withSharer(func(s *choices.Sharer, now mono.Time) {
 		for _, m := range s.Memories() {
 			b := m.TakeUnsent(now)
 			if !k.handedOver { // choices since the file was saved may have gone only to the peers

@@ -4,9 +4,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
-	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 func TestSuccessorGetsAllKeysDespiteATimeout(t *testing.T) {
@@ -18,7 +18,7 @@ func TestSuccessorGetsAllKeysDespiteATimeout(t *testing.T) {
 	older := New(o)
 	o, after := newOptions(t, "")
 	latest := New(o)
-	now := time.Now().UnixNano()
+	now := mono.Now()
 	keys := rand.NewPCG(1, 1)
 	for range count {
 		before.Put(core.KeyHash(keys.Uint64()), 1, 0, now)

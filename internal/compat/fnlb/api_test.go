@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/machine/clocktest"
 )
@@ -142,8 +143,8 @@ func TestAPILimitsTableSize(t *testing.T) {
 func TestStatisticsAreAggregatedPerSecondAndClearedOnRead(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		lb := new(balancer).lb(t)
-		at := func(after time.Duration) int64 {
-			return time.Date(2026, 11, 20, 17, 10, 59, 647620552, time.UTC).Add(after).UnixNano()
+		at := func(after time.Duration) mono.Time {
+			return mono.Of(time.Date(2026, 11, 20, 17, 10, 59, 647620552, time.UTC).Add(after))
 		}
 		see := func(after time.Duration, node core.NodeID, target string, wait time.Duration) {
 			lb.Observe(&core.Record{Pool: Pool, Node: node, Target: target, Status: 200, Start: at(after), Wait: int64(wait)})
@@ -153,9 +154,9 @@ func TestStatisticsAreAggregatedPerSecondAndClearedOnRead(t *testing.T) {
 		see(200*time.Millisecond, "b:1", "/r/app2/x", 0)
 		lb.Observe(&core.Record{Pool: ownPool, Node: "self", Target: "/1/lb/stats", Status: 200, Start: at(0)})
 		lb.Observe(&core.Record{Pool: Pool, Target: "/refused", Status: 503, Start: at(0)})
-		lb.stats.gather(time.Unix(0, at(time.Second)))
+		lb.stats.gather(time.Unix(0, int64(at(time.Second))))
 		see(1500*time.Millisecond, "a:1", "/r/app2/x", 0)
-		got := lb.stats.takeAll(time.Unix(0, at(2*time.Second)))
+		got := lb.stats.takeAll(time.Unix(0, int64(at(2*time.Second))))
 		var text []string
 		for _, e := range got {
 			text = append(text, e.Timestamp.Format(time.RFC3339Nano)+" "+e.Node+" "+e.Func)
@@ -167,7 +168,7 @@ func TestStatisticsAreAggregatedPerSecondAndClearedOnRead(t *testing.T) {
 		if s := strings.Join(text, "\n"); s != want {
 			t.Errorf("takeAll() entries:\n%s\nwant:\n%s", s, want)
 		}
-		if again := lb.stats.takeAll(time.Unix(0, at(2*time.Second))); again != nil {
+		if again := lb.stats.takeAll(time.Unix(0, int64(at(2*time.Second)))); again != nil {
 			t.Errorf("second takeAll() = %v, want nil", again)
 		}
 	})
@@ -175,7 +176,7 @@ func TestStatisticsAreAggregatedPerSecondAndClearedOnRead(t *testing.T) {
 
 func TestStatisticsEntryMatchesFnlbFormat(t *testing.T) {
 	lb := new(balancer).lb(t)
-	lb.Observe(&core.Record{Pool: Pool, Node: "127.0.0.1:21003", Target: "/r/app2/x", Status: 200, Start: time.Now().UnixNano()})
+	lb.Observe(&core.Record{Pool: Pool, Node: "127.0.0.1:21003", Target: "/r/app2/x", Status: 200, Start: mono.Now()})
 	_, _, body := doRequest(t, lb.Handler(), "GET", "/1/lb/stats", "")
 	head, tail, ok := strings.Cut(body, `"timestamp":"`)
 	stamp, rest, _ := strings.Cut(tail, `"`)
@@ -212,7 +213,7 @@ func TestObserveAllocatesNothingAndAFullRingOnlyLosesCounts(t *testing.T) {
 		return
 	}
 	lb := new(balancer).lb(t)
-	r := &core.Record{Pool: Pool, Node: "a:1", Target: "/" + strings.Repeat("x", 2*pathLen), Status: 200, Start: time.Now().UnixNano()}
+	r := &core.Record{Pool: Pool, Node: "a:1", Target: "/" + strings.Repeat("x", 2*pathLen), Status: 200, Start: mono.Now()}
 	if n := testing.AllocsPerRun(2*ringLen, func() { lb.Observe(r) }); n != 0 {
 		t.Errorf("Observe makes %v allocations, want 0", n)
 	}

@@ -155,7 +155,7 @@ func (l *LB) logFault(fault string) {
 func (l *LB) Observe(r *core.Record) {
 	if r.Pool == Pool && r.Node != "" && r.Status != 0 {
 		path, _, _ := strings.Cut(r.Target, "?")
-		l.stats.record(sample{at: r.Start + r.Nanos, wait: r.Wait, node: r.Node}, path)
+		l.stats.record(sample{at: r.Offset.UnixNano(r.End()), wait: r.Wait, node: r.Node}, path)
 	}
 }
 

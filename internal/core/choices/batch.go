@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choicetable"
+	"roost/internal/core/mono"
 )
 
 // Batch holds choices of one pool, for another balancer or for the next process.
@@ -57,7 +58,7 @@ func (b Batch) Split() (parts []Batch) {
 }
 
 // Batches yields the choices of all keys, in batches of about 256 KiB.
-func (m Memory) Batches(now int64) iter.Seq[Batch] {
+func (m Memory) Batches(now mono.Time) iter.Seq[Batch] {
 	return func(yield func(Batch) bool) {
 		for cursor := uint64(0); ; {
 			b := Batch{Pool: m.pool}
@@ -70,12 +71,12 @@ func (m Memory) Batches(now int64) iter.Seq[Batch] {
 }
 
 // Recent returns the choices of all keys that were seen within maxAge.
-func (m Memory) Recent(maxAge time.Duration, now int64) Batch {
+func (m Memory) Recent(maxAge time.Duration, now mono.Time) Batch {
 	return Batch{Pool: m.pool, entries: m.table.Recent(min(maxAge, m.life.Kept), now)}
 }
 
 // Select returns the choices of the given keys.
-func (m Memory) Select(keys []core.KeyHash, now int64) Batch {
+func (m Memory) Select(keys []core.KeyHash, now mono.Time) Batch {
 	b := Batch{Pool: m.pool}
 	for _, k := range keys {
 		b.entries = m.table.AppendKey(b.entries, uint64(k), m.life, now)
@@ -84,19 +85,19 @@ func (m Memory) Select(keys []core.KeyHash, now int64) Batch {
 }
 
 // TakeUnsent returns the choices that have changed since the last call.
-func (m Memory) TakeUnsent(now int64) Batch {
+func (m Memory) TakeUnsent(now mono.Time) Batch {
 	return Batch{Pool: m.pool, entries: m.table.TakeUnsent(now)}
 }
 
 // TakeUnsaved is like TakeUnsent, and independent of it.
-func (m Memory) TakeUnsaved(now int64) Batch {
+func (m Memory) TakeUnsaved(now mono.Time) Batch {
 	return Batch{Pool: m.pool, entries: m.table.TakeUnsaved(now)}
 }
 
 // Merge adds the choices of a batch that was made delay ago.
-func (m Memory) Merge(b Batch, delay time.Duration, now int64) {
+func (m Memory) Merge(b Batch, delay time.Duration, now mono.Time) {
 	m.table.Merge(b.entries, delay, false, m.life, now)
 }
 
 // Adopt is like Merge, for choices that the other balancers have yet to get from this one.
-func (m Memory) Adopt(b Batch, now int64) { m.table.Merge(b.entries, 0, true, m.life, now) }
+func (m Memory) Adopt(b Batch, now mono.Time) { m.table.Merge(b.entries, 0, true, m.life, now) }

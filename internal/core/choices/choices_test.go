@@ -12,12 +12,13 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choicetable"
+	"roost/internal/core/mono"
 )
 
 const (
-	start    = int64(1.7e18)
+	start    = mono.Time(1.7e18)
 	lifetime = 10 * time.Minute
-	second   = int64(time.Second)
+	second   = time.Second
 )
 
 func newPool(inCluster bool, nodes ...core.NodeID) *core.PoolView {
@@ -49,12 +50,12 @@ func TestKeyIsRememberedUntilItIsUnusedForTheLifetime(t *testing.T) {
 	m, k := newMemory("a", "b"), keyIn(0)
 	wantChoice(t, m.Get(k, start), core.NoNode, true)
 	m.Put(k, 1, 0, start)
-	later := start + int64(lifetime) - second
+	later := start.Add(lifetime).Add(-second)
 	wantChoice(t, m.Get(k, later), 1, false)
 	m.Put(k, 1, 0, later)
-	wantChoice(t, m.Get(k, later+int64(lifetime)-second), 1, false)
-	wantChoice(t, m.Get(k, later+int64(lifetime)+second), core.NoNode, true)
-	wantChoice(t, m.Get(k, later-time.Minute.Nanoseconds()), 1, false) // the clock was set back
+	wantChoice(t, m.Get(k, later.Add(lifetime).Add(-second)), 1, false)
+	wantChoice(t, m.Get(k, later.Add(lifetime).Add(second)), core.NoNode, true)
+	wantChoice(t, m.Get(k, later.Add(-time.Minute)), 1, false) // the clock was set back
 }
 
 func TestChoiceFollowsItsNodeToAnotherTable(t *testing.T) {
@@ -76,15 +77,15 @@ func TestKeyWithoutRoomUsesTheTableAndEvictsNothing(t *testing.T) {
 	for n := range room {
 		m.Put(keyIn(n), 1, 0, start)
 	}
-	extra, later := keyIn(room), start+int64(lifetime)/2
+	extra, later := keyIn(room), start.Add(lifetime/2)
 	wantChoice(t, m.Get(extra, later), core.NoNode, false)
 	m.Put(extra, 0, 0, later)
 	for n := range room {
 		wantChoice(t, m.Get(keyIn(n), later), 1, false)
 	}
 	// There is room again, but the key is still in use, so it must not look new.
-	wantChoice(t, m.Get(extra, start+int64(lifetime)+second), core.NoNode, false)
-	wantChoice(t, m.Get(extra, later+int64(lifetime)+second), core.NoNode, true)
+	wantChoice(t, m.Get(extra, start.Add(lifetime).Add(second)), core.NoNode, false)
+	wantChoice(t, m.Get(extra, later.Add(lifetime).Add(second)), core.NoNode, true)
 }
 
 func TestMemoryHoldsAHundredThousandKeys(t *testing.T) {
@@ -106,7 +107,7 @@ func TestPutReturnsTheBytesThatAreNewToTheNode(t *testing.T) {
 		node       core.NodeRef
 		size, want int64
 	}{{0, 100 << 10, 100 << 10}, {0, 104 << 10, 4 << 10}, {0, 110 << 10, 6 << 10}, {0, 20 << 10, 0}, {1, 30 << 10, 30 << 10}} {
-		if got := m.Put(k, turn.node, turn.size, start+int64(i)*second/2); got != turn.want {
+		if got := m.Put(k, turn.node, turn.size, start.Add(time.Duration(i)*second/2)); got != turn.want {
 			t.Errorf("turn %d: Put = %d new bytes, want %d", i, got, turn.want)
 		}
 	}
@@ -116,13 +117,13 @@ func TestLaterChoiceWinsDespiteDifferentClocks(t *testing.T) {
 	const ahead = 3600 * second
 	a, b, k := newMemory("x", "y"), newMemory("x", "y"), keyIn(0)
 	a.Put(k, 0, 0, start)
-	b.Put(k, 1, 0, start+second+ahead)
-	now := start + 2*second
-	fromA, fromB := a.Recent(lifetime, now), b.Recent(lifetime, now+ahead)
+	b.Put(k, 1, 0, start.Add(second).Add(ahead))
+	now := start.Add(2 * second)
+	fromA, fromB := a.Recent(lifetime, now), b.Recent(lifetime, now.Add(ahead))
 	a.Merge(fromB, 0, now)
-	b.Merge(fromA, 0, now+ahead)
+	b.Merge(fromA, 0, now.Add(ahead))
 	wantChoice(t, a.Get(k, now), 1, false)
-	wantChoice(t, b.Get(k, now+ahead), 1, false)
+	wantChoice(t, b.Get(k, now.Add(ahead)), 1, false)
 }
 
 func TestConcurrentRequestsLoseNoKey(t *testing.T) {
@@ -172,7 +173,7 @@ func FuzzDecode(f *testing.F) {
 // cluster simulates balancers that share one pool.
 type cluster struct {
 	rnd     *rand.Rand
-	now     int64
+	now     mono.Time
 	members []*member
 	loss    float64 // probability that an update or a fetch is lost
 	silent  bool    // all updates and fetches fail
@@ -223,7 +224,7 @@ func (c *cluster) arrives() bool { return !c.silent && c.rnd.Float64() >= c.loss
 
 func (c *cluster) run(d time.Duration) {
 	for range d / Interval {
-		c.now += int64(Interval)
+		c.now = c.now.Add(Interval)
 		for _, from := range c.members {
 			work := from.Tick(c.now, true)
 			for _, to := range c.members {

@@ -3,6 +3,7 @@ package choices
 import (
 	"roost/internal/core"
 	"roost/internal/core/choicetable"
+	"roost/internal/core/mono"
 )
 
 // A balancer asks its peers about an unknown session before it chooses a node. It chooses by load only
@@ -10,7 +11,7 @@ import (
 // If two balancers ask each other, both go by the table, as releases up to 469a57ea always do.
 
 // PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
-func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now int64) bool {
+func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool {
 	allowed := setting == core.NewKeysByLoad || setting == core.NewKeysAuto && m.table.Shared.Load()
 	return allowed && c.Free && now >= m.table.PlacesFrom
 }
@@ -34,7 +35,7 @@ func (m Memory) Propose(k core.KeyHash, ref core.NodeRef) core.NodeRef {
 
 // Reveal is like Select, for the question of another balancer or process that has requests with the
 // keys. Those that are unknown here will go by the table.
-func (m Memory) Reveal(keys []core.KeyHash, now int64) Batch {
+func (m Memory) Reveal(keys []core.KeyHash, now mono.Time) Batch {
 	for _, k := range keys {
 		if m.Get(k, now).Found {
 			continue
@@ -48,4 +49,4 @@ func (m Memory) Reveal(keys []core.KeyHash, now int64) Batch {
 
 // Withdraw takes back the placement of a new session whose node has responded with 404, because another
 // node may yet issue that key.
-func (m Memory) Withdraw(k core.KeyHash, now int64) { m.table.Withdraw(uint64(k), m.life, now) }
+func (m Memory) Withdraw(k core.KeyHash, now mono.Time) { m.table.Withdraw(uint64(k), m.life, now) }

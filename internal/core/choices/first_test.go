@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 func newSessionPool(inCluster bool) *core.PoolView {
@@ -75,7 +76,7 @@ func TestPlacesByLoad(t *testing.T) {
 	c := newCluster(1, 2)
 	c.run(2 * time.Second)
 	member := c.members[0]
-	check := func(name string, m Memory, at int64, auto, byLoad bool) {
+	check := func(name string, m Memory, at mono.Time, auto, byLoad bool) {
 		t.Helper()
 		for setting, want := range map[core.NewKeys]bool{core.NewKeysAuto: auto, core.NewKeysByLoad: byLoad, core.NewKeysByTable: false} {
 			if got := m.PlacesByLoad(m.Get(keyIn(0), at), setting, at); got != want {
@@ -94,8 +95,8 @@ func TestPlacesByLoad(t *testing.T) {
 	Configure(p.Live, 0, false, start)
 	Configure(p.Live, lifetime, false, start)
 	m, _ := Of(p)
-	check("memory added by a reload", m, start+int64(lifetime)-1, false, false)
-	check("a lifetime after that reload", m, start+int64(lifetime), false, true)
+	check("memory added by a reload", m, start.Add(lifetime)-1, false, false)
+	check("a lifetime after that reload", m, start.Add(lifetime), false, true)
 }
 
 func TestWithdrawnSessionIsUnknownOnAllBalancers(t *testing.T) {
@@ -106,10 +107,10 @@ func TestWithdrawnSessionIsUnknownOnAllBalancers(t *testing.T) {
 		m.Put(k, m.Propose(k, 1), 0, start)
 	}
 	peer.Merge(m.TakeUnsent(start), 0, start)
-	m.Withdraw(once, start+second)
-	m.Withdraw(twice, start+second)
-	peer.Merge(m.TakeUnsent(start+second), 0, start+second)
-	now := start + 2*second
+	m.Withdraw(once, start.Add(second))
+	m.Withdraw(twice, start.Add(second))
+	peer.Merge(m.TakeUnsent(start.Add(second)), 0, start.Add(second))
+	now := start.Add(2 * second)
 	for _, m := range []Memory{m, peer} {
 		wantChoice(t, m.Get(once, now), core.NoNode, true)
 		wantChoice(t, m.Get(twice, now), 1, false)
@@ -125,8 +126,8 @@ func TestWithdrawnSessionIsUnknownOnAllBalancers(t *testing.T) {
 	if m.Learn(once, 2, now) {
 		t.Error("Learn of a withdrawn key reported a conflict")
 	}
-	peer.Put(once, 3, 0, now+second)
-	wantChoice(t, peer.Get(once, now+second), 3, false)
-	peer.Merge(m.TakeUnsent(now+second), 0, now+second)
-	wantChoice(t, peer.Get(once, now+second), 2, false)
+	peer.Put(once, 3, 0, now.Add(second))
+	wantChoice(t, peer.Get(once, now.Add(second)), 3, false)
+	peer.Merge(m.TakeUnsent(now.Add(second)), 0, now.Add(second))
+	wantChoice(t, peer.Get(once, now.Add(second)), 2, false)
 }

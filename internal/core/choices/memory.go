@@ -11,6 +11,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choicetable"
+	"roost/internal/core/mono"
 )
 
 // Memory gives access to the choices of one pool. It is safe for concurrent use.
@@ -23,7 +24,7 @@ type Memory struct {
 
 // Configure gives a pool a memory if lifetime is positive, and otherwise removes it. In a cluster, a
 // new memory places keys by the table until a [Sharer] has the choices of all other balancers.
-func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now int64) {
+func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now mono.Time) {
 	switch has := live.Choices.Load() != nil; {
 	case lifetime <= 0:
 		live.Choices.Store(nil)
@@ -31,7 +32,7 @@ func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now 
 	case !has:
 		table := &choicetable.Table{Created: now}
 		if live.LackedChoices.Load() {
-			table.PlacesFrom = now + int64(lifetime)
+			table.PlacesFrom = now.Add(lifetime)
 		}
 		table.ByTable.Store(inCluster)
 		live.Choices.Store(table)
@@ -92,8 +93,8 @@ type Choice struct {
 	Free bool
 }
 
-// Get looks up a key. now is in Unix nanoseconds.
-func (m Memory) Get(k core.KeyHash, now int64) Choice {
+// Get looks up a key.
+func (m Memory) Get(k core.KeyHash, now mono.Time) Choice {
 	r := m.table.Get(uint64(k), m.life, now)
 	if !r.Found {
 		return Choice{Node: core.NoNode, Free: r.Free}
@@ -102,17 +103,17 @@ func (m Memory) Get(k core.KeyHash, now int64) Choice {
 }
 
 // Idle reports whether the key of c has certainly not been used for the pool's Remember.
-func (m Memory) Idle(c Choice, now int64) bool {
+func (m Memory) Idle(c Choice, now mono.Time) bool {
 	if c.Found {
 		return c.Age >= m.life.Active && !m.ByTable()
 	}
-	return c.Free && now-m.table.Created >= int64(m.life.Active)
+	return c.Free && now.Sub(m.table.Created) >= m.life.Active
 }
 
 // Describe adds the state of the memory to the status of its pool.
-func (m Memory) Describe(p *core.PoolStatus, now int64) {
-	if at := m.table.FullAt.Load(); at != 0 && now-at < int64(m.life.Active) {
-		p.MemoryFull = new(time.Unix(0, at).UTC())
+func (m Memory) Describe(p *core.PoolStatus, now mono.Time, offset mono.Offset) {
+	if at := m.table.FullAt.Load(); at != 0 && now.Sub(at) < m.life.Active {
+		p.MemoryFull = new(offset.UTC(at))
 	}
 	var sessions map[uint32]int // counted only if needed, because that reads the whole table
 	for i := range p.Nodes {
@@ -126,7 +127,7 @@ func (m Memory) Describe(p *core.PoolStatus, now int64) {
 }
 
 // Count returns the number of keys that each node has had lately. It reads the whole memory.
-func (m Memory) Count(within time.Duration, now int64) map[core.NodeID]int {
+func (m Memory) Count(within time.Duration, now mono.Time) map[core.NodeID]int {
 	byTag := m.table.Count(min(within, m.life.Active), now)
 	counts := make(map[core.NodeID]int, len(m.roster))
 	for i := range m.roster {
@@ -141,32 +142,32 @@ func (m Memory) KeepsSessions() bool { return m.life.Sessions }
 // Put records that a request with a body of size bytes went to a node. It returns how many of those
 // bytes are new to the node. For an unknown session, the node is only a guess, which yields to a node
 // that another balancer has learned. A known session moves, on all balancers.
-func (m Memory) Put(k core.KeyHash, ref core.NodeRef, size, now int64) (newBytes int64) {
+func (m Memory) Put(k core.KeyHash, ref core.NodeRef, size int64, now mono.Time) (newBytes int64) {
 	return m.table.Put(uint64(k), m.node(ref), size, m.life, now)
 }
 
 // Learn records that a node has issued the key of a session. It never moves a known key, and reports
 // whether the key belongs to another node.
-func (m Memory) Learn(k core.KeyHash, ref core.NodeRef, now int64) (conflict bool) {
+func (m Memory) Learn(k core.KeyHash, ref core.NodeRef, now mono.Time) (conflict bool) {
 	return m.table.Learn(uint64(k), m.node(ref), m.life, now)
 }
 
 // Offer records a new value of Roost's own cookie, so that a drain counts its session. Values that no
 // client returns do not make the memory grow.
-func (m Memory) Offer(k core.KeyHash, ref core.NodeRef, now int64) {
+func (m Memory) Offer(k core.KeyHash, ref core.NodeRef, now mono.Time) {
 	m.table.Offer(uint64(k), m.node(ref), m.life, now)
 }
 
 // Replaced records that a client has received a new key in place of k. The key keeps its node, but a
 // full memory evicts it first. A later Put or Learn of k undoes that.
-func (m Memory) Replaced(k core.KeyHash, now int64) { m.table.Replaced(uint64(k), m.life, now) }
+func (m Memory) Replaced(k core.KeyHash, now mono.Time) { m.table.Replaced(uint64(k), m.life, now) }
 
 func (m Memory) node(ref core.NodeRef) choicetable.Node {
 	return choicetable.Node{Tag: tagOf(m.roster[ref].ID), Hint: uint8(ref % choicetable.Hints)}
 }
 
 // Unbind records that a key has no node. An entry remains, so that other balancers receive the change.
-func (m Memory) Unbind(k core.KeyHash, now int64) {
+func (m Memory) Unbind(k core.KeyHash, now mono.Time) {
 	m.table.Put(uint64(k), choicetable.Node{Tag: tagOf("")}, 0, m.life, now)
 }
 

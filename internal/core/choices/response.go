@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choicetable"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -68,7 +69,7 @@ func DecodeResponse(data []byte) (r Response, err error) {
 }
 
 // Answer returns the response to a peer's request.
-func (s *Sharer) Answer(r Request, now int64) (Response, error) {
+func (s *Sharer) Answer(r Request, now mono.Time) (Response, error) {
 	m, ok := s.Memory(r.Pool)
 	if !ok {
 		return Response{}, fmt.Errorf("pool %q does not remember keys on this balancer", r.Pool)

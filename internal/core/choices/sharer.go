@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choicetable"
+	"roost/internal/core/mono"
 )
 
 // Balancers send their new choices to each other in numbered updates, which may be lost. Each also
@@ -72,7 +73,7 @@ type Work struct {
 }
 
 // Sharer keeps the memories of a balancer's pools equal to those of its peers. The zero value is ready
-// for use. It is not safe for concurrent use. Times are in Unix nanoseconds.
+// for use. It is not safe for concurrent use.
 type Sharer struct {
 	pools []Memory
 	byID  map[core.PoolID]Memory
@@ -82,7 +83,7 @@ type Sharer struct {
 	backlog []sentUpdate // oldest first
 
 	announced   Announcement
-	announcedAt int64
+	announcedAt mono.Time
 }
 
 type peer struct {
@@ -99,13 +100,13 @@ type link struct {
 	have       uint64          // all updates up to this one are merged
 	newest     uint64          // the last update known to exist
 	ahead      map[uint64]bool // updates after have that are merged; at most maxBacklog
-	completeAt int64           // when have last equaled newest
+	completeAt mono.Time       // when have last equaled newest
 	tried      bool            // a fetch has ended, if only with an error
 
 	// A fetch in pages covers the updates up to its first page.
 	cursor   uint64 // of the next page, or 0
 	firstSeq uint64
-	firstAt  int64
+	firstAt  mono.Time
 }
 
 func (l *link) complete() bool { return l.fetched && l.cursor == 0 && l.have >= l.newest }
@@ -168,7 +169,7 @@ func (p *peer) link(m Memory) *link {
 
 // Tick returns the messages that are due. allReachable reports whether the peers of SetPeers are all
 // the other balancers of the cluster.
-func (s *Sharer) Tick(now int64, allReachable bool) (w Work) {
+func (s *Sharer) Tick(now mono.Time, allReachable bool) (w Work) {
 	current := Announcement{}
 	for _, m := range s.pools {
 		w.Updates = s.appendUpdates(w.Updates, m, now)
@@ -180,7 +181,7 @@ func (s *Sharer) Tick(now int64, allReachable bool) (w Work) {
 				l.completeAt = now
 			}
 			_, remembers := p.announced[m.pool]
-			missing := time.Duration(now - l.completeAt)
+			missing := now.Sub(l.completeAt)
 			informed = informed && remembers && l.fetched && missing < maxDelay
 		}
 		m.table.Shared.Store(len(s.peers) > 0)
@@ -190,13 +191,13 @@ func (s *Sharer) Tick(now int64, allReachable bool) (w Work) {
 		}
 	}
 	samePools := maps.EqualFunc(current, s.announced, func(_, _ uint64) bool { return true })
-	if !samePools || !maps.Equal(current, s.announced) && now-s.announcedAt >= int64(announceEvery) {
+	if !samePools || !maps.Equal(current, s.announced) && now.Sub(s.announcedAt) >= announceEvery {
 		s.announced, s.announcedAt, w.Announcement = current, now, current
 	}
 	return w
 }
 
-func (s *Sharer) appendUpdates(updates []Batch, m Memory, now int64) []Batch {
+func (s *Sharer) appendUpdates(updates []Batch, m Memory, now mono.Time) []Batch {
 	if s.seqs == nil {
 		s.seqs = map[core.PoolID]uint64{}
 	}
@@ -212,12 +213,12 @@ func (s *Sharer) appendUpdates(updates []Batch, m Memory, now int64) []Batch {
 
 // Gaps returns the choices that must be fetched. A new peer is asked once even if it has not announced
 // the pool, because its announcement may still be on its way.
-func (s *Sharer) Gaps(now int64) (gaps []Gap) {
+func (s *Sharer) Gaps(now mono.Time) (gaps []Gap) {
 	for _, m := range s.pools {
 		for _, p := range s.peers {
 			l := p.link(m)
 			_, remembers := p.announced[m.pool]
-			if !l.tried || remembers && !l.complete() && now-l.completeAt >= int64(requestAfter) {
+			if !l.tried || remembers && !l.complete() && now.Sub(l.completeAt) >= requestAfter {
 				gaps = append(gaps, Gap{p.id, m.pool, l.have, l.cursor})
 			}
 		}
@@ -227,7 +228,7 @@ func (s *Sharer) Gaps(now int64) (gaps []Gap) {
 
 // Begin returns the request for a pool's missing choices. ok is false if the peer, the pool or the gap
 // is gone.
-func (s *Sharer) Begin(from core.Incarnation, pool core.PoolID, now int64) (_ Fetch, ok bool) {
+func (s *Sharer) Begin(from core.Incarnation, pool core.PoolID, now mono.Time) (_ Fetch, ok bool) {
 	m, ok := s.Memory(pool)
 	p := s.peer(from)
 	if !ok || p == nil {
@@ -237,7 +238,7 @@ func (s *Sharer) Begin(from core.Incarnation, pool core.PoolID, now int64) (_ Fe
 	f := Fetch{Request: Request{Pool: pool, MaxAge: m.life.Kept, Paged: true, Cursor: l.cursor}, link: l, announced: l.newest}
 	if l.fetched {
 		// The announcement that revealed a loss may itself have waited for a repair by gossip.
-		f.MaxAge = min(f.MaxAge, time.Duration(now-l.completeAt)+time.Minute)
+		f.MaxAge = min(f.MaxAge, now.Sub(l.completeAt)+time.Minute)
 	}
 	if l.fetched && l.cursor == 0 {
 		if l.complete() {
@@ -253,7 +254,7 @@ func (s *Sharer) Begin(from core.Incarnation, pool core.PoolID, now int64) (_ Fe
 }
 
 // Fetched takes the response to a Fetch, or the error in its place.
-func (s *Sharer) Fetched(f Fetch, r Response, err error, now int64) {
+func (s *Sharer) Fetched(f Fetch, r Response, err error, now mono.Time) {
 	l := f.link
 	m, ok := s.Memory(f.Pool)
 	if err != nil || !ok {
@@ -294,7 +295,7 @@ func (l *link) cover(seq uint64) {
 }
 
 // Receive merges a peer's update.
-func (s *Sharer) Receive(from core.Incarnation, b Batch, now int64) {
+func (s *Sharer) Receive(from core.Incarnation, b Batch, now mono.Time) {
 	m, ok := s.Memory(b.Pool)
 	if !ok {
 		return

@@ -25,7 +25,7 @@ func (c *cluster) closeGaps(t *testing.T, edit func(*Request)) (entries int) {
 	t.Helper()
 	from, to := c.members[0], c.members[1]
 	for range 1000 {
-		c.now += int64(requestAfter)
+		c.now = c.now.Add(requestAfter)
 		if len(to.Gaps(c.now)) == 0 {
 			return entries
 		}

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // EntrySize is the length of an encoded entry: the key's lower bits (2 bytes), the choice (8), its age
@@ -20,7 +22,7 @@ func (e *entry) appendTo(out []byte, bucket int, now tick) []byte {
 }
 
 // Recent returns the encoded entries of all keys that were seen within maxAge.
-func (t *Table) Recent(maxAge time.Duration, now int64) (entries []byte) {
+func (t *Table) Recent(maxAge time.Duration, now mono.Time) (entries []byte) {
 	at := tickOf(now)
 	for index, e := range t.entries(maxAge, at) {
 		entries = e.appendTo(entries, index, at)
@@ -29,7 +31,7 @@ func (t *Table) Recent(maxAge time.Duration, now int64) (entries []byte) {
 }
 
 // AppendKey appends the encoded entry of a key, if it has one.
-func (t *Table) AppendKey(entries []byte, key uint64, life Lifetime, now int64) []byte {
+func (t *Table) AppendKey(entries []byte, key uint64, life Lifetime, now mono.Time) []byte {
 	if l, e := t.find(key, life, tickOf(now)); e != nil {
 		return e.appendTo(entries, l.indexOf(key), tickOf(now))
 	}
@@ -37,12 +39,12 @@ func (t *Table) AppendKey(entries []byte, key uint64, life Lifetime, now int64) 
 }
 
 // TakeUnsent returns the encoded entries that have changed since the last call.
-func (t *Table) TakeUnsent(now int64) []byte { return t.take(unsent, now) }
+func (t *Table) TakeUnsent(now mono.Time) []byte { return t.take(unsent, now) }
 
 // TakeUnsaved is like TakeUnsent, and independent of it.
-func (t *Table) TakeUnsaved(now int64) []byte { return t.take(unsaved, now) }
+func (t *Table) TakeUnsaved(now mono.Time) []byte { return t.take(unsaved, now) }
 
-func (t *Table) take(f feed, now int64) (entries []byte) {
+func (t *Table) take(f feed, now mono.Time) (entries []byte) {
 	for n := 0; t.level(n) != nil; n++ {
 		l := t.level(n)
 		for word := range l.changed[f] {
@@ -77,7 +79,7 @@ func (e *entry) redate(now tick) {
 }
 
 // Merge adds entries that were encoded delay ago. With resend, they count as changes of this process.
-func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lifetime, now int64) {
+func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lifetime, now mono.Time) {
 	at := tickOf(now)
 	for b := entries; len(b) >= EntrySize; b = b[EntrySize:] {
 		choice := binary.BigEndian.Uint64(b[2:])
@@ -86,7 +88,7 @@ func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lif
 		if age < 0 || age >= life.Kept {
 			continue
 		}
-		next := newState(tickOf(now-int64(age)), key, 0, binary.BigEndian.Uint16(b[14:]))
+		next := newState(tickOf(now.Add(-age)), key, 0, binary.BigEndian.Uint16(b[14:]))
 		l, e := t.find(key, life, at)
 		switch {
 		case e == nil:

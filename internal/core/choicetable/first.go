@@ -1,6 +1,10 @@
 package choicetable
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"roost/internal/core/mono"
+)
 
 // The first requests of a key may arrive together, on several threads or balancers. If each chose a
 // node by load, they would disagree. So the first proposal for a key is kept until its entry exists.
@@ -35,7 +39,7 @@ func (t *Table) proposal(key uint64) *atomic.Uint64 {
 
 // Withdraw takes back a guess that only one request has used. The key is then unknown, on all
 // balancers, and goes by the table.
-func (t *Table) Withdraw(key uint64, life Lifetime, now int64) {
+func (t *Table) Withdraw(key uint64, life Lifetime, now mono.Time) {
 	if l, e := t.find(key, life, tickOf(now)); e != nil && e.load().marks() == guessed|unused {
 		t.proposal(key).Store(key&^tagMask | uint64(NoTag))
 		l.update(e, key, e.load().hint(), withdrawn.detail(), life, tickOf(now))

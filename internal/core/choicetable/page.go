@@ -3,11 +3,13 @@ package choicetable
 import (
 	"encoding/binary"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // Page returns about n of the entries of Recent, and the cursor of the next page, or 0 after the last.
 // The first cursor is 0. Entries never move, so the pages miss no key while the table changes.
-func (t *Table) Page(maxAge time.Duration, cursor uint64, n int, now int64) (entries []byte, next uint64) {
+func (t *Table) Page(maxAge time.Duration, cursor uint64, n int, now mono.Time) (entries []byte, next uint64) {
 	at := tickOf(now)
 	first := uint64(0) // the cursor of the level's first bucket
 	for depth := 0; t.level(depth) != nil; depth++ {

@@ -5,6 +5,8 @@ package choicetable
 import (
 	"sync/atomic"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 const (
@@ -113,7 +115,7 @@ func (t *Table) hasRoom(key uint64, maxAge time.Duration, life Lifetime, now tic
 // table, so claim returns nil for them.
 //
 // m holds the marks of the new entry. An offered key takes only spare room, and gives it up to any other.
-func (t *Table) claim(key uint64, m marks, life Lifetime, now int64) (*level, *entry) {
+func (t *Table) claim(key uint64, m marks, life Lifetime, now mono.Time) (*level, *entry) {
 	for at := tickOf(now); ; {
 		depth := t.depth()
 		l, e, was := t.victim(key, life, at)

@@ -1,5 +1,7 @@
 package choicetable
 
+import "roost/internal/core/mono"
+
 // marks record how a session got its node, and whether it is likely to return.
 type marks uint16
 
@@ -45,7 +47,7 @@ func (m marks) certainty() int {
 
 // Learn records that a node has issued a key. A known key keeps its node; Learn reports whether that
 // is another one.
-func (t *Table) Learn(key uint64, node Node, life Lifetime, now int64) (conflict bool) {
+func (t *Table) Learn(key uint64, node Node, life Lifetime, now mono.Time) (conflict bool) {
 	at := tickOf(now)
 	if l, e := t.find(key, life, at); e != nil && e.load().marks() == withdrawn {
 		l.set(e, key, node, unused.detail(), at)
@@ -62,14 +64,14 @@ func (t *Table) Learn(key uint64, node Node, life Lifetime, now int64) (conflict
 
 // Offer records a new key that needs no entry to find its node, if there is spare room. Such keys do
 // not make the table grow beyond its base levels.
-func (t *Table) Offer(key uint64, node Node, life Lifetime, now int64) {
+func (t *Table) Offer(key uint64, node Node, life Lifetime, now mono.Time) {
 	if l, e := t.claim(key, offered, life, now); e != nil {
 		l.set(e, key, node, offered.detail(), tickOf(now))
 	}
 }
 
 // Replaced makes a key the first to be evicted, until it is used again.
-func (t *Table) Replaced(key uint64, life Lifetime, now int64) {
+func (t *Table) Replaced(key uint64, life Lifetime, now mono.Time) {
 	if l, e := t.find(key, life, tickOf(now)); e != nil {
 		s := e.load()
 		l.update(e, key, s.hint(), (s.marks() | replaced).detail(), life, tickOf(now))

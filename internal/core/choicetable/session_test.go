@@ -5,9 +5,11 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
-func second(n int) int64 { return start + int64(n)*int64(time.Second) }
+func second(n int) mono.Time { return start.Add(time.Duration(n) * time.Second) }
 
 func TestLearnNeverMovesAKnownKey(t *testing.T) {
 	var table Table

@@ -5,7 +5,7 @@
 // next of 15 ever larger levels, so Put allocates at most 15 times in the life of a table.
 // Entries never move between levels.
 //
-// Keys are hashes, and times are in Unix nanoseconds. Each call is given the lifetime of entries,
+// Keys are hashes. Each call is given the lifetime of entries,
 // because a reload may change it. Package choices connects a table to its pool.
 package choicetable
 
@@ -13,6 +13,8 @@ import (
 	"iter"
 	"sync/atomic"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 const (
@@ -38,9 +40,9 @@ type Table struct {
 	proposals atomic.Pointer[proposals] // nil until the first
 
 	// Created is when the table began to record keys. It must not change once the table is in use.
-	Created int64
+	Created mono.Time
 	// FullAt is the last time at which an active key found no room or was evicted, or 0.
-	FullAt atomic.Int64
+	FullAt mono.Atomic
 	// ByTable is set while new keys must go to their home instead of the least busy node, because
 	// another balancer may have made choices that this one does not have.
 	ByTable atomic.Bool
@@ -48,7 +50,7 @@ type Table struct {
 	Shared atomic.Bool
 	// PlacesFrom is the time before which an unknown session may be one that went by the table before
 	// there was a memory. It must not change once the table is in use.
-	PlacesFrom int64
+	PlacesFrom mono.Time
 }
 
 type level struct {
@@ -153,12 +155,12 @@ func (s state) index(bucket int) uint16 {
 	return uint16(uint32(s)>>23)<<firstBits | uint16(bucket)&(1<<firstBits-1)
 }
 
-// tick is a Unix time in units of 67 ms. It wraps around after nine years, and 0 means never.
+// tick is a time in units of 67 ms. It wraps around after nine years, and 0 means never.
 type tick uint32
 
 const tickBits = 26
 
-func tickOf(nanos int64) tick { return max(tick(nanos>>tickBits), 1) }
+func tickOf(t mono.Time) tick { return max(tick(t>>tickBits), 1) }
 
 // age returns the time from t until now. A small step back of the clock counts as no time.
 func (t tick) age(now tick) time.Duration {
@@ -204,7 +206,7 @@ type Result struct {
 }
 
 // Get looks up a key.
-func (t *Table) Get(key uint64, life Lifetime, now int64) Result {
+func (t *Table) Get(key uint64, life Lifetime, now mono.Time) Result {
 	at := tickOf(now)
 	if _, e := t.find(key, life, at); e != nil && e.load().marks() != withdrawn {
 		s := e.load()
@@ -223,7 +225,7 @@ func (t *Table) Get(key uint64, life Lifetime, now int64) Result {
 // the bytes by which the body has grown since the last request to the same node.
 //
 // The node of an unknown session is recorded as a guess. Another node for a known one is a move.
-func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now int64) (newBytes int64) {
+func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now mono.Time) (newBytes int64) {
 	at := tickOf(now)
 	detail := uint16(min(size>>10, maxSize))
 	l, e := t.find(key, life, at)
@@ -326,7 +328,7 @@ func (t *Table) entries(maxAge time.Duration, now tick) iter.Seq2[int, *entry] {
 }
 
 // Count returns the number of keys that were seen within maxAge, by Node.Tag.
-func (t *Table) Count(maxAge time.Duration, now int64) map[uint32]int {
+func (t *Table) Count(maxAge time.Duration, now mono.Time) map[uint32]int {
 	counts := map[uint32]int{}
 	for _, e := range t.entries(maxAge, tickOf(now)) {
 		if e.load().marks() != withdrawn {

@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"roost/internal/core/mono"
 )
 
-const start = int64(1.7e18)
+const start = mono.Time(1.7e18)
 
 func sessionLifetime() Lifetime {
 	return Lifetime{Active: time.Minute, Kept: time.Hour, Sessions: true}
@@ -58,9 +60,9 @@ func TestIdleEntryStaysUntilAFullTableNeedsItsPlace(t *testing.T) {
 	life := sessionLifetime()
 	key := func(n int) uint64 { return uint64(n+1)<<32 | 7 } // all in the same buckets
 	for n := range room {
-		table.Put(key(n), Node{Tag: 1}, 0, life, start+int64(n)*int64(time.Second))
+		table.Put(key(n), Node{Tag: 1}, 0, life, start.Add(time.Duration(n)*time.Second))
 	}
-	now := start + int64(10*time.Minute)
+	now := start.Add(10 * time.Minute)
 	table.Put(key(0), Node{Tag: 1}, 0, life, now)
 	table.Put(key(room), Node{Tag: 1}, 0, life, now)
 	for n := range room + 1 {
@@ -68,23 +70,23 @@ func TestIdleEntryStaysUntilAFullTableNeedsItsPlace(t *testing.T) {
 			t.Errorf("key %d: found = %t, want %t: only the oldest key may be evicted", n, found, n != 1)
 		}
 	}
-	if table.Get(key(2), life, start+int64(2*time.Hour)).Found || table.FullAt.Load() != 0 {
+	if table.Get(key(2), life, start.Add(2*time.Hour)).Found || table.FullAt.Load() != 0 {
 		t.Error("an expired entry was found, or the table was marked as full; want neither")
 	}
 }
 
 func TestRetryOverridesAFirstAttemptThatArrivedLate(t *testing.T) {
-	const ms = int64(time.Millisecond)
+	const ms = time.Millisecond
 	life := Lifetime{Active: time.Minute, Kept: time.Minute}
-	for _, delay := range []int64{5 * ms, 100 * ms, 900 * ms} {
-		for now := start; now < start+1<<tickBits; now += ms {
+	for _, delay := range []time.Duration{5 * ms, 100 * ms, 900 * ms} {
+		for now := start; now < start+1<<tickBits; now = now.Add(ms) {
 			var table, peer Table
 			table.Put(1, Node{Tag: 1}, 0, life, now)
-			peer.Merge(table.TakeUnsent(now), 0, false, life, now+delay)
-			table.Put(1, Node{Tag: 2}, 0, life, now+ms)
-			peer.Merge(table.TakeUnsent(now+100*ms), 0, false, life, now+max(delay, 100*ms))
+			peer.Merge(table.TakeUnsent(now), 0, false, life, now.Add(delay))
+			table.Put(1, Node{Tag: 2}, 0, life, now.Add(ms))
+			peer.Merge(table.TakeUnsent(now.Add(100*ms)), 0, false, life, now.Add(max(delay, 100*ms)))
 			if got := peer.Get(1, life, second(1)).Node.Tag; got != 2 {
-				t.Fatalf("after a delay of %v, the peer has node %d, want 2", time.Duration(delay), got)
+				t.Fatalf("after a delay of %v, the peer has node %d, want 2", delay, got)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // NodeStates returns a NodeState for each node that is not in normal use. status provides the drain
@@ -40,12 +41,12 @@ func NodeStates(s *core.Snapshot, status func() core.Status) []NodeState {
 
 // markLost marks nodes from which neither the latest process nor this one receives anything, so
 // that the engine closes their connections.
-func markLost(s *core.Snapshot, states []NodeState, now int64) {
+func markLost(s *core.Snapshot, states []NodeState, now mono.Time) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
 		for j := range p.Nodes {
 			n := &p.Nodes[j]
-			lost := n.Health == core.Unhealthy && now-n.Live.LastData.Load() >= int64(lostAfter) &&
+			lost := n.Health == core.Unhealthy && now.Sub(n.Live.LastData.Load()) >= lostAfter &&
 				slices.ContainsFunc(states, func(r NodeState) bool { return r.Lost && r.Pool == p.ID && r.Node == n.ID })
 			if was := n.Live.Lost.Load() != 0; lost && !was {
 				n.Live.Lost.Store(now)
@@ -57,9 +58,9 @@ func markLost(s *core.Snapshot, states []NodeState, now int64) {
 }
 
 // cutDue sets Cut for nodes whose drain deadline has passed, because the latest process may have
-// exited before sending that rule.
-func cutDue(states []NodeState, now int64) []NodeState {
-	due := func(r NodeState) bool { return !r.Cut && r.CutAt != 0 && r.CutAt <= now }
+// exited before sending that rule. offset is from the time when the deadlines arrived.
+func cutDue(states []NodeState, offset mono.Offset, now mono.Time) []NodeState {
+	due := func(r NodeState) bool { return !r.Cut && r.CutAt != 0 && offset.FromUnixNano(r.CutAt) <= now }
 	if slices.ContainsFunc(states, due) {
 		states = slices.Clone(states)
 		for i := range states {

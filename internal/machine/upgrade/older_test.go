@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Node states exported from the latest process's snapshot have the same effect in an older process.
@@ -61,27 +62,27 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 	latest.Pools[0].Nodes[3].Live.Lost.Store(1)
 	states = NodeStates(latest, status)
 	silent := p.Nodes[3].Live
-	lastData := time.Unix(90, 0).UnixNano()
+	lastData := mono.Of(time.Unix(90, 0))
 	silent.LastData.Store(lastData)
 	for _, x := range []struct {
-		at   int64
+		at   mono.Time
 		lost bool
-	}{{lastData + int64(lostAfter) - 1, false}, {lastData + int64(lostAfter), true}} {
+	}{{lastData.Add(lostAfter) - 1, false}, {lastData.Add(lostAfter), true}} {
 		markLost(got, states, x.at)
 		if (silent.Lost.Load() != 0) != x.lost || p.Nodes[0].Live.Lost.Load() != 0 {
 			t.Errorf("markLost at %v: silent node lost = %v, healthy node lost = %v; want %v and false", x.at, silent.Lost.Load() != 0, p.Nodes[0].Live.Lost.Load() != 0, x.lost)
 		}
 	}
-	if markLost(got, nil, lastData+int64(time.Hour)); silent.Lost.Load() != 0 {
+	if markLost(got, nil, lastData.Add(time.Hour)); silent.Lost.Load() != 0 {
 		t.Error("a node stays marked as lost after the latest process stopped reporting it")
 	}
 
 	// The drain deadline applies without a further message.
 	for _, x := range []struct {
-		at  int64
+		at  mono.Time
 		cut bool
-	}{{deadline.UnixNano() - 1, false}, {deadline.UnixNano(), true}} {
-		if n := applyNodeStates(older, cutDue(states, x.at), 9).Pools[0].Nodes[1]; n.Cut != x.cut {
+	}{{mono.Time(deadline.UnixNano() - 1), false}, {mono.Of(deadline), true}} {
+		if n := applyNodeStates(older, cutDue(states, 0, x.at), 9).Pools[0].Nodes[1]; n.Cut != x.cut {
 			t.Errorf("Cut of the draining node at %v = %v, want %v", x.at, n.Cut, x.cut)
 		}
 	}

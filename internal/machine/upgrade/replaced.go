@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // countAfter is how often the census is taken.
@@ -42,6 +43,7 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
 	var states []NodeState
+	var offset mono.Offset
 	var sent Open
 	census := r.Census()
 	for round, ended := 0, false; !ended; {
@@ -52,17 +54,20 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 		case m := <-received:
 			now, changed = *m.NodeStates, r.placed == nil || len(m.Placements) > 0
 			r.place(m.Placements)
+			if !slices.Equal(now, states) { // repeated deadlines may be older than a step of the clock
+				offset = mono.CurrentOffset()
+			}
 		case <-tick.C:
 			round++
 		}
 		if r.placed == nil {
 			continue // the other process may be an old version that does not read
 		}
-		if now = cutDue(now, time.Now().UnixNano()); changed || !slices.Equal(now, states) {
+		if now = cutDue(now, offset, mono.Now()); changed || !slices.Equal(now, states) {
 			states = now
 			r.Snapshot.Store(applyNodeStates(r.placed, states, r.Snapshot.Load().Seq+1))
 		}
-		markLost(r.Snapshot.Load(), states, time.Now().UnixNano())
+		markLost(r.Snapshot.Load(), states, mono.Now())
 		if round%countAfter == 0 {
 			census = r.Census()
 		}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Kind is a kind of replicated state. Its value appears in the status.
@@ -74,8 +75,8 @@ type Fetch struct {
 type job struct {
 	Want
 	kind      Kind
-	since     int64 // when it was first wanted, or last fetched
-	dueAt     int64
+	since     mono.Time // when it was first wanted, or last fetched
+	dueAt     mono.Time
 	tries     int // of this version
 	failures  int // of this version
 	asking    []core.MemberID
@@ -96,7 +97,7 @@ type Schedule struct {
 }
 
 // Set replaces the wants of one kind. It ignores those without a peer.
-func (s *Schedule) Set(kind Kind, wants []Want, now int64) {
+func (s *Schedule) Set(kind Kind, wants []Want, now mono.Time) {
 	old := map[string]*job{}
 	s.jobs = slices.DeleteFunc(s.jobs, func(j *job) bool {
 		if j.kind == kind {
@@ -124,7 +125,7 @@ func (s *Schedule) Set(kind Kind, wants []Want, now int64) {
 
 // renew prepares a job for a new version. A balancer that keeps missing versions has been behind
 // since the first.
-func (j *job) renew(now int64) {
+func (j *job) renew(now mono.Time) {
 	if j.satisfied {
 		j.since = now
 	}
@@ -136,7 +137,7 @@ func (j *job) renew(now int64) {
 
 // Due returns the fetches to begin now, and the time at which to call it again. Call it also after
 // Set and Done.
-func (s *Schedule) Due(now int64) (due []Fetch, next int64) {
+func (s *Schedule) Due(now mono.Time) (due []Fetch, next mono.Time) {
 	if s.running == nil {
 		s.running = map[link]int{}
 	}
@@ -150,7 +151,7 @@ func (s *Schedule) Due(now int64) (due []Fetch, next int64) {
 			due = append(due, Fetch{j.kind, j.Subject, j.Version, from, j})
 			s.running[link{j.kind, from}]++
 			j.asking = append(j.asking, from)
-			j.dueAt = now + int64(firstPause)<<min(j.tries, maxDoublings)
+			j.dueAt = now.Add(firstPause << min(j.tries, maxDoublings))
 			j.tries++
 		}
 		next = min(next, j.dueAt)
@@ -171,7 +172,7 @@ func (s *Schedule) nextPeer(j *job) (_ core.MemberID, ok bool) {
 
 // Done records the result of a fetch. It reports whether err differs from the want's last result, so
 // that a lasting error can be logged once.
-func (s *Schedule) Done(f Fetch, err error, now int64) (isNew bool) {
+func (s *Schedule) Done(f Fetch, err error, now mono.Time) (isNew bool) {
 	l, j := link{f.Kind, f.From}, f.job
 	s.running[l]--
 	if s.running[l] == 0 {
@@ -198,14 +199,13 @@ func (s *Schedule) Settled() bool {
 	return !slices.ContainsFunc(s.jobs, func(j *job) bool { return !j.satisfied && j.failures < len(j.From) })
 }
 
-// Lags returns the oldest want of each kind, if it has been unmet for some seconds. now is in Unix
-// nanoseconds.
-func (s *Schedule) Lags(now int64) (lags []core.Lag) {
+// Lags returns the oldest want of each kind, if it has been unmet for some seconds.
+func (s *Schedule) Lags(now mono.Time, offset mono.Offset) (lags []core.Lag) {
 	for _, j := range s.jobs {
-		if j.satisfied || now-j.since < int64(reportAfter) {
+		if j.satisfied || now.Sub(j.since) < reportAfter {
 			continue
 		}
-		lag := core.Lag{State: string(j.kind), From: j.From, Since: time.Unix(0, j.since).UTC()}
+		lag := core.Lag{State: string(j.kind), From: j.From, Since: offset.UTC(j.since)}
 		if j.err != nil {
 			lag.Error = j.err.Error()
 		}

@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
-const ms = int64(time.Millisecond)
+const ms = time.Millisecond
 
 var errRefused = errors.New("connection refused")
 
@@ -18,11 +19,11 @@ func from(ids ...core.MemberID) []Want { return []Want{{Version: "1", From: ids}
 
 // play runs a schedule until the given time, and returns the peer and the time of each fetch.
 // respond returns the result of a fetch, or false if the fetch hangs.
-func play(s *Schedule, now, until int64, respond func(Fetch) (ends bool, err error)) (log []string) {
+func play(s *Schedule, now, until mono.Time, respond func(Fetch) (ends bool, err error)) (log []string) {
 	for now <= until {
 		due, next := s.Due(now)
 		for _, f := range due {
-			log = append(log, fmt.Sprint(f.From, "@", now/ms))
+			log = append(log, fmt.Sprint(f.From, "@", int64(now)/int64(ms)))
 			if ends, err := respond(f); ends {
 				s.Done(f, err, now)
 			}
@@ -53,7 +54,7 @@ func TestRetryPolicy(t *testing.T) {
 	} {
 		var s Schedule
 		s.Set(Tables, c.wants, 0)
-		if got := play(&s, 0, 10_000*ms, c.respond); !slices.Equal(got, c.want) {
+		if got := play(&s, 0, mono.Time(10_000*ms), c.respond); !slices.Equal(got, c.want) {
 			t.Errorf("%s: fetches %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -63,9 +64,9 @@ func TestNewVersionOrPeerEndsTheBackoff(t *testing.T) {
 	for _, next := range []Want{{Version: "2", From: []core.MemberID{"a"}}, {Version: "1", From: []core.MemberID{"b"}}} {
 		var s Schedule
 		s.Set(Edits, from("a"), 0)
-		play(&s, 0, 7000*ms, fail)
-		s.Set(Edits, []Want{next}, 7000*ms)
-		if due, _ := s.Due(7000 * ms); len(due) != 1 {
+		play(&s, 0, mono.Time(7000*ms), fail)
+		s.Set(Edits, []Want{next}, mono.Time(7000*ms))
+		if due, _ := s.Due(mono.Time(7000 * ms)); len(due) != 1 {
 			t.Errorf("after Set(%+v), %d fetches are due, want 1", next, len(due))
 		}
 	}
@@ -77,9 +78,9 @@ func TestResponseForAnOldVersionDoesNotSatisfyTheNewOne(t *testing.T) {
 	s.Set(Edits, []Want{want}, 0)
 	due, _ := s.Due(0)
 	want.Version = "2"
-	s.Set(Edits, []Want{want}, ms)
-	s.Done(due[0], nil, 2*ms)
-	if got := play(&s, 2*ms, 1000*ms, succeed); !slices.Equal(got, []string{"a@2"}) {
+	s.Set(Edits, []Want{want}, mono.Time(ms))
+	s.Done(due[0], nil, mono.Time(2*ms))
+	if got := play(&s, mono.Time(2*ms), mono.Time(1000*ms), succeed); !slices.Equal(got, []string{"a@2"}) {
 		t.Errorf("fetches after the response for the old version: %v, want [a@2]", got)
 	}
 }
@@ -109,17 +110,17 @@ func TestLastingFailureIsSettledAndReported(t *testing.T) {
 	if s.Settled() {
 		t.Error("Settled is true before any fetch")
 	}
-	play(&s, 0, 4000*ms, fail)
-	if lags := s.Lags(4000 * ms); !s.Settled() || lags != nil {
+	play(&s, 0, mono.Time(4000*ms), fail)
+	if lags := s.Lags(mono.Time(4000*ms), 0); !s.Settled() || lags != nil {
 		t.Errorf("after 4 s: Settled is %t, and Lags %v; want true and none", s.Settled(), lags)
 	}
-	s.Set(Tables, []Want{{Version: "2", From: []core.MemberID{"a"}}}, 4000*ms)
-	lags := s.Lags(5000 * ms)
+	s.Set(Tables, []Want{{Version: "2", From: []core.MemberID{"a"}}}, mono.Time(4000*ms))
+	lags := s.Lags(mono.Time(5000*ms), 0)
 	if len(lags) != 1 || lags[0].Since.UnixNano() != 0 || lags[0].Error != errRefused.Error() || lags[0].String() != "lacks the tables of a" {
 		t.Errorf("Lags = %+v, want the tables since the first version, with the error", lags)
 	}
-	s.Set(Tables, nil, 5000*ms)
-	if lags := s.Lags(5000 * ms); lags != nil {
+	s.Set(Tables, nil, mono.Time(5000*ms))
+	if lags := s.Lags(mono.Time(5000*ms), 0); lags != nil {
 		t.Errorf("Lags = %v after the want was withdrawn, want nil", lags)
 	}
 }

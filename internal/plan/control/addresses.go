@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/intent"
 )
@@ -29,11 +30,11 @@ type Addresses map[core.PoolID][]core.Node
 type heldManifest struct {
 	manifest *core.Manifest
 	tables   map[core.PoolID]*core.Table
-	since    int64
+	since    mono.Time
 }
 
 // hold replaces the held manifest, unless that is newer.
-func (c *clusterState) hold(now int64, m *core.Manifest, tables map[core.PoolID]*core.Table) {
+func (c *clusterState) hold(now mono.Time, m *core.Manifest, tables map[core.PoolID]*core.Table) {
 	switch {
 	case c.held == nil:
 		c.held = &heldManifest{m, tables, now}
@@ -43,15 +44,15 @@ func (c *clusterState) hold(now int64, m *core.Manifest, tables map[core.PoolID]
 }
 
 // installHeld installs the held manifest if it need not wait any longer.
-func (w *World) installHeld(now int64) {
+func (w *World) installHeld(now mono.Time) {
 	c := &w.cluster
 	h := c.held
 	if h == nil {
 		return
 	}
 	if unknown := w.newUnknownNodes(); len(unknown) > 0 && w.mayGetAddresses() {
-		if now-h.since < int64(maxHold) {
-			c.setTimer(h.since + int64(maxHold))
+		if now.Sub(h.since) < maxHold {
+			c.setTimer(h.since.Add(maxHold))
 			return
 		}
 		w.log(slog.LevelWarn, "using tables with nodes whose addresses have not arrived", slog.String("nodes", fmt.Sprint(unknown)))
@@ -190,7 +191,7 @@ func (w *World) Lend(names NodeNames) Addresses {
 
 // borrow takes the addresses of unknown nodes from a peer. They serve until the nodes are listed here,
 // and never put a node into a table.
-func (w *World) borrow(now int64, e AddressesReceived) {
+func (w *World) borrow(now mono.Time, e AddressesReceived) {
 	if p := w.cluster.peers[e.From]; p != nil {
 		p.lent = loan{e.Version, p.state.Epoch}
 	}

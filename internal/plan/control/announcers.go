@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Announcements holds the services that an agent announces. Package control keeps them as long as
@@ -19,7 +20,7 @@ type Announcements struct {
 const announceTimeout = time.Minute
 
 // reportAnnouncers emits an Announced action if the announcements have changed.
-func (w *World) reportAnnouncers(now int64) {
+func (w *World) reportAnnouncers(now mono.Time) {
 	c := &w.cluster
 	var all []core.Announcer
 	for _, id := range c.knownMembers() {
@@ -28,7 +29,7 @@ func (w *World) reportAnnouncers(now int64) {
 		if len(p.announced) == 0 || !p.reachable && id != id.Name() {
 			continue
 		}
-		if deadline := p.since + int64(announceTimeout); p.reachable && p.announcedBy != p.member.Incarnation {
+		if deadline := p.since.Add(announceTimeout); p.reachable && p.announcedBy != p.member.Incarnation {
 			if now >= deadline {
 				p.announced = nil
 				continue
@@ -47,7 +48,7 @@ func (w *World) reportAnnouncers(now int64) {
 }
 
 // noteIsolation updates isolatedAt if no other member is reachable.
-func (c *clusterState) noteIsolation(now int64) {
+func (c *clusterState) noteIsolation(now mono.Time) {
 	for id, p := range c.peers {
 		if p.reachable && id != c.self.ID {
 			return
@@ -59,12 +60,12 @@ func (c *clusterState) noteIsolation(now int64) {
 // givenUpAt returns the time at which an unreachable member is dropped. A balancer that reaches no
 // member may itself be cut off, and would lose all announced services at once, so time spent in
 // isolation does not count against agents that announce services.
-func (c *clusterState) givenUpAt(id core.MemberID) int64 {
+func (c *clusterState) givenUpAt(id core.MemberID) mono.Time {
 	p := c.peers[id]
 	if len(p.announced) > 0 && !c.willNotReturn(id) {
-		return max(p.since, c.isolatedAt) + int64(voterSilence)
+		return max(p.since, c.isolatedAt).Add(voterSilence)
 	}
-	return p.since + int64(voterSilence)
+	return p.since.Add(voterSilence)
 }
 
 // unknownPools returns, for each agent, the pools in which it lists nodes but that no balancer has

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -24,7 +25,7 @@ func TestAnnouncementExpiry(t *testing.T) {
 		"an older version": {reachable(restarted), 50 * time.Second, true, 20 * time.Second, false},
 		"cut off":          {restart, true, 55 * time.Minute, true, reachable(other), 9 * time.Minute, true, 2 * time.Minute, false},
 	} {
-		w, now, counts := NewWorld(Origin{Self: self}), int64(1), false
+		w, now, counts := NewWorld(Origin{Self: self}), mono.Time(1), false
 		step := func(e Event) {
 			for _, a := range w.Step(now, e) {
 				if a, ok := a.(Announced); ok {
@@ -38,7 +39,7 @@ func TestAnnouncementExpiry(t *testing.T) {
 			case Event:
 				step(s)
 			case time.Duration:
-				for end := now + int64(s); now < end; now += int64(time.Second) {
+				for end := now.Add(s); now < end; now = now.Add(time.Second) {
 					step(Tick{})
 				}
 			case string:

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/tablecache"
 )
 
 // thousandNodes returns a settled world with one pool of a thousand nodes.
-func thousandNodes(b *testing.B) (*World, int64) {
+func thousandNodes(b *testing.B) (*World, mono.Time) {
 	cfg := twoNodes(1)
 	p := &cfg.Pools[0]
 	p.Intent.Nodes = nil
@@ -18,13 +19,13 @@ func thousandNodes(b *testing.B) (*World, int64) {
 	}
 	w := NewWorld(newOrigin(1))
 	w.Step(0, Configured{cfg})
-	return w, int64(routineGap)
+	return w, mono.Time(routineGap)
 }
 
 func BenchmarkTickOf1000Nodes(b *testing.B) {
 	w, now := thousandNodes(b)
 	for b.Loop() {
-		now += int64(tickEvery)
+		now = now.Add(tickEvery)
 		w.Step(now, Tick{})
 	}
 }
@@ -42,7 +43,7 @@ func BenchmarkDeathAndReturnOf1000Nodes(b *testing.B) {
 	w, now := thousandNodes(b)
 	e := Probed{core.ProbeResult{Pool: "fn", Node: "n7", Addr: "10.0.0.7:80", Reason: "connect: connection refused"}}
 	for b.Loop() {
-		now += int64(routineGap)
+		now = now.Add(routineGap)
 		e.OK = !e.OK
 		w.Step(now, e)
 	}
@@ -81,10 +82,10 @@ func BenchmarkTickOf3000PoolsOfWhichOneHasRequests(b *testing.B) {
 		p.ID = core.PoolID(fmt.Sprint("fn", i))
 		cfg.Pools = append(cfg.Pools, p)
 	}
-	w, now := NewWorld(newOrigin(1)), int64(routineGap)
+	w, now := NewWorld(newOrigin(1)), mono.Time(routineGap)
 	w.Step(0, Configured{cfg})
 	for b.Loop() {
-		now += int64(tickEvery)
+		now = now.Add(tickEvery)
 		w.pools[7].nodes[0].live.Requests.Add(1)
 		w.Step(now, Tick{})
 	}
@@ -99,7 +100,7 @@ func BenchmarkReplaceOneOf1000Nodes(b *testing.B) {
 		cfg := twoNodes(byte(i))
 		cfg.Pools[0].Intent.Nodes = append([]core.Node(nil), w.cfg.Pools[0].Intent.Nodes...)
 		cfg.Pools[0].Intent.Nodes[i%1000].ID = core.NodeID(fmt.Sprint("new", i))
-		now += int64(routineGap)
+		now = now.Add(routineGap)
 		for _, a := range w.Step(now, Configured{cfg}) {
 			if keep, ok := a.(Keep); ok {
 				cache.Put(keep.Manifest, keep.Tables)

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 )
 
 // testCluster connects worlds by a network that delivers a message either at once or not at all.
 type testCluster struct {
 	t            *testing.T
-	now          int64
+	now          mono.Time
 	balancers    map[core.MemberID]*testBalancer
 	split        func(a, b core.MemberID) bool // nil means no partition
 	log          []string
@@ -156,7 +157,7 @@ func (c *testCluster) resendAll() {
 
 func (c *testCluster) run(ticks int) {
 	for range ticks {
-		c.now += int64(tickEvery)
+		c.now = c.now.Add(tickEvery)
 		for _, id := range c.ids() {
 			c.step(id, Tick{c.balancers[id].condition})
 			c.fetch(id, catchup.Tables)
@@ -399,9 +400,9 @@ func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
 	if _, log := steps(t, w, lists("c")); len(log) != 1 {
 		t.Fatalf("a peer's list that overflows the roster logged %q, want one line", log)
 	}
-	w.Step(int64(time.Minute), Tick{})
+	w.Step(mono.Time(time.Minute), Tick{})
 	table.Roster = roster
-	for _, x := range w.Step(int64(time.Minute), lists()) {
+	for _, x := range w.Step(mono.Time(time.Minute), lists()) {
 		if p, ok := x.(Publish); ok {
 			snap = p.Snapshot
 		}

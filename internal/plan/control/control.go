@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/moves"
@@ -97,6 +98,9 @@ type RebalanceAsked struct {
 	Stop bool
 }
 
+// ClockSet reports that the time of day has been set. The offset is zero until the first such event.
+type ClockSet struct{ Offset mono.Offset }
+
 // Tick is sent ten times a second, and rarely while the World is quiet (see World.QuietUntil). It
 // triggers reading the live counters and running timers.
 type Tick struct{ Condition }
@@ -123,6 +127,7 @@ func (ProposalFailed) event()    {}
 func (MemberForgotten) event()   {}
 func (Counted) event()           {}
 func (RebalanceAsked) event()    {}
+func (ClockSet) event()          {}
 func (Leaving) event()           {}
 
 // Action is an output of World.Step. It is one of the types below. Actions must be performed in

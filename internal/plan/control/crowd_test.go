@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // largeCluster returns the world of one of fifty balancers, with a pool of a thousand healthy nodes.
-func largeCluster(tb testing.TB) (w *World, now int64, others []core.Member) {
+func largeCluster(tb testing.TB) (w *World, now mono.Time, others []core.Member) {
 	cfg := twoNodes(1)
 	p := &cfg.Pools[0]
 	p.Intent.Nodes, p.Intent.Policy.Owner = nil, core.Available
@@ -20,7 +21,7 @@ func largeCluster(tb testing.TB) (w *World, now int64, others []core.Member) {
 		others = append(others, core.Member{ID: core.MemberID(fmt.Sprintf("lb%02d", i)), Incarnation: core.Incarnation{byte(i + 1)}, Roles: core.Balancer})
 	}
 	w = NewWorld(Origin{Self: others[0]})
-	now = int64(time.Hour)
+	now = mono.Time(time.Hour)
 	w.Step(now, MembersChanged{others})
 	w.Step(now, Configured{cfg})
 	for _, m := range others[1:] {
@@ -29,13 +30,13 @@ func largeCluster(tb testing.TB) (w *World, now int64, others []core.Member) {
 	for _, n := range p.Intent.Nodes {
 		w.Step(now, Probed{core.ProbeResult{Pool: "fn", Node: n.ID, Addr: n.Addr, OK: true}})
 	}
-	now += int64(time.Minute)
+	now = now.Add(time.Minute)
 	w.Step(now, Tick{})
 	return w, now, others
 }
 
 // failAllProbes fails the probes of all nodes, and returns how many node reports the world publishes.
-func failAllProbes(w *World, now int64) (reports int) {
+func failAllProbes(w *World, now mono.Time) (reports int) {
 	for _, n := range w.pools[0].nodes {
 		for range w.pools[0].conf.Health.Fall {
 			for _, a := range w.Step(now, Probed{core.ProbeResult{Pool: "fn", Node: n.conf.ID, Addr: n.conf.Addr, Reason: "no answer"}}) {
@@ -55,7 +56,7 @@ func TestThousandNodeFailuresAreReportedTogether(t *testing.T) {
 	if reports := failAllProbes(w, now); reports != 1 {
 		t.Errorf("1,000 failures within one tick published %d reports, want 1", reports)
 	}
-	for _, a := range w.Step(now+int64(tickEvery), Tick{}) {
+	for _, a := range w.Step(now.Add(tickEvery), Tick{}) {
 		if topic, ok := a.(PublishTopic); ok && len(topic.Body.([]NodeReport)) == 1000 {
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A node failure moves the node's keys in these steps:
@@ -84,7 +85,7 @@ func (n *node) reach(p *pool) Reach {
 
 // suspect marks a node as a suspect while any balancer fails to reach it. All balancers probe
 // suspects and report on them.
-func (w *World) suspect(now int64, key nodeKey, mine Reach) {
+func (w *World) suspect(now mono.Time, key nodeKey, mine Reach) {
 	c := &w.cluster
 	unreachable := mine.unreachable()
 	for _, id := range c.balancers {
@@ -99,7 +100,7 @@ func (w *World) suspect(now int64, key nodeKey, mine Reach) {
 		return
 	}
 	if c.suspects == nil {
-		c.suspects = map[nodeKey]int64{}
+		c.suspects = map[nodeKey]mono.Time{}
 	}
 	c.suspects[key] = now
 }
@@ -112,7 +113,7 @@ func (c *clusterState) isSuspect(key nodeKey) bool {
 // clearSuspects drops suspects that are no longer listed. They would otherwise accumulate where
 // every new machine has a unique name.
 func (w *World) clearSuspects() {
-	maps.DeleteFunc(w.cluster.suspects, func(key nodeKey, _ int64) bool {
+	maps.DeleteFunc(w.cluster.suspects, func(key nodeKey, _ mono.Time) bool {
 		p := w.poolOf(key.pool)
 		gone := p == nil
 		if !gone {
@@ -128,7 +129,7 @@ func (w *World) clearSuspects() {
 // balancer decides by itself. In a cluster, the node stays alive if any balancer reaches it.
 // Otherwise one refused connection is enough, because only the node's own machine can refuse.
 // Silence must be confirmed by two balancers, because the network may be at fault.
-func (w *World) agreeOnDeath(now int64, p *pool, n *node) {
+func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	c := &w.cluster
 	key := nodeKey{p.conf.ID, n.conf.ID}
 	if p.joinsFailedPool(n) {
@@ -164,8 +165,8 @@ func (w *World) agreeOnDeath(now int64, p *pool, n *node) {
 		}
 	}
 	switch {
-	case pending && now-since < int64(reportTimeout):
-		c.setTimer(since + int64(reportTimeout)) // n keeps its state until then
+	case pending && now.Sub(since) < reportTimeout:
+		c.setTimer(since.Add(reportTimeout)) // n keeps its state until then
 	case !refused && silent < min(2, observers):
 		n.recover(p)
 	case !n.dead:
@@ -208,8 +209,8 @@ func (c *clusterState) knowsPool(p *peer, pool core.PoolID) bool {
 // frozen reports whether an apparently dead node in an exclusive pool keeps its keys for now. That
 // is the case if this balancer lacks a majority and has lost more than 30% of the nodes, because it
 // is then probably cut off itself.
-func (w *World) frozen(now int64, p *pool, n *node) bool {
-	if p.conf.Intent.Policy.Owner == core.Shared || now-n.health.Since >= int64(freezeTimeout) || w.cluster.hasMajority() {
+func (w *World) frozen(now mono.Time, p *pool, n *node) bool {
+	if p.conf.Intent.Policy.Owner == core.Shared || now.Sub(n.health.Since) >= freezeTimeout || w.cluster.hasMajority() {
 		return false
 	}
 	lost, listed := 0, 0
@@ -224,12 +225,12 @@ func (w *World) frozen(now int64, p *pool, n *node) bool {
 	if listed < 3 || 10*lost <= 3*listed {
 		return false
 	}
-	w.cluster.setTimer(n.health.Since + int64(freezeTimeout))
+	w.cluster.setTimer(n.health.Since.Add(freezeTimeout))
 	return true
 }
 
 // updateReports replaces all of a peer's node reports.
-func (w *World) updateReports(now int64, from *peer, reports []NodeReport) {
+func (w *World) updateReports(now mono.Time, from *peer, reports []NodeReport) {
 	was := from.reports
 	from.reports = make(map[nodeKey]NodeReport, len(reports))
 	for _, s := range reports {
@@ -244,7 +245,7 @@ func (w *World) updateReports(now int64, from *peer, reports []NodeReport) {
 }
 
 // recheckNodes reevaluates the nodes for which chosen returns true.
-func (w *World) recheckNodes(now int64, chosen func(nodeKey) bool) {
+func (w *World) recheckNodes(now mono.Time, chosen func(nodeKey) bool) {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
 			key := nodeKey{p.conf.ID, n.conf.ID}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // In an upgrade, a balancer is missing from gossip for a moment, and so may be the lease. Neither the
@@ -22,18 +23,18 @@ type TookOver struct{}
 func (TookOver) event() {}
 
 // takeOver starts the timeouts that could not run while the old process had the gossip port.
-func (w *World) takeOver(now int64) {
+func (w *World) takeOver(now mono.Time) {
 	c := &w.cluster
-	c.replacing, c.rejoinBy = false, now+int64(rejoinTimeout)
+	c.replacing, c.rejoinBy = false, now.Add(rejoinTimeout)
 	for _, p := range w.pools {
-		p.doubtUntil = now + int64(core.MajorityWait)
+		p.doubtUntil = now.Add(core.MajorityWait)
 	}
 	w.rebuildWithSameInputs(now)
 }
 
 // isRejoining reports whether this process has just replaced another, and expects to reach its peers
 // soon. They may reach a node that this balancer does not.
-func (c *clusterState) isRejoining(now int64) bool {
+func (c *clusterState) isRejoining(now mono.Time) bool {
 	if !c.replacing && now >= c.rejoinBy || len(c.balancers) > 1 || !c.missesVoter() {
 		return false
 	}
@@ -45,11 +46,11 @@ func (c *clusterState) isRejoining(now int64) bool {
 
 // updateMinority sets Minority and MajorityInDoubt in a pool's new view, and logs changes to whether
 // keys are refused.
-func (w *World) updateMinority(now int64, p *pool, before *core.PoolView) {
+func (w *World) updateMinority(now mono.Time, p *pool, before *core.PoolView) {
 	c, v := &w.cluster, &p.view
 	v.Minority = w.inMinority(now, p)
 	if v.Minority && !before.Minority {
-		p.doubtUntil = now + int64(core.MajorityWait)
+		p.doubtUntil = now.Add(core.MajorityWait)
 	}
 	v.MajorityInDoubt = v.Minority && (c.replacing || now < p.doubtUntil)
 	if v.MajorityInDoubt && !c.replacing {

@@ -5,11 +5,12 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // leads reports whether this balancer may change tables now. It may not while the store or a peer
 // has a newer manifest, because tables built without that manifest would move keys.
-func (c *clusterState) leads(now int64) bool {
+func (c *clusterState) leads(now mono.Time) bool {
 	if c.hasStore() {
 		at := c.epoch()
 		return c.leaseTerm != 0 && c.leaseTerm >= at.Term && c.storeEpoch.Compare(at) <= 0 && len(c.newerPeers()) == 0 && c.peersSynced(now)
@@ -64,13 +65,13 @@ func (c *clusterState) yields(id core.MemberID) bool {
 
 // peersSynced reports whether every peer has sent its nodes and edits, or has had syncTimeout to do
 // so. Building tables from stale data would move keys.
-func (c *clusterState) peersSynced(now int64) bool {
+func (c *clusterState) peersSynced(now mono.Time) bool {
 	all := true
 	for _, id := range c.balancers {
 		p := c.peers[id]
 		unsynced := p.lists == nil || p.listsSaved || p.state != (State{}) && p.state.Store == c.store && p.state.Edits != c.editsDigest
-		if id != c.self.ID && unsynced && now-p.since < int64(syncTimeout) {
-			c.setTimer(p.since + int64(syncTimeout))
+		if id != c.self.ID && unsynced && now.Sub(p.since) < syncTimeout {
+			c.setTimer(p.since.Add(syncTimeout))
 			all = false
 		}
 	}
@@ -81,7 +82,7 @@ func (c *clusterState) peersSynced(now int64) bool {
 func (c *clusterState) hasStore() bool { return c.store != (core.StoreID{}) }
 
 // leaseChanged records whether this balancer holds the store's lease.
-func (w *World) leaseChanged(now int64, e LeaseChanged) {
+func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
 	c := &w.cluster
 	c.leaseTerm, c.storeEpoch, c.maxTerm, c.proposed, w.facts = e.Term, e.Epoch, max(c.maxTerm, e.Term, e.Epoch.Term), nil, nil
 	if c.storeBehind() {

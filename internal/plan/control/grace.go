@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A node holds the sessions and messages of its groups, so a failed health check does not move the
@@ -28,12 +29,12 @@ const (
 // failure is a period during which all balancers find a node unhealthy. The zero value means no
 // failure.
 type failure struct {
-	since     int64
-	graceFrom int64  // start of the grace time: since, or when the node last served connections
-	kept      string // see core.NodeLoad.Unhealthy
+	since     mono.Time
+	graceFrom mono.Time // start of the grace time: since, or when the node last served connections
+	kept      string    // see core.NodeLoad.Unhealthy
 }
 
-func (f *failure) begin(now int64) {
+func (f *failure) begin(now mono.Time) {
 	if f.since == 0 {
 		f.since, f.graceFrom = now, now
 	}
@@ -51,7 +52,7 @@ func (n *node) recover(p *pool) {
 // isServing reports whether a node that fails its health checks still has live long connections
 // from this balancer. If the node's machine responds, open connections count as alive, because it
 // would have closed those of an exited program. Otherwise they must carry traffic.
-func (w *World) isServing(now int64, p *pool, n *node) bool {
+func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 	if p.mover == nil || !n.reach(p).unreachable() || p.isLeaving(n) {
 		return false
 	}
@@ -62,13 +63,13 @@ func (w *World) isServing(now int64, p *pool, n *node) bool {
 	}
 	// A recovering node passes probes for a while before it counts as healthy again.
 	responds, lastData := n.refuses || n.passedAt > n.health.Since, n.live.LastData.Load()
-	return responds || lastData > cmp.Or(n.silence.from, n.health.Since) && now-lastData < int64(servingFor)
+	return responds || lastData > cmp.Or(n.silence.from, n.health.Since) && now.Sub(lastData) < servingFor
 }
 
 // keepsGroups reports whether a node that has failed for all balancers remains the owner of its
 // groups. serving is true if some balancer has live connections to the node, and refused is true if
 // its machine responds.
-func (w *World) keepsGroups(now int64, p *pool, n *node, serving, refused bool) bool {
+func (w *World) keepsGroups(now mono.Time, p *pool, n *node, serving, refused bool) bool {
 	f, grace := &n.failure, p.conf.Settings.Moves.Grace
 	was := f.kept
 	f.kept = ""
@@ -83,9 +84,9 @@ func (w *World) keepsGroups(now int64, p *pool, n *node, serving, refused bool) 
 	}
 	hasGroups := p.mover.HasGroups(p.table, n.conf.ID) || now < w.censusBy
 	switch {
-	case serving && now-f.since >= int64(fullAfter):
+	case serving && now.Sub(f.since) >= fullAfter:
 		f.kept = core.UnhealthyServing
-	case serving || hasGroups && now-f.graceFrom < int64(grace):
+	case serving || hasGroups && now.Sub(f.graceFrom) < grace:
 		f.kept = core.UnhealthyInGrace
 	}
 	if f.kept != was {

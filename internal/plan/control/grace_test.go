@@ -265,7 +265,7 @@ func TestClosedPortMovesNoGroupWhileTheCheckedPortWorks(t *testing.T) {
 		lb := c.balancers["lb1"]
 		lb.probedNow = nil
 		if c.run(1); tick%25 == 0 || lb.probedNow != nil {
-			c.now += int64(time.Millisecond)
+			c.now = c.now.Add(time.Millisecond)
 			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", OK: true}})
 		}
 		if c.pool("lb1").Liveness.IsDead(0) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/moves"
 )
 
@@ -53,7 +54,7 @@ const (
 )
 
 // sendGroups sends this balancer's Groups if they have changed.
-func (w *World) sendGroups(now int64) {
+func (w *World) sendGroups(now mono.Time) {
 	c := &w.cluster
 	if c.self.ID == "" || now < w.nextGroups {
 		return
@@ -91,7 +92,7 @@ func (w *World) sendGroups(now int64) {
 			w.groupsGap += time.Duration(len(ranges)) * sendIntervalPerRange
 		}
 	}
-	w.nextGroups = now + int64(w.groupsGap)
+	w.nextGroups = now.Add(w.groupsGap)
 	w.do(PublishTopic{g})
 }
 
@@ -135,12 +136,12 @@ func (g *Groups) equal(o *Groups) bool {
 // next.
 type recentUse struct {
 	current, all core.KeyRanges // current covers this period; all adds the previous one
-	began        int64
+	began        mono.Time
 }
 
-func (w *World) collectUse(now int64, p *pool) {
+func (w *World) collectUse(now mono.Time, p *pool) {
 	r := &p.mover.recent
-	if period := w.groupsGap + moves.StepEvery; now-r.began >= int64(period) {
+	if period := w.groupsGap + moves.StepEvery; now.Sub(r.began) >= period {
 		r.current, r.all, r.began = nil, r.current, now
 	}
 	taken := p.mover.Reduce(p.live.Used.Load().Take())

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/moves"
 )
@@ -27,12 +28,12 @@ const newcomerFor = 15 * time.Second
 
 // Histories returns the history of each pool that has groups, for the next process or a peer.
 func (l *Loop) Histories(ctx context.Context) ([]moves.History, error) {
-	return read(ctx, l, func(w *World) []moves.History { return w.Histories(l.now()) })
+	return read(ctx, l, func(w *World) []moves.History { return w.Histories(l.opts.Clock.Now()) })
 }
 
 // Histories returns the history of each pool that has groups, including connections that have just
 // closed.
-func (w *World) Histories(now int64) (all []moves.History) {
+func (w *World) Histories(now mono.Time) (all []moves.History) {
 	for _, p := range w.pools {
 		if p.mover == nil {
 			continue
@@ -62,14 +63,14 @@ func (w *World) historyWants() (wants []catchup.Want) {
 // receiveHistories stores a peer's histories for the planners. Only a newly started process accepts
 // the displaced groups. A process that has run longer saw the moves itself, and the peer may have
 // been cut off and mistaken healthy nodes for dead.
-func (w *World) receiveHistories(now int64, e HistoriesReceived) {
+func (w *World) receiveHistories(now mono.Time, e HistoriesReceived) {
 	from := w.cluster.peers[e.From]
 	if from == nil {
 		return
 	}
 	from.historyWanted = false
 	for _, h := range e.Pools {
-		if now-w.startedAt >= int64(newcomerFor) {
+		if now.Sub(w.startedAt) >= newcomerFor {
 			h.Displaced = nil
 		}
 		from.histories = slices.DeleteFunc(from.histories, func(old moves.History) bool { return old.Pool == h.Pool })

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/health"
 )
 
 // judgeProbe updates a node's health with a probe result. It ignores results for removed nodes and
 // for outdated addresses.
-func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
+func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 	p := w.poolOf(r.Pool)
 	if p == nil {
 		return
@@ -42,7 +43,7 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 	w.applyHealth(now, p, n, &before)
 	w.noteCheckFailure(p, n, r.Failure, before.State)
 	if awaited && n.startedAt == w.publishedAt {
-		w.publishedAt -= int64(urgentGap) // the snapshot that added the node must not delay this one
+		w.publishedAt = w.publishedAt.Add(-urgentGap) // the snapshot that added the node must not delay this one
 	}
 	if p.needsUpdate() || !w.isQuietNode(p, n) {
 		w.activity.add(p)
@@ -51,7 +52,7 @@ func (w *World) judgeProbe(now int64, r *core.ProbeResult) {
 
 // judgeNodes updates the health of the nodes in busy pools with the request outcomes since the last
 // tick, and advances their timers.
-func (w *World) judgeNodes(now int64) {
+func (w *World) judgeNodes(now mono.Time) {
 	for _, p := range w.busyPools() {
 		for _, n := range p.nodes {
 			if n.listed {
@@ -79,7 +80,7 @@ func (w *World) readTraffic(p *pool, n *node) {
 }
 
 // judgeTraffic updates one node's health with the outcomes that readTraffic took.
-func (w *World) judgeTraffic(now int64, p *pool, n *node) {
+func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 	before, settings, passive := n.health, p.healthSettings(n), n.passive
 	if trouble := troubleOf(n.live); trouble != nil || n.trouble != nil { // the supervisor's verdict takes precedence
 		n.reset(now)
@@ -127,7 +128,7 @@ func troubleOf(l *core.Live) *core.Trouble {
 
 // applyHealth acts on n's current health. It updates whether n is a suspect, dead for all
 // balancers, or relayed through a peer, and logs a changed verdict.
-func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
+func (w *World) applyHealth(now mono.Time, p *pool, n *node, before *health.Node) {
 	if mine, serving := n.reach(p), w.isServing(now, p, n); mine != n.lastReach || serving != n.serving {
 		n.lastReach, n.serving = mine, serving
 		key := nodeKey{p.conf.ID, n.conf.ID}
@@ -251,7 +252,7 @@ const (
 )
 
 // trackSilence records whether a probe got any response, successful or not.
-func (n *node) trackSilence(r *core.ProbeResult, now int64) {
+func (n *node) trackSilence(r *core.ProbeResult, now mono.Time) {
 	switch {
 	case r.OK || r.Refused:
 		n.silence.from = 0
@@ -266,13 +267,13 @@ func (n *node) trackSilence(r *core.ProbeResult, now int64) {
 // idle for days, and TCP takes minutes to detect a dead machine. The node must be dead for all
 // balancers and respond to neither probes nor clients. A node that refuses or fails probes may be
 // shutting down gracefully, and one that was ejected for errors still works for other clients.
-func (w *World) endLostConns(now int64, p *pool, n *node) {
+func (w *World) endLostConns(now mono.Time, p *pool, n *node) {
 	after := lostAfter
 	if p.inPanic {
 		after = lostInPanic
 	}
 	lastData := max(n.silence.from, n.live.LastData.Load())
-	lost := n.dead && n.silence.from != 0 && n.silence.to-lastData >= int64(after)
+	lost := n.dead && n.silence.from != 0 && n.silence.to.Sub(lastData) >= after
 	switch was := n.live.Lost.Load() != 0; {
 	case lost && !was:
 		n.live.Lost.Store(now)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Lists holds the pools and nodes from one member's configuration and node sources. The leader
@@ -180,12 +181,12 @@ func (w *World) peersToSave() (all []SavedPeer) {
 // restorePeers restores the lists that the previous process saved. They expire as if their members
 // had become unreachable just now, because those members may have been down for as long as this
 // one.
-func (c *clusterState) restorePeers(now int64) {
+func (c *clusterState) restorePeers(now mono.Time) {
 	for _, f := range c.savedPeers {
 		if f.Member.ID != c.self.ID {
 			c.peers[f.Member.ID] = &peer{member: f.Member, since: now, state: State{Leaving: f.Leaving}, lists: &f.Lists, listsSaved: true,
 				announced: f.Announced, announcedBy: f.Member.Incarnation}
-			c.setTimer(now + int64(voterSilence))
+			c.setTimer(now.Add(voterSilence))
 		}
 	}
 	c.savedPeers = nil

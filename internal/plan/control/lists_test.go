@@ -106,7 +106,7 @@ func TestOldSavedPeerListsMoveNoKeys(t *testing.T) {
 		o := me.disk.origin(50)
 		me.Member.Incarnation = core.Incarnation{50}
 		o.Self, o.SavedPeers = me.Member, saved
-		c.now += int64(off)
+		c.now = c.now.Add(off)
 		me.w, me.moved, c.balancers = NewWorld(o), 0, map[core.MemberID]*testBalancer{id: me}
 		c.configure(nodes)
 		c.run(100)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/idle"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/loads"
@@ -19,6 +20,10 @@ const (
 	// health within 100 ms, at a cost of 30 to 70 µs of CPU per tick per 1,000 nodes.
 	tickEvery      = loads.TickEvery
 	ticksPerCensus = 5
+
+	// minClockStep is the smallest change of the clock's offset that counts as a step. Smaller ones occur
+	// when the thread is interrupted while it reads the clock.
+	minClockStep = 100 * time.Millisecond
 
 	// inboxLen is the length of the event queue. Most steps take under a microsecond, and
 	// publishing 1,000 nodes takes 0.2 ms, so the queue fills only while a large table is built.
@@ -33,7 +38,7 @@ var ErrStopped = errors.New("control loop has stopped")
 type Options struct {
 	Snapshot *atomic.Pointer[core.Snapshot] // where snapshots are published
 	Log      *slog.Logger                   // nil discards the log
-	Now      func() time.Time               // nil means time.Now
+	Clock    mono.Clock                     // nil means mono.Read
 	Origin   Origin
 	Version  string // reported by Status
 	// Activity lets the loop stop ticking. Requests and changes of Condition must be noted in it.
@@ -74,7 +79,6 @@ type Options struct {
 // Loop drives a World. Create it with New and call Run once.
 type Loop struct {
 	opts  Options
-	start time.Time
 	world *World // owned by Run
 	ticks uint64
 	inbox chan message
@@ -94,10 +98,10 @@ func New(o Options) *Loop {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	if o.Now == nil {
-		o.Now = time.Now
+	if o.Clock == nil {
+		o.Clock = mono.Read
 	}
-	return &Loop{opts: o, start: o.Now(), world: NewWorld(o.Origin), inbox: make(chan message, inboxLen), done: make(chan struct{})}
+	return &Loop{opts: o, world: NewWorld(o.Origin), inbox: make(chan message, inboxLen), done: make(chan struct{})}
 }
 
 // Run owns the World and processes events until ctx is done. It always returns nil.
@@ -131,7 +135,13 @@ func (l *Loop) Run(ctx context.Context) error {
 
 // Step processes one event, and returns an error if it was refused. Step, Tick and World are for Run, and
 // for a simulation that calls them in its place.
-func (l *Loop) Step(e Event) error { return l.perform(l.world.Step(l.now(), e)) }
+func (l *Loop) Step(e Event) error {
+	now, offset := l.opts.Clock()
+	if time.Duration(offset-l.world.offset).Abs() >= minClockStep {
+		l.perform(l.world.Step(now, ClockSet{offset}))
+	}
+	return l.perform(l.world.Step(now, e))
+}
 
 // Tick does the work that is due every [loads.TickEvery].
 func (l *Loop) Tick() {
@@ -150,7 +160,7 @@ func (l *Loop) Tick() {
 func (l *Loop) World() *World { return l.world }
 
 // needsTicks reports whether there is work that cannot wait for the next tick of an idle process.
-func (l *Loop) needsTicks() bool { return l.world.QuietUntil() < l.now()+int64(idle.Period) }
+func (l *Loop) needsTicks() bool { return l.world.QuietUntil() < l.opts.Clock.Now().Add(idle.Period) }
 
 // Configure applies cfg and listed together, and returns once the snapshot is published. The caller
 // must not modify cfg afterwards. On error nothing has changed, except that cfg may still be
@@ -267,7 +277,7 @@ func (l *Loop) Probed(r core.ProbeResult) {
 func (l *Loop) Status() core.Status {
 	s := core.Status{Listeners: []core.ListenerStatus{}, Pools: []core.PoolStatus{}}
 	if f := l.facts.Load(); f != nil {
-		s = f.Status(l.opts.Now().UnixNano())
+		s = f.Status(l.opts.Clock.Now())
 	}
 	s.Version = l.opts.Version
 	return s
@@ -292,11 +302,6 @@ func (l *Loop) OutOfSync() bool {
 func (l *Loop) ReachesAllBalancers() bool {
 	f := l.facts.Load()
 	return f != nil && f.reachesAll
-}
-
-// now returns the Unix start time plus the monotonic time elapsed since, so it never decreases.
-func (l *Loop) now() int64 {
-	return l.start.UnixNano() + l.opts.Now().Sub(l.start).Nanoseconds()
 }
 
 // perform carries out the actions of one step. It returns an error if the event was refused.

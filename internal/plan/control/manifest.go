@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A table takes effect in these steps:
@@ -35,7 +36,7 @@ const (
 // installOrPropose installs the planned tables if this balancer leads and they differ from the
 // current ones. With a shared store it only proposes them, and they arrive through receive once the
 // store has accepted them.
-func (w *World) installOrPropose(now int64, plans map[core.PoolID]*plan) {
+func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 	w.plans = plans
 	c := &w.cluster
 	if !c.leads(now) || c.proposed != nil || c.held != nil { // one manifest at a time
@@ -77,7 +78,7 @@ func (w *World) installOrPropose(now int64, plans map[core.PoolID]*plan) {
 // nextManifest returns the successor of the current manifest, or nil if neither tables nor voters
 // have changed. A new holder of the store's lease always creates a manifest, because its epoch
 // identifies the leader to the others.
-func (c *clusterState) nextManifest(now int64, tables map[core.PoolID]*core.Table) *core.Manifest {
+func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.Table) *core.Manifest {
 	prev := c.manifest
 	if prev == nil {
 		prev = &core.Manifest{Epoch: core.Epoch{Era: 1}}
@@ -134,11 +135,11 @@ func (c *clusterState) unusedTables(plan map[core.PoolID]*core.Table) []*core.Ta
 
 // proposalFailed drops a failed proposal. If this balancer still leads, it proposes again after
 // proposeRetry.
-func (w *World) proposalFailed(now int64, e core.Epoch) {
+func (w *World) proposalFailed(now mono.Time, e core.Epoch) {
 	c := &w.cluster
 	if c.proposed != nil && c.proposed.Epoch == e {
 		c.proposed = nil
-		c.setTimer(now + int64(proposeRetry))
+		c.setTimer(now.Add(proposeRetry))
 	}
 }
 
@@ -175,7 +176,7 @@ func (c *clusterState) newerPeers() (newest []*peer) {
 
 // receive handles a manifest from another balancer or from the store. The newer manifest wins as a
 // whole.
-func (w *World) receive(now int64, m *core.Manifest, tables []*core.Table) {
+func (w *World) receive(now mono.Time, m *core.Manifest, tables []*core.Table) {
 	c := &w.cluster
 	if c.proposed != nil && m.Epoch == c.proposed.Epoch {
 		c.proposed, c.storeEpoch = nil, m.Epoch

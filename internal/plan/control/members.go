@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/moves"
 )
 
@@ -57,31 +58,31 @@ type clusterState struct {
 	stateSent   bool
 	leaving     bool // see State.Leaving
 	condition   Condition
-	editsDigest core.Digest       // see State.Edits
-	suspects    map[nodeKey]int64 // nodes that some balancer cannot reach, and since when
-	timer       int64             // next deadline for runTimers
-	settledAt   int64             // end of the settling time after a partition heals
-	isolatedAt  int64             // when this balancer last had no reachable peer
-	hasSeeds    bool              // see Origin.HasSeeds
-	wantsStrict bool              // the configuration has a pool with strict owners
-	agentNodes  AgentNodes        // see Lists.AgentNodes
-	savedPeers  []SavedPeer       // restored in the first step
+	editsDigest core.Digest           // see State.Edits
+	suspects    map[nodeKey]mono.Time // nodes that some balancer cannot reach, and since when
+	timer       mono.Time             // next deadline for runTimers
+	settledAt   mono.Time             // end of the settling time after a partition heals
+	isolatedAt  mono.Time             // when this balancer last had no reachable peer
+	hasSeeds    bool                  // see Origin.HasSeeds
+	wantsStrict bool                  // the configuration has a pool with strict owners
+	agentNodes  AgentNodes            // see Lists.AgentNodes
+	savedPeers  []SavedPeer           // restored in the first step
 
 	seat      Seat
 	savedSeat Seat // last Seat passed to SeatChanged
 	stopping  bool // seat is final
 
-	replacing bool  // see Origin.Replacing
-	rejoinBy  int64 // see isRejoining
+	replacing bool      // see Origin.Replacing
+	rejoinBy  mono.Time // see isRejoining
 }
 
 // peer holds the state of one member, which may be this balancer.
 type peer struct {
 	member     core.Member
 	reachable  bool
-	since      int64 // when it last became reachable or unreachable
-	caughtUp   bool  // its State has arrived since then, and we have had a manifest of its term
-	forgotten  bool  // an operator has removed it permanently
+	since      mono.Time // when it last became reachable or unreachable
+	caughtUp   bool      // its State has arrived since then, and we have had a manifest of its term
+	forgotten  bool      // an operator has removed it permanently
 	state      State
 	lists      *Lists // nil if none were received
 	listsSaved bool   // lists were restored from disk, not received by this process
@@ -117,7 +118,7 @@ func newClusterState(o Origin) clusterState {
 }
 
 // updateMembers records which members are reachable by gossip.
-func (w *World) updateMembers(now int64, members []core.Member) {
+func (w *World) updateMembers(now mono.Time, members []core.Member) {
 	c := &w.cluster
 	c.noteIsolation(now)
 	reachable := map[core.MemberID]bool{c.self.ID: true}
@@ -157,9 +158,9 @@ func (w *World) updateMembers(now int64, members []core.Member) {
 			if !p.reachable {
 				p.lost = p.member.Incarnation
 			} else if p.lost == p.member.Incarnation && p.member.Roles&core.Balancer != 0 {
-				c.settledAt = now + int64(settleTime)
+				c.settledAt = now.Add(settleTime)
 			}
-			c.setTimer(now + int64(voterSilence))
+			c.setTimer(now.Add(voterSilence))
 		}
 		if p.reachable && p.member.Roles&core.Balancer != 0 {
 			c.balancers = append(c.balancers, id)
@@ -171,7 +172,7 @@ func (w *World) updateMembers(now int64, members []core.Member) {
 
 // updatePeer records a message from a peer. The message may arrive before gossip lists the peer, in
 // which case it takes effect later.
-func (w *World) updatePeer(now int64, e PeerMessage) {
+func (w *World) updatePeer(now mono.Time, e PeerMessage) {
 	c := &w.cluster
 	if e.From.ID == c.self.ID {
 		return
@@ -212,7 +213,7 @@ func (w *World) updatePeer(now int64, e PeerMessage) {
 
 // updateState records a peer's State, and rebuilds the tables if the change may affect which
 // balancer leads.
-func (w *World) updateState(now int64, p *peer, s State) {
+func (w *World) updateState(now mono.Time, p *peer, s State) {
 	c := &w.cluster
 	prev, confirmed := p.state, c.majorityConfirmed()
 	p.state, w.facts = s, nil
@@ -232,7 +233,7 @@ func (w *World) updateState(now int64, p *peer, s State) {
 	if s.Draining != prev.Draining {
 		w.recheckNodes(now, c.isSuspect) // some suspects may be relayed through this peer
 	}
-	synced := s.Edits != prev.Edits && now-p.since < int64(syncTimeout)
+	synced := s.Edits != prev.Edits && now.Sub(p.since) < syncTimeout
 	if synced || s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName || !confirmed && c.majorityConfirmed() {
 		w.rebuildWithSameInputs(now)
 	}
@@ -240,7 +241,7 @@ func (w *World) updateState(now int64, p *peer, s State) {
 
 // forgetMember removes a balancer permanently at an operator's request. It refuses if the balancer
 // is still reachable.
-func (w *World) forgetMember(now int64, id core.MemberID) {
+func (w *World) forgetMember(now mono.Time, id core.MemberID) {
 	c := &w.cluster
 	p := c.peers[id]
 	voter := slices.Contains(votersAndRetired(c.manifest), id)
@@ -277,7 +278,7 @@ func (c *clusterState) knownMembers() []core.MemberID {
 // sendToPeers publishes the messages that have changed since they were last sent. The first node
 // report is sent immediately and further ones with the next tick, so that a thousand node failures
 // cause only a few messages.
-func (w *World) sendToPeers(now int64, tick bool) {
+func (w *World) sendToPeers(now mono.Time, tick bool) {
 	c := &w.cluster
 	if c.self.ID == "" {
 		return
@@ -307,7 +308,7 @@ func (w *World) sendToPeers(now int64, tick bool) {
 		w.listsPending = false
 		w.do(PublishTopic{c.ownLists(w.cfg, w.listings)})
 	}
-	if w.reportsPending && (tick || now-w.reportedAt >= int64(tickEvery)) {
+	if w.reportsPending && (tick || now.Sub(w.reportedAt) >= tickEvery) {
 		w.reportsPending, w.reportedAt = false, now
 		w.do(PublishTopic{w.nodeReports()})
 		w.do(Targets{w.probeTargets()}) // all balancers probe suspects
@@ -315,11 +316,11 @@ func (w *World) sendToPeers(now int64, tick bool) {
 }
 
 // setTimer schedules runTimers for time t, unless it is already due earlier.
-func (c *clusterState) setTimer(t int64) { c.timer = min(c.timer, t) }
+func (c *clusterState) setTimer(t mono.Time) { c.timer = min(c.timer, t) }
 
 // runTimers handles expired timeouts, such as dropping a member that has been unreachable for too
 // long.
-func (w *World) runTimers(now int64) {
+func (w *World) runTimers(now mono.Time) {
 	c := &w.cluster
 	if now < c.timer {
 		return

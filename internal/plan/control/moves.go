@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/moves"
 	"roost/internal/plan/place"
 )
@@ -27,9 +28,9 @@ import (
 type mover struct {
 	moves.Planner
 	rebalance Rebalance
-	checkedAt int64       // time of the last check for uneven nodes
-	visitedAt int64       // when moveGroups last checked the pool
-	pausedAt  int64       // when moves were last paused
+	checkedAt mono.Time   // time of the last check for uneven nodes
+	visitedAt mono.Time   // when moveGroups last checked the pool
+	pausedAt  mono.Time   // when moves were last paused
 	next      *core.Table // table of the step in progress
 	status    *core.MovesStatus
 	counts    []core.Census // census of each balancer
@@ -40,11 +41,11 @@ type mover struct {
 	planned   bool // a step without restrictions was planned since the last observation, and changed nothing
 }
 
-func (w *World) moveGroups(now int64) {
+func (w *World) moveGroups(now mono.Time) {
 	if now < w.nextStep {
 		return
 	}
-	w.nextStep = now + int64(moves.StepEvery-tickEvery/2) // allow for tick jitter
+	w.nextStep = now.Add(moves.StepEvery - tickEvery/2) // allow for tick jitter
 	changed := false
 	for _, p := range w.pools {
 		if p.mover != nil && !p.mover.Rests(p.mover.visitedAt, now, p.table) {
@@ -72,7 +73,7 @@ func (w *World) moveGroups(now int64) {
 }
 
 // skipsGroups reports whether observing the pool and planning a step would only repeat the last results.
-func (w *World) skipsGroups(now int64, p *pool) bool {
+func (w *World) skipsGroups(now mono.Time, p *pool) bool {
 	m := p.mover
 	if !m.planned && w.cluster.leads(now) || !w.skipsObservation(now, p) {
 		return false
@@ -82,7 +83,7 @@ func (w *World) skipsGroups(now int64, p *pool) bool {
 }
 
 // skipsObservation reports whether the planner is up to date without a call of observeGroups.
-func (w *World) skipsObservation(now int64, p *pool) bool {
+func (w *World) skipsObservation(now mono.Time, p *pool) bool {
 	if !p.mover.reported || !p.mover.MaySkip(now) {
 		return false
 	}
@@ -92,7 +93,7 @@ func (w *World) skipsObservation(now int64, p *pool) bool {
 
 // observeGroups passes the pool's state under table t to the planner. t need not be p's current
 // table yet.
-func (w *World) observeGroups(now int64, p *pool, t *core.Table) core.Census {
+func (w *World) observeGroups(now mono.Time, p *pool, t *core.Table) core.Census {
 	w.collectUse(now, p)
 	in := w.groupsUnder(p, p.mover, t)
 	p.mover.Observe(now, in)
@@ -124,7 +125,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 	return in
 }
 
-func (w *World) followRebalance(now int64, p *pool) {
+func (w *World) followRebalance(now mono.Time, p *pool) {
 	m := p.mover
 	for peer := range w.cluster.partners(p.conf.ID) {
 		if r := peer.groups.Rebalances[p.conf.ID]; r.Rev > m.rebalance.Rev || r.Rev == m.rebalance.Rev && r.State > m.rebalance.State {
@@ -135,7 +136,7 @@ func (w *World) followRebalance(now int64, p *pool) {
 		return // the census may be incomplete
 	}
 	cause := ""
-	if every := p.conf.Settings.Moves.Every; every > 0 && now-m.checkedAt >= int64(every) {
+	if every := p.conf.Settings.Moves.Every; every > 0 && now.Sub(m.checkedAt) >= every {
 		m.checkedAt = now
 		if w.cluster.leads(now) && m.Uneven() {
 			cause = "nodes are uneven"
@@ -158,7 +159,7 @@ func (w *World) isAuthoritative() bool {
 // concurrent automatic changes on other balancers.
 const operatorRevs = 1 << 16
 
-func (w *World) requestRebalance(now int64, e RebalanceAsked) {
+func (w *World) requestRebalance(now mono.Time, e RebalanceAsked) {
 	p := w.poolOf(e.Pool)
 	switch {
 	case p == nil:
@@ -188,13 +189,13 @@ func (w *World) setRebalance(p *pool, to RebalanceState, cause string) {
 
 // takeStep plans the next step if this balancer leads, and reports whether the pool needs a new
 // table.
-func (w *World) takeStep(now int64, p *pool) bool {
+func (w *World) takeStep(now mono.Time, p *pool) bool {
 	c, m := &w.cluster, p.mover
 	if !c.leads(now) || c.proposed != nil || c.tables[p.conf.ID] != p.table || now < w.censusBy {
 		return false
 	}
 	step, even := m.Keep(p.table), false
-	if now-m.pausedAt >= int64(moves.StepEvery/2) { // engines have had time to carry out the last step
+	if now.Sub(m.pausedAt) >= moves.StepEvery/2 { // engines have had time to carry out the last step
 		all := w.isAuthoritative()
 		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running})
 		m.planned = all && len(step.Slots)+len(step.Keys) == 0 && step.SlotBits == 0
@@ -220,12 +221,12 @@ const censusWait = 1500 * time.Millisecond
 // awaitsCensus reports whether a pool should briefly keep the previous process's table. Until the
 // census arrives all slots look empty, so a drain in progress would finish in a single step. A
 // table that contains an unusable node is not kept.
-func (w *World) awaitsCensus(now int64, conf *core.Pool, t *core.Table) bool {
+func (w *World) awaitsCensus(now mono.Time, conf *core.Pool, t *core.Table) bool {
 	if conf.Settings.Moves.Rate == 0 || t.Policy != conf.Intent.Policy {
 		return false
 	}
 	if w.cfg == nil {
-		w.censusBy = now + int64(censusWait)
+		w.censusBy = now.Add(censusWait)
 	}
 	unusable := func(r core.RosterNode) bool {
 		return r.Share > 0 && !r.Closed && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.AdminStateOf(n.Holds) != core.AdminDown })
@@ -239,7 +240,7 @@ func (w *World) awaitsCensus(now int64, conf *core.Pool, t *core.Table) bool {
 
 // groupsOf returns a pool's mover and the table to build on, which the mover has observed. The
 // mover is nil if there are no groups to keep in place.
-func (w *World) groupsOf(now int64, conf *core.Pool, current *core.Table) (*mover, *core.Table) {
+func (w *World) groupsOf(now mono.Time, conf *core.Pool, current *core.Table) (*mover, *core.Table) {
 	if current == nil || conf.Settings.Moves.Rate == 0 {
 		return nil, current
 	}

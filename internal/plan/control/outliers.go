@@ -4,11 +4,12 @@ import (
 	"log/slog"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/outlier"
 )
 
 // judgeOutliers compares the responses of a pool's nodes, and updates their shares.
-func (w *World) judgeOutliers(now int64, p *pool) {
+func (w *World) judgeOutliers(now mono.Time, p *pool) {
 	p.outliers.Burst = p.conf.Health.Burst
 	p.outliers.Rest = p.conf.Health.Eject
 	if p.conf.Health.Burst == 0 { // errors never take a node out of service

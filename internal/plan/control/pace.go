@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 )
 
 // checkPace marks the view for an urgent update if its Pace or Minority is out of date.
-func (w *World) checkPace(now int64, p *pool) {
+func (w *World) checkPace(now mono.Time, p *pool) {
 	if p.view.Pace.Paused {
 		p.mover.pausedAt = now
 	}
@@ -28,7 +29,7 @@ func (w *World) checkPace(now int64, p *pool) {
 }
 
 // pace returns this balancer's share of a pool's move rate, and whether moves are paused.
-func (w *World) pace(now int64, p *pool) core.Pace {
+func (w *World) pace(now mono.Time, p *pool) core.Pace {
 	rate, c := p.conf.Settings.Moves.Rate, &w.cluster
 	if rate == 0 {
 		return core.Pace{}
@@ -47,7 +48,7 @@ func (w *World) pace(now int64, p *pool) core.Pace {
 		if !peer.state.Draining {
 			count(peer)
 		}
-		paused = paused || peer.state.Epoch.Compare(p.table.Epoch) < 0 && now-p.tableAt < int64(tableWait)
+		paused = paused || peer.state.Epoch.Compare(p.table.Epoch) < 0 && now.Sub(p.tableAt) < tableWait
 	}
 	switch {
 	case busy == 0 || standby == 0:
@@ -71,7 +72,7 @@ func (c *clusterState) hasStrictOwners() bool {
 
 // inMinority reports whether a pool has strict owners and the other side of a partition may be
 // routing its keys.
-func (w *World) inMinority(now int64, p *pool) bool {
+func (w *World) inMinority(now mono.Time, p *pool) bool {
 	c := &w.cluster
 	switch {
 	case p.table.Policy.Owner != core.Strict || c.self.ID == "":

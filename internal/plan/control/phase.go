@@ -4,12 +4,13 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
 // phase returns the place of a node in its life cycle. u is nil unless the node's source lists it as
 // not ready, and then n is nil if it has never been ready.
-func (p *pool) phase(now int64, n *node, u *core.UnreadyNode) core.Phase {
+func (p *pool) phase(now mono.Time, n *node, u *core.UnreadyNode) core.Phase {
 	switch {
 	case u != nil && u.Terminating:
 		return core.PhaseDraining
@@ -40,13 +41,13 @@ func (p *pool) phase(now int64, n *node, u *core.UnreadyNode) core.Phase {
 
 // isFoundAtStartup reports whether a node that is listed for the first time may have been serving
 // before this process began. Withholding its keys would move them to the nodes that are checked first.
-func (w *World) isFoundAtStartup(now int64, p *pool, n *node) bool {
-	return n.conf.Addr == "" && now-p.createdAt < settledAfter && (n.inFirstTable || len(w.cluster.balancers) > 1 && !p.used)
+func (w *World) isFoundAtStartup(now mono.Time, p *pool, n *node) bool {
+	return n.conf.Addr == "" && now.Sub(p.createdAt) < settledAfter && (n.inFirstTable || len(w.cluster.balancers) > 1 && !p.used)
 }
 
 // start makes a node that was added, undrained or given another address pass a new health check. In
 // an exclusive pool it gets its keys meanwhile, because all balancers must agree on their owner.
-func (p *pool) start(now int64, n *node) {
+func (p *pool) start(now mono.Time, n *node) {
 	if p.healthSettings(n).Kind == core.HealthNone {
 		return
 	}
@@ -64,7 +65,7 @@ func (p *pool) awaitsCheck(n *node) bool {
 
 // admitIfAlone gives traffic to the nodes that await a check if no other node takes any. They keep
 // it, or the first to pass would briefly get the keys of all.
-func (p *pool) admitIfAlone(now int64) {
+func (p *pool) admitIfAlone(now mono.Time) {
 	if !p.takesTraffic(now) {
 		for _, n := range p.nodes {
 			n.withheld = false
@@ -72,6 +73,6 @@ func (p *pool) admitIfAlone(now int64) {
 	}
 }
 
-func (p *pool) takesTraffic(now int64) bool {
+func (p *pool) takesTraffic(now mono.Time) bool {
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
 }

@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/health"
 	"roost/internal/plan/outlier"
 	"roost/internal/plan/rollout"
@@ -18,11 +19,11 @@ type pool struct {
 	conf           core.Pool
 	unprobedHealth core.HealthSettings // conf.Health for nodes that are not probed
 	table          *core.Table
-	tableAt        int64  // when table was adopted
-	doubtUntil     int64  // end of PoolView.MajorityInDoubt
-	upUntil        int64  // end of PoolView.RecentlyUp; never while a node works, and 0 before the first one does
-	mover          *mover // nil if moves are disabled
-	homeSlots      []int  // number of slots with each node as first home, by NodeRef
+	tableAt        mono.Time // when table was adopted
+	doubtUntil     mono.Time // end of PoolView.MajorityInDoubt
+	upUntil        mono.Time // end of PoolView.RecentlyUp; never while a node works, and 0 before the first one does
+	mover          *mover    // nil if moves are disabled
+	homeSlots      []int     // number of slots with each node as first home, by NodeRef
 	pins           int
 	loggedFailure  core.CheckFailure          // the last result of commonCheckFailure
 	notes          []string                   // problems with edits and listings
@@ -33,10 +34,10 @@ type pool struct {
 	outliers       outlier.Pool
 	rollout        rollout.State
 	gains          rollout.Gains // of table, until updateNodes has applied them
-	createdAt      int64
+	createdAt      mono.Time
 
 	view     core.PoolView // as last published
-	viewedAt int64         // when view was built
+	viewedAt mono.Time     // when view was built
 	inPanic  bool          // no node takes traffic
 	cutOff   bool          // no node is directly reachable, so relays through peers are used
 	stale    bool          // the view is out of date
@@ -51,18 +52,18 @@ type node struct {
 	conf         core.Node
 	sources      []string   // kinds of conf.Sources
 	hold         *core.Held // the hold that determines the admin state
-	placedAt     int64      // time of the last table in which the node had a share
+	placedAt     mono.Time  // time of the last table in which the node had a share
 	live         *core.Live
 	counters     counters // last values read from live
 	health       health.Node
-	startedAt    int64          // see core.Target
+	startedAt    mono.Time      // see core.Target
 	passive      health.Passive // outcomes of the requests in the current tick
 	trouble      *core.Trouble  // of a local service, as last applied to health
 	outlier      outlier.Node
 	verdict      verdict
-	passedAt     int64                    // time of the last probe if it passed, else 0
-	checkFailure core.CheckFailure        // of the last probe
-	silence      struct{ from, to int64 } // times of the first and last consecutive unanswered probes; from is 0 if none
+	passedAt     mono.Time                    // time of the last probe if it passed, else 0
+	checkFailure core.CheckFailure            // of the last probe
+	silence      struct{ from, to mono.Time } // times of the first and last consecutive unanswered probes; from is 0 if none
 	failure      failure
 	fault        fault
 	ports        *core.NodePorts
@@ -91,7 +92,7 @@ func (w *World) poolOf(id core.PoolID) *pool { return w.poolsByID[id] }
 
 // assignPools sets w.pools to the state for confs, and retires the other pools. A pool that returns
 // after it was removed keeps its live counters.
-func (w *World) assignPools(now int64, confs []core.Pool) {
+func (w *World) assignPools(now mono.Time, confs []core.Pool) {
 	w.activity.known = false
 	old := slices.Concat(w.removedPools, w.pools)
 	unused := make(map[core.PoolID]*pool, len(old))
@@ -119,7 +120,7 @@ func (w *World) assignPools(now int64, confs []core.Pool) {
 
 // updatePools applies the current tables to all pools. plans has provisional tables for pools that
 // have none until there is a leader.
-func (w *World) updatePools(now int64, plans map[core.PoolID]*plan, notes map[core.PoolID][]string) {
+func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes map[core.PoolID][]string) {
 	raw, newTables := rawPools(w.cfg), 0
 	for _, p := range w.pools {
 		id := p.conf.ID
@@ -164,7 +165,7 @@ func rawPools(cfg *core.Config) map[core.PoolID]bool {
 }
 
 // updateMover creates or removes the pool's mover, according to its configuration.
-func (p *pool) updateMover(now int64, raw bool) {
+func (p *pool) updateMover(now mono.Time, raw bool) {
 	if p.conf.Settings.Moves.Rate == 0 {
 		p.mover = nil
 		p.live.Used.Store(nil)
@@ -179,7 +180,7 @@ func (p *pool) updateMover(now int64, raw bool) {
 
 // setTable adopts a new table. It returns false if the table is only one of many small steps that
 // move groups.
-func (p *pool) setTable(now int64, t *core.Table) (notable bool) {
+func (p *pool) setTable(now mono.Time, t *core.Table) (notable bool) {
 	was, pins := p.table, p.pins
 	p.table, p.tableAt = t, now
 	p.homeSlots, p.pins = countSlots(t)
@@ -197,7 +198,7 @@ func (w *World) logTable(level slog.Level, p *pool) {
 }
 
 // updatePool updates a pool's nodes and view from its configuration and table.
-func (w *World) updatePool(now int64, p *pool, notes []string) {
+func (w *World) updatePool(now mono.Time, p *pool, notes []string) {
 	for _, note := range notes {
 		if !slices.Contains(p.notes, note) {
 			w.log(slog.LevelWarn, "cannot apply a pool setting", slog.String("pool", string(p.conf.ID)), slog.String("note", note))
@@ -224,7 +225,7 @@ func (p *pool) configure(conf *core.Pool) {
 }
 
 // updateNodes syncs a pool's nodes with the roster of its table.
-func (w *World) updateNodes(now int64, p *pool) {
+func (w *World) updateNodes(now mono.Time, p *pool) {
 	conf, t := &p.conf, p.table
 	listed := make(map[core.NodeID]*core.Node, len(conf.Intent.Nodes))
 	for i := range conf.Intent.Nodes {
@@ -259,7 +260,7 @@ func (w *World) updateNodes(now int64, p *pool) {
 
 // updateNode applies the listed settings c to n. c is nil if no source lists the node. It reports
 // whether n was added, undrained or given another address.
-func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) (starts bool) {
+func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (starts bool) {
 	if c == nil {
 		n.listed = false
 		return false
@@ -280,11 +281,11 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) (starts bo
 	n.listed, n.conf = true, *c
 	n.live.Local.Store(c.Local)
 	n.sources = sourceKinds(c.Sources)
-	heldSince := time.Unix(0, now).UTC()
+	heldSince := w.offset.UTC(now)
 	if was != core.AdminUp {
 		heldSince = n.hold.Since
 	}
-	n.hold = decidingHold(c.Holds, heldSince)
+	n.hold = w.decidingHold(now, c.Holds, heldSince)
 	if starts {
 		p.start(now, n)
 	}
@@ -302,7 +303,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *core.Node) (starts bo
 }
 
 // reset clears n's health state, because the node is now a different process.
-func (n *node) reset(now int64) {
+func (n *node) reset(now mono.Time) {
 	n.health = health.Node{Since: now}
 	n.outlier = outlier.Node{}
 	n.deadByResponses, n.refuses, n.serving, n.failure = false, false, false, failure{}
@@ -327,8 +328,8 @@ func sourceKinds(sources []core.Source) []string {
 
 // decidingHold returns the hold that determines the admin state, with the earliest deadline of any
 // such hold, or nil. A hold from the configuration has no time of its own, and gets since.
-func decidingHold(holds []core.Hold, since time.Time) (held *core.Held) {
-	state := core.AdminStateOf(holds)
+func (w *World) decidingHold(now mono.Time, holds []core.Hold, since time.Time) (held *core.Held) {
+	state, earliest := core.AdminStateOf(holds), never
 	for _, h := range holds {
 		if core.AdminStateOf([]core.Hold{h}) != state {
 			continue
@@ -339,9 +340,9 @@ func decidingHold(holds []core.Hold, since time.Time) (held *core.Held) {
 			}
 			held = &core.Held{Cause: h.Cause, Since: since}
 		}
-		if at, ok := h.CutAt(); ok && (held.Deadline == nil || at < held.Deadline.UnixNano()) {
-			deadline := time.Unix(0, at).UTC()
-			held.Deadline = &deadline
+		if end := w.drainEnds.of(h, now, w.offset); end < earliest {
+			earliest = end
+			held.Deadline = new(w.offset.UTC(end))
 		}
 	}
 	return held
@@ -412,7 +413,7 @@ func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
 // weight returns n's effective weight in thousandths: its share in the table scaled by its health
 // factor. The result is at least 1 unless the node takes no traffic. A node without an address
 // takes none.
-func (p *pool) weight(now int64, n *node) uint32 {
+func (p *pool) weight(now mono.Time, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
 	if r.Closed || r.Share == 0 || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
 		return 0
@@ -434,7 +435,7 @@ func (p *pool) weight(now int64, n *node) uint32 {
 }
 
 // checkView marks the view as stale or urgent if its entry for n is out of date.
-func (p *pool) checkView(now int64, n *node) {
+func (p *pool) checkView(now mono.Time, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
 	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace || n.outlier.Avoids() != v.Avoids
@@ -444,7 +445,7 @@ func (p *pool) checkView(now int64, n *node) {
 }
 
 // buildView rebuilds the pool's view.
-func (p *pool) buildView(now int64) {
+func (p *pool) buildView(now mono.Time) {
 	v := core.PoolView{ID: p.conf.ID, Table: p.table, Nodes: make([]core.NodeView, len(p.nodes)), Live: p.live, Settings: p.conf.Settings}
 	dead := make([]uint64, (len(p.nodes)+63)/64)
 	open := 0

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Most pools are quiet most of the time: their nodes are healthy and have no requests. A tick skips
@@ -73,7 +74,7 @@ func (w *World) dropQuietPools() {
 
 // QuietUntil returns the time before which a Tick has no effect, unless there is an event or a
 // request first. It returns 0 if ticks are needed now.
-func (w *World) QuietUntil() int64 {
+func (w *World) QuietUntil() mono.Time {
 	c := &w.cluster
 	if !w.activity.known || len(w.activity.busy)+len(w.removedPools)+len(w.census)+len(c.suspects) > 0 ||
 		w.cfg == nil || c.condition != (Condition{}) || w.reportsPending || !w.loads.Resting() {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/clocktest"
 	"roost/internal/machine/idle"
 )
@@ -86,10 +87,10 @@ func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
 func TestWorldIsNotQuietBeyondADrainDeadline(t *testing.T) {
 	w := NewWorld(newOrigin(1))
 	w.Step(0, Configured{twoNodes(1)})
-	deadline := int64(time.Hour)
+	deadline := mono.Time(time.Hour)
 	drain := map[core.NodeID]core.Hold{"a": {Kind: core.Draining, Cause: "operator", Deadline: time.Hour}}
 	w.Step(0, Edited{&core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Holds: drain}}}})
-	for now := int64(0); now < int64(time.Minute); now += int64(tickEvery) {
+	for now := mono.Time(0); now < mono.Time(time.Minute); now = now.Add(tickEvery) {
 		w.Step(now, Tick{})
 	}
 	if got := w.QuietUntil(); got != deadline {

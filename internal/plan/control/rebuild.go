@@ -9,13 +9,14 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/replica"
 )
 
 // applyConfig applies a configuration and its accompanying listings atomically. Edits and other
 // listings are kept.
-func (w *World) applyConfig(now int64, cfg *core.Config, listed []core.Listing) {
+func (w *World) applyConfig(now mono.Time, cfg *core.Config, listed []core.Listing) {
 	listings, isNew := w.listings, w.cfg == nil || cfg.Digest != w.cfg.Digest || len(cfg.Announced) == 0
 	if len(listed) > 0 {
 		listings, _ = replaceListings(listings, listed...)
@@ -66,7 +67,7 @@ func checkConfig(cfg *core.Config) error {
 }
 
 // applyEdits applies the edits atomically.
-func (w *World) applyEdits(now int64, e *core.Edits) {
+func (w *World) applyEdits(now mono.Time, e *core.Edits) {
 	if e == nil {
 		e = &core.Edits{} // there are no edits
 	}
@@ -89,7 +90,7 @@ func (w *World) applyEdits(now int64, e *core.Edits) {
 
 // applyListing applies a node source's listing for one pool. Sources are polled repeatedly, so most
 // listings are unchanged.
-func (w *World) applyListing(now int64, l core.Listing) {
+func (w *World) applyListing(now mono.Time, l core.Listing) {
 	listings, was := replaceListings(w.listings, l)
 	if l.Scope == "" {
 		was.Source = l.Source // a new revision matters only for the order within a scope
@@ -137,7 +138,7 @@ func replaceListings(all []core.Listing, updates ...core.Listing) (next []core.L
 
 // rebuildWithSameInputs rebuilds with the current configuration, edits and listings after some
 // other change, such as a member leaving.
-func (w *World) rebuildWithSameInputs(now int64) {
+func (w *World) rebuildWithSameInputs(now mono.Time) {
 	w.reportAnnouncers(now)
 	if w.cfg == nil {
 		return
@@ -149,12 +150,12 @@ func (w *World) rebuildWithSameInputs(now int64) {
 
 // rebuild computes tables, pools and listeners from the configuration, edits, listings and other
 // members' lists. All steps that can fail come first, so that an error changes nothing.
-func (w *World) rebuild(now int64, cfg *core.Config, e *core.Edits, listings []core.Listing) error {
+func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings []core.Listing) error {
 	w.cluster.trackVoters(now)
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)
-	merged, notes := intent.Merge(all, e, sources, now)
+	merged, notes := intent.Merge(all, e, sources, w.overdueAt(now))
 	for id, lines := range leftOut {
 		notes[id] = append(lines, notes[id]...)
 	}
@@ -175,7 +176,8 @@ func (w *World) rebuild(now int64, cfg *core.Config, e *core.Edits, listings []c
 	w.listsPending = w.listsPending || newLists
 	w.setOwnListeners(own)
 	w.updateAgentNodes()
-	w.cfg, w.edits, w.listings, w.nextDrainEnd = cfg, e, listings, firstDrainEnd(merged)
+	w.cfg, w.edits, w.listings = cfg, e, listings
+	w.trackDrains(now, merged)
 	w.overridden, w.unknownPools = intent.FindOverridden(all, e, sources), w.cluster.unknownPools(all)
 	w.installOrPropose(now, plans)
 	w.assignPools(now, merged[:len(cfg.Pools)])
@@ -189,28 +191,4 @@ func (w *World) rebuild(now int64, cfg *core.Config, e *core.Edits, listings []c
 	}
 	w.do(Targets{w.probeTargets()})
 	return nil
-}
-
-// firstDrainEnd returns the earliest drain deadline.
-func firstDrainEnd(pools []core.Pool) int64 {
-	next := int64(never)
-	for i := range pools {
-		for j := range pools[i].Intent.Nodes {
-			for _, h := range pools[i].Intent.Nodes[j].Holds {
-				if at, ok := h.CutAt(); ok && h.Kind == core.Draining {
-					next = min(next, at)
-				}
-			}
-		}
-	}
-	return next
-}
-
-// endDrains cuts the remaining connections of nodes whose drain deadline has passed.
-func (w *World) endDrains(now int64) {
-	if now < w.nextDrainEnd {
-		return
-	}
-	w.nextDrainEnd = never // the next successful rebuild sets it again
-	w.rebuildWithSameInputs(now)
 }

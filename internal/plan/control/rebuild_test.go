@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // steps feeds events to w, and returns the last snapshot and all log messages.
@@ -164,7 +166,7 @@ func TestRosterKeepsOnlyRecentAndBusyRemovedNodes(t *testing.T) {
 		for i := r * size; i < (r+1)*size; i++ {
 			in.Nodes = append(in.Nodes, core.Node{ID: name(i), Addr: fmt.Sprint("10.0.0.1:", i+1), Weight: core.WeightOne})
 		}
-		w.Step(int64(r+1)*int64(routineGap), Configured{cfg})
+		w.Step(mono.Time(time.Duration(r+1)*routineGap), Configured{cfg})
 		w.pools[0].allNodes[name(0)].live.Conns.Store(1)
 	}
 	p := w.pools[0]

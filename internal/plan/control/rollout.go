@@ -6,15 +6,16 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
 // settledAfter is the age of a pool from which other balancers may be serving it.
-const settledAfter = int64(10 * time.Second)
+const settledAfter = 10 * time.Second
 
 // handover returns the rollout's input for the table of p that follows prev, and when that changes.
-func (w *World) handover(now int64, p *pool, prev *core.Table) (h *place.Handover, due int64) {
-	h, due = p.rollout.Handover(prev, func(id core.NodeID) int64 {
+func (w *World) handover(now mono.Time, p *pool, prev *core.Table) (h *place.Handover, due mono.Time) {
+	h, due = p.rollout.Handover(prev, func(id core.NodeID) mono.Time {
 		if n := p.allNodes[id]; n != nil && p.isReady(n) {
 			return n.health.Since
 		}
@@ -32,16 +33,16 @@ func (p *pool) isReady(n *node) bool {
 
 // isInUse reports whether the nodes of p may hold state for keys. Until then, a node that joins gets
 // its share at once.
-func (w *World) isInUse(now int64, p *pool) bool {
+func (w *World) isInUse(now mono.Time, p *pool) bool {
 	p.used = p.used || slices.ContainsFunc(p.nodes, (*node).hasServed)
-	return p.used || len(w.cluster.balancers) > 1 && now-p.createdAt >= settledAfter
+	return p.used || len(w.cluster.balancers) > 1 && now.Sub(p.createdAt) >= settledAfter
 }
 
 func (n *node) hasServed() bool { return n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0 }
 
 // warmUp begins a node's slow start when it joins, and again when it takes slots from other nodes. The
 // default spares an heir and a node that restarts in place, whose keys would move twice.
-func (p *pool) warmUp(now int64, n *node, joins, inUse bool) {
+func (p *pool) warmUp(now mono.Time, n *node, joins, inUse bool) {
 	switch isHeir, gains := p.gains[n.conf.ID]; {
 	case isHeir && !p.conf.SlowStartWritten:
 		n.health.StartSlowly(0)
@@ -57,7 +58,7 @@ func placesSessions(conf *core.Pool) bool {
 }
 
 // settleNewcomers lets package rollout count the sessions of the pool's nodes.
-func (p *pool) settleNewcomers(now int64) {
+func (p *pool) settleNewcomers(now mono.Time) {
 	if p.view.Table == nil || !p.view.KeepsSessions() {
 		return
 	}

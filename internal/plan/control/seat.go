@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Without a shared store, each voter's vote is cast by one balancer at a time:
@@ -126,7 +127,7 @@ func (w *World) FinalSeat() Seat {
 func (l *Loop) FinalSeat(ctx context.Context) (Seat, error) { return read(ctx, l, (*World).FinalSeat) }
 
 // stop publishes the final Seat of this process.
-func (w *World) stop(now int64, seat Seat) {
+func (w *World) stop(now mono.Time, seat Seat) {
 	c := &w.cluster
 	if seat.Delegate != c.seat.Delegate {
 		w.log(slog.LevelInfo, "lending this balancer's vote, because the others would have no majority", slog.String("member", string(seat.Delegate)))
@@ -136,7 +137,7 @@ func (w *World) stop(now int64, seat Seat) {
 }
 
 // resetSeat gives this balancer an ordinary Seat again, once a former name or a delegate is obsolete.
-func (w *World) resetSeat(now int64) {
+func (w *World) resetSeat(now mono.Time) {
 	c := &w.cluster
 	own := Seat{Member: c.self.ID}
 	if c.seat == own || c.stopping {

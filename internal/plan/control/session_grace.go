@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/health"
 )
 
@@ -18,19 +19,19 @@ const (
 // fault is a run of failed checks or requests. It is measured apart from the node's health, because
 // an ejection may outlast its cause, or end while the cause remains.
 type fault struct {
-	first, last int64 // times of failures; 0 if there are none
+	first, last mono.Time // times of failures; 0 if there are none
 	failsChecks bool
 	unreachable bool // the latest attempt to connect failed
 }
 
-func (f *fault) extend(now int64, before core.Health) {
-	if f.first == 0 || before != core.Unhealthy && now-f.last > int64(sessionGrace) {
+func (f *fault) extend(now mono.Time, before core.Health) {
+	if f.first == 0 || before != core.Unhealthy && now.Sub(f.last) > sessionGrace {
 		f.first = now
 	}
 	f.last = now
 }
 
-func (f *fault) noteProbe(now int64, r *core.ProbeResult, before core.Health) {
+func (f *fault) noteProbe(now mono.Time, r *core.ProbeResult, before core.Health) {
 	if !r.OK {
 		f.extend(now, before)
 	} else if f.failsChecks {
@@ -40,7 +41,7 @@ func (f *fault) noteProbe(now int64, r *core.ProbeResult, before core.Health) {
 	f.unreachable = !r.OK && !r.Connected
 }
 
-func (f *fault) noteRequests(now int64, p *health.Passive, before core.Health) {
+func (f *fault) noteRequests(now mono.Time, p *health.Passive, before core.Health) {
 	switch {
 	case p.ConnectFail > 0:
 		f.unreachable = true
@@ -58,5 +59,5 @@ func (p *pool) inGrace(n *node) bool {
 		grace = graceAlone
 	}
 	return p.conf.Settings.Keeps == core.KeepsSessions && (n.health.State == core.Unhealthy || n.dead) &&
-		!n.fault.unreachable && n.fault.last-n.fault.first < int64(grace)
+		!n.fault.unreachable && n.fault.last.Sub(n.fault.first) < grace
 }

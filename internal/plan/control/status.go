@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/intent"
 )
 
@@ -31,7 +32,7 @@ func (w *World) updateFacts() {
 	changed := w.facts == nil
 	for _, p := range w.pools {
 		if p.facts == nil {
-			p.facts, changed = p.newFacts(w.overridden[p.conf.ID]), true
+			p.facts, changed = p.newFacts(w.overridden[p.conf.ID], w.offset), true
 		}
 	}
 	if !changed || w.cfg == nil {
@@ -41,7 +42,7 @@ func (w *World) updateFacts() {
 	if w.edits != nil {
 		f.status.Revision = w.edits.Rev
 	}
-	f.status.Members, f.yields = w.cluster.status(w.cfg.ClusterDigest.String(), f.status.Revision), w.cluster.yields(w.cluster.self.ID)
+	f.status.Members, f.yields = w.cluster.status(w.cfg.ClusterDigest.String(), f.status.Revision, w.offset), w.cluster.yields(w.cluster.self.ID)
 	f.reachesAll = !w.cluster.missesVoter()
 	f.outOfSync = w.outOfSync()
 	for i := range f.status.Members.Members {
@@ -60,7 +61,7 @@ func (w *World) updateFacts() {
 }
 
 // newFacts returns the facts of one pool.
-func (p *pool) newFacts(overridden intent.Overridden) *poolFacts {
+func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolFacts {
 	t := p.table
 	f := &poolFacts{live: p.live, status: core.PoolStatus{ID: p.conf.ID, Epoch: t.Epoch.String(), Digest: t.Digest.String(),
 		Slots: t.Slots(), Homes: int(t.Policy.Homes), Pins: p.pins, Notes: p.notes, Panic: p.inPanic,
@@ -78,7 +79,7 @@ func (p *pool) newFacts(overridden intent.Overridden) *poolFacts {
 		v := &p.view.Nodes[i]
 		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Label: n.conf.Label, Zone: n.conf.Zone, Sources: n.sources, Duty: v.AdminState.String(), Held: n.hold,
 			Verdict: n.health.State.Verdict(), Health: n.health.State.String(), AdminState: v.AdminState.String(),
-			Reason: n.health.Reason, Suspicion: n.outlier.Evidence, Since: time.Unix(0, n.health.Since).UTC(),
+			Reason: n.health.Reason, Suspicion: n.outlier.Evidence, Since: offset.UTC(n.health.Since),
 			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.Weight) / core.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
 		s.Phase = v.Phase.String()
@@ -114,7 +115,7 @@ func (p *pool) unreadyStatus(u *core.UnreadyNode) core.NodeStatus {
 
 // status returns this balancer's view of the cluster. config is the short digest of its own routes
 // and pools, and rev the revision of its edits.
-func (c *clusterState) status(config string, rev uint64) core.MembersStatus {
+func (c *clusterState) status(config string, rev uint64, offset mono.Offset) core.MembersStatus {
 	s := core.MembersStatus{Decides: "alone", Majority: c.hasMajority(), Epoch: c.epoch().String(), Members: []core.MemberStatus{}}
 	shared := c.hasStore()
 	switch {
@@ -149,7 +150,7 @@ func (c *clusterState) status(config string, rev uint64) core.MembersStatus {
 			continue
 		}
 		m := core.MemberStatus{ID: id, NameTaken: p.member.NameTaken, Address: p.member.Addr, Roles: p.member.Roles.String(), Version: p.member.Version, Heard: p.reachable,
-			Since: time.Unix(0, p.since).UTC(), Voter: c.isVoter(id)}
+			Since: offset.UTC(p.since), Voter: c.isVoter(id)}
 		if id == c.self.ID {
 			m.Epoch, m.Config = c.epoch().String(), config
 			m.Edits = c.editsVersion(&State{Store: c.store, Rev: rev, Edits: c.editsDigest})
@@ -163,13 +164,13 @@ func (c *clusterState) status(config string, rev uint64) core.MembersStatus {
 	return s
 }
 
-// Status returns the facts combined with the current live counters. now is in Unix nanoseconds. The
+// Status returns the facts combined with the current live counters. The
 // caller must fill in Version, Started, Ready, Draining, Store, Reload, and the actual addresses,
 // connections and certificates of the listeners, including retired ones.
 //
 // The caller owns the result, except for these read-only fields, which are shared to avoid copying:
 // a pool's Notes, NotReady and Moves.Nodes, and a node's Sources, Ports and Held.
-func (f *Facts) Status(now int64) core.Status {
+func (f *Facts) Status(now mono.Time) core.Status {
 	s := f.status
 	s.Listeners = append([]core.ListenerStatus{}, s.Listeners...)
 	s.Pools = make([]core.PoolStatus, len(f.pools))
@@ -179,7 +180,7 @@ func (f *Facts) Status(now int64) core.Status {
 	return s
 }
 
-func (f *poolFacts) withCounters(now int64) core.PoolStatus {
+func (f *poolFacts) withCounters(now mono.Time) core.PoolStatus {
 	s := f.status
 	s.InFlight, s.Waiting = f.live.InFlight.Load(), f.live.Waiting.Load()
 	s.Spills, s.Retries, s.Panics = f.live.Spills.Load(), f.live.Retries.Load(), f.live.Panics.Load()

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
@@ -24,7 +25,7 @@ type plan struct {
 //
 // The first own pools are from this balancer's configuration, and errors in them are returned.
 // Errors in other balancers' pools are only logged.
-func (w *World) planTables(now int64, cluster string, pools []core.Pool, own int) (map[core.PoolID]*plan, error) {
+func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own int) (map[core.PoolID]*plan, error) {
 	leads := w.cluster.leads(now)
 	hash := place.HashFor(cluster)
 	plans := make(map[core.PoolID]*plan, len(pools))
@@ -104,10 +105,10 @@ type tableBase struct {
 	ofAgents    []core.NodeID // listed by agents that only peers know
 	handover    *place.Handover
 	due         bool // a reservation or vacancy has ended
-	removedAt   map[core.NodeID]int64
+	removedAt   map[core.NodeID]mono.Time
 }
 
-func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
+func (w *World) tableBase(now mono.Time, id core.PoolID, hash core.Hash) tableBase {
 	b := tableBase{hash: hash, current: w.cluster.tables[id], unconfirmed: !w.cluster.allVotersListed(),
 		ofAgents: w.cluster.nodesOfUnknownAgents(id)}
 	if last := w.plans[id]; last != nil {
@@ -123,8 +124,8 @@ func (w *World) tableBase(now int64, id core.PoolID, hash core.Hash) tableBase {
 }
 
 // removalTimes returns the value for place.Input.RemovedAt.
-func (p *pool) removalTimes() map[core.NodeID]int64 {
-	times := map[core.NodeID]int64{}
+func (p *pool) removalTimes() map[core.NodeID]mono.Time {
+	times := map[core.NodeID]mono.Time{}
 	for _, n := range p.nodes {
 		switch {
 		case p.table.Roster[n.ref].Share > 0:

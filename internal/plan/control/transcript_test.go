@@ -16,6 +16,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/plan/intent"
 )
 
@@ -117,7 +118,7 @@ func (s *player) play(directives string) string {
 				s.step(Edited{s.edits})
 			}
 		case "probe":
-			r := core.ProbeResult{Pool: core.PoolID(f[1]), Node: core.NodeID(f[2]), At: int64(s.now)}
+			r := core.ProbeResult{Pool: core.PoolID(f[1]), Node: core.NodeID(f[2]), At: mono.Time(s.now)}
 			if n := s.node(f[1], f[2]); n != nil {
 				r.Addr = n.conf.Addr
 			}
@@ -160,7 +161,7 @@ func (s *player) printf(format string, args ...any) {
 
 // step feeds one event to the world, and prints the resulting actions.
 func (s *player) step(e Event) {
-	for _, a := range s.w.Step(int64(s.now), e) {
+	for _, a := range s.w.Step(mono.Time(s.now), e) {
 		switch a := a.(type) {
 		case Publish:
 			s.printf("publish %d", a.Seq)
@@ -300,7 +301,7 @@ func (s *player) count(pool, id string, fields []string) {
 			n.live.Requests.Add(uint64(by))
 			sample(n, core.Succeeded, 40, by)
 		case "data": // received on an open connection
-			n.live.LastData.Store(int64(s.now))
+			n.live.LastData.Store(mono.Time(s.now))
 		case "double_ends":
 			n.live.DoubleEnds.Add(uint64(by))
 		case "in_flight":
@@ -340,7 +341,7 @@ func (s *player) homes(pool string, keys []string) {
 }
 
 func (s *player) status() {
-	st := s.w.facts.Status(int64(s.now))
+	st := s.w.facts.Status(mono.Time(s.now))
 	var listeners []string
 	for _, l := range st.Listeners {
 		listeners = append(listeners, l.Name+"="+l.Address)

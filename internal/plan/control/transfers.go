@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A table that moves a room takes effect on each balancer at another moment. To keep the room from being open on
@@ -24,15 +25,15 @@ type transfer struct {
 	core.Transfer
 	pool   *pool
 	epoch  core.Epoch
-	endsAt int64
+	endsAt mono.Time
 }
 
 // beginTransfer must be called before a pool gets a new table.
-func (w *World) beginTransfer(now int64, p *pool) {
+func (w *World) beginTransfer(now mono.Time, p *pool) {
 	if p.mover == nil || p.view.Table == nil || !p.hasLongConnections() {
 		return
 	}
-	until := now + int64(core.TransferWait)
+	until := now.Add(core.TransferWait)
 	t := &transfer{Transfer: core.Transfer{Table: p.view.Table, Liveness: p.view.Liveness, Until: until}, pool: p, epoch: w.cluster.epoch(), endsAt: until}
 	w.transfers = append(w.transfers, t)
 }
@@ -43,14 +44,14 @@ func (p *pool) hasLongConnections() bool {
 }
 
 // advanceTransfers ends the transfers that are complete, and shows the data path the oldest of each pool's others.
-func (w *World) advanceTransfers(now int64) {
+func (w *World) advanceTransfers(now mono.Time) {
 	if len(w.transfers) == 0 {
 		return
 	}
 	oldest := map[*pool]*core.Transfer{}
 	for _, t := range w.transfers {
 		if w.hasReachedAll(t) {
-			t.endsAt = min(t.endsAt, now+int64(storeTime))
+			t.endsAt = min(t.endsAt, now.Add(storeTime))
 		}
 		if now < t.endsAt && oldest[t.pool] == nil {
 			oldest[t.pool] = &t.Transfer

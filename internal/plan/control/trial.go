@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/moves"
 	"roost/internal/plan/place"
@@ -18,7 +19,7 @@ import (
 // on the caller's goroutine. The error is a *core.ChangeError, the error of ctx, or ErrStopped. The
 // loop must already have a configuration.
 func (l *Loop) Try(ctx context.Context, c core.Change) (*preview.Trial, error) {
-	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.now(), c) })
+	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.opts.Clock.Now(), c) })
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +28,8 @@ func (l *Loop) Try(ctx context.Context, c core.Change) (*preview.Trial, error) {
 
 // fork is a copy of the state needed to try one change. It shares no mutable data with the World.
 type fork struct {
-	now        int64
+	now        mono.Time
+	overdue    intent.Overdue
 	change     core.Change
 	refusal    error
 	cfg        *core.Config
@@ -42,9 +44,9 @@ type fork struct {
 	leads, foreign, awaitsCensus, delayed bool
 }
 
-func (w *World) fork(now int64, c core.Change) *fork {
+func (w *World) fork(now mono.Time, c core.Change) *fork {
 	id := c.On()
-	f := &fork{now: now, change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &core.Edits{}), leads: w.cluster.leads(now)}
+	f := &fork{now: now, overdue: w.overdueAt(now), change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &core.Edits{}), leads: w.cluster.leads(now)}
 	f.cfg, f.sources = w.ClusterConfig()
 	f.base = w.tableBase(now, id, place.HashFor(w.cfg.Cluster))
 	if h := f.base.handover; h != nil {
@@ -140,7 +142,7 @@ func (f *fork) merge(e *core.Edits) *core.Pool {
 	i := slices.IndexFunc(f.cfg.Pools, func(p core.Pool) bool { return p.ID == f.change.On() })
 	one := *f.cfg
 	one.Pools = one.Pools[i : i+1]
-	merged, _ := intent.Merge(&one, e, f.sources, f.now)
+	merged, _ := intent.Merge(&one, e, f.sources, f.overdue)
 	return &merged[0]
 }
 

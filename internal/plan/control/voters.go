@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // The list of voters changes only with the consent of a majority of the current list. A voter that
@@ -66,7 +67,7 @@ func votersAndRetired(m *core.Manifest) []core.MemberID {
 
 // trackVoters adds a peer for each balancer in the manifest that this process has never seen. Its
 // timeout then runs on every balancer, and does not start again with each new leader.
-func (c *clusterState) trackVoters(now int64) {
+func (c *clusterState) trackVoters(now mono.Time) {
 	if c.self.ID == "" {
 		return
 	}
@@ -155,7 +156,7 @@ func (c *clusterState) missesVoter() bool {
 
 // missesRetired reports whether a retired balancer is unreachable, and may have restarted. With a shared
 // store it could then hold the lease on the other side of a partition.
-func (c *clusterState) missesRetired(now int64) bool {
+func (c *clusterState) missesRetired(now mono.Time) bool {
 	return c.manifest != nil && slices.ContainsFunc(c.manifest.Unreachable, func(id core.MemberID) bool {
 		return c.isRetired(id) && !c.isReachable(id) && !c.hasExpired(now, id)
 	})
@@ -163,20 +164,20 @@ func (c *clusterState) missesRetired(now int64) bool {
 
 // hasExpired reports whether an unreachable balancer is no longer awaited. If it still is,
 // hasExpired sets a timer for the end of the wait.
-func (c *clusterState) hasExpired(now int64, id core.MemberID) bool {
+func (c *clusterState) hasExpired(now mono.Time, id core.MemberID) bool {
 	p := c.peers[id]
 	if p == nil {
 		return false // trackVoters has not run since the manifest arrived
 	}
-	if now-p.since >= int64(voterSilence) || c.willNotReturn(id) || c.currentName(id) != id {
+	if now.Sub(p.since) >= voterSilence || c.willNotReturn(id) || c.currentName(id) != id {
 		return true
 	}
-	c.setTimer(p.since + int64(voterSilence))
+	c.setTimer(p.since.Add(voterSilence))
 	return false
 }
 
 // nextVoters returns the Voters and Unreachable of the next manifest.
-func (c *clusterState) nextVoters(now int64, prev *core.Manifest) (voters, unreachable []core.MemberID) {
+func (c *clusterState) nextVoters(now mono.Time, prev *core.Manifest) (voters, unreachable []core.MemberID) {
 	awaited := slices.DeleteFunc(votersAndRetired(prev), func(id core.MemberID) bool { return !c.isReachable(id) && c.hasExpired(now, id) })
 	voters = slices.DeleteFunc(slices.Clone(prev.Voters), func(id core.MemberID) bool { return !slices.Contains(awaited, id) })
 	for _, id := range c.balancers {

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // newStrictCluster returns balancers with a strict pool, which vote in the given order.
 func newStrictCluster(t *testing.T, ids ...core.MemberID) *testCluster {
 	c := newTestCluster(t)
-	c.now, c.expectErrors = int64(time.Hour), true
+	c.now, c.expectErrors = mono.Time(time.Hour), true
 	for _, id := range ids {
 		c.start(id, Origin{})
 	}
@@ -22,7 +23,7 @@ func newStrictCluster(t *testing.T, ids ...core.MemberID) *testCluster {
 // create adds a process that has not joined gossip yet.
 func (c *testCluster) create(id core.MemberID, o Origin) {
 	c.now++
-	o.Self = core.Member{ID: id, Incarnation: core.Incarnation{id[0], byte(c.now), byte(c.now >> 32)}, Roles: core.Balancer, Addr: string(id) + ":7946"}
+	o.Self = core.Member{ID: id, Incarnation: core.Incarnation{id[0], byte(c.now), byte(int64(c.now) >> 32)}, Roles: core.Balancer, Addr: string(id) + ":7946"}
 	b := &testBalancer{Member: o.Self, w: NewWorld(o)}
 	if o.Manifest != nil {
 		b.disk.keep(o.Manifest, o.Tables)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 )
 
@@ -16,13 +17,13 @@ const behindAfter = 3 * time.Second
 // missingState holds the replicated state that a World lacks, as last reported by a SetMissing action.
 type missingState struct {
 	wants       map[catchup.Kind][]catchup.Want
-	behindSince int64      // 0 if no tables or addresses are missing
+	behindSince mono.Time  // 0 if no tables or addresses are missing
 	epoch       core.Epoch // in effect at the last step
 	behind      bool       // see State.Behind
 }
 
 // reportWants emits a SetMissing action for each kind of state whose wants have changed.
-func (w *World) reportWants(now int64) {
+func (w *World) reportWants(now mono.Time) {
 	tables, addresses := w.cluster.tableWants(), w.addressWants()
 	w.setMissing(catchup.Edits, w.editWants())
 	w.setMissing(catchup.Tables, tables)
@@ -37,9 +38,9 @@ func (w *World) reportWants(now int64) {
 		l.behindSince = now
 	}
 	l.epoch = w.cluster.epoch()
-	behind := l.behindSince != 0 && now-l.behindSince >= int64(behindAfter)
+	behind := l.behindSince != 0 && now.Sub(l.behindSince) >= behindAfter
 	if l.behindSince != 0 && !behind {
-		w.cluster.setTimer(l.behindSince + int64(behindAfter))
+		w.cluster.setTimer(l.behindSince.Add(behindAfter))
 	}
 	if behind != l.behind {
 		l.behind = behind

@@ -3,11 +3,11 @@ package control
 import (
 	"cmp"
 	"log/slog"
-	"math"
 	"slices"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/moves"
@@ -30,7 +30,8 @@ const (
 type World struct {
 	judged []*outlier.Node // scratch for judgeOutliers
 
-	startedAt      int64 // time of the first event
+	startedAt      mono.Time // time of the first event
+	offset         mono.Offset
 	cluster        clusterState
 	cfg            *core.Config
 	listenerFinder ListenerFinder
@@ -39,24 +40,25 @@ type World struct {
 	overridden     map[core.PoolID]intent.Overridden // listed values that edits override, for the status
 	unknownPools   map[core.MemberID][]core.PoolID
 	announcers     []core.Announcer // as last reported
-	nextDrainEnd   int64
+	drainEnds      drainEnds
+	nextDrainEnd   mono.Time
 	listeners      []core.ListenerView
 	pools          []*pool // in the order of cfg.Pools, so indexed by PoolRef
 	poolsByID      map[core.PoolID]*pool
 	removedPools   []*pool // no longer configured, but with requests in flight
 	facts          *Facts
 	seq            uint64 // Seq of the last snapshot
-	publishedAt    int64
+	publishedAt    mono.Time
 	lastSnapshot   *core.Snapshot
 	plans          map[core.PoolID]*plan
 	restored       map[core.Digest]bool // tables of the previous process that are not in use yet
 	reportsPending bool                 // our node reports need to be sent
-	reportedAt     int64
+	reportedAt     mono.Time
 	listsPending   bool          // our lists need to be sent
 	census         []core.Census // this balancer's long connections
-	censusBy       int64         // when the startup wait for the census ends
-	nextStep       int64         // time of the next step of group moves
-	nextGroups     int64         // earliest time for the next Groups message
+	censusBy       mono.Time     // when the startup wait for the census ends
+	nextStep       mono.Time     // time of the next step of group moves
+	nextGroups     mono.Time     // earliest time for the next Groups message
 	groupsGap      time.Duration // current interval between Groups messages
 	missingState   missingState
 	hasGroups      bool      // a pool has a mover
@@ -69,7 +71,7 @@ type World struct {
 }
 
 // never is a time later than any other.
-const never = math.MaxInt64
+const never = mono.Never
 
 // Origin is the initial state of a World.
 type Origin struct {
@@ -95,9 +97,8 @@ func NewWorld(o Origin) *World {
 	return w
 }
 
-// Step processes one event and returns the resulting actions. now is in Unix nanoseconds and must
-// never decrease.
-func (w *World) Step(now int64, e Event) []Action {
+// Step processes one event and returns the resulting actions. now must never decrease.
+func (w *World) Step(now mono.Time, e Event) []Action {
 	w.actions, w.logs = nil, nil
 	w.startedAt = cmp.Or(w.startedAt, now)
 	if w.cluster.savedPeers != nil {
@@ -145,6 +146,9 @@ func (w *World) Step(now int64, e Event) []Action {
 		w.sendGroups(now)
 	case RebalanceAsked:
 		w.requestRebalance(now, e)
+	case ClockSet:
+		w.offset = e.Offset
+		w.rebuildWithSameInputs(now) // for the times in the status
 	case Leaving:
 		w.cluster.leaving = true
 	case TookOver:
@@ -184,20 +188,20 @@ func (w *World) log(level slog.Level, message string, attrs ...slog.Attr) {
 }
 
 // measureLoads updates the recent loads of keys and nodes, and sends them to other balancers.
-func (w *World) measureLoads(now int64) {
+func (w *World) measureLoads(now mono.Time) {
 	for _, report := range w.loads.Tick(now, len(w.cluster.balancers) > 1) {
 		w.do(ReportLoad{report})
 	}
 }
 
 // publishDue updates the views that are due and publishes a snapshot.
-func (w *World) publishDue(now int64) {
+func (w *World) publishDue(now mono.Time) {
 	due := false
 	for _, p := range w.busyPools() {
 		if p.conf.Intent.Policy.Owner != core.Shared || p.table.Policy.Owner != core.Shared {
 			w.checkPace(now, p)
 		}
-		if p.urgent && now-w.publishedAt >= int64(urgentGap) || p.stale && now-p.viewedAt >= int64(routineGap) {
+		if p.urgent && now.Sub(w.publishedAt) >= urgentGap || p.stale && now.Sub(p.viewedAt) >= routineGap {
 			w.updateView(now, p)
 			due = true
 		}
@@ -208,7 +212,7 @@ func (w *World) publishDue(now int64) {
 }
 
 // updateView rebuilds p's view, and logs when the pool loses or regains its last healthy node.
-func (w *World) updateView(now int64, p *pool) {
+func (w *World) updateView(now mono.Time, p *pool) {
 	was, before := p.inPanic, p.view
 	p.buildView(now)
 	p.view.Pace = w.pace(now, p)
@@ -223,12 +227,12 @@ func (w *World) updateView(now int64, p *pool) {
 }
 
 // updateRecentlyUp sets RecentlyUp in a pool's new view.
-func (w *World) updateRecentlyUp(now int64, p *pool) {
+func (w *World) updateRecentlyUp(now mono.Time, p *pool) {
 	switch {
 	case slices.ContainsFunc(p.nodes, func(n *node) bool { return w.isWorking(p, n) }):
 		p.upUntil = never
 	case p.upUntil == never, p.upUntil == 0 && p.conf.Exact: // a registry's first node may be about to start
-		p.upUntil = now + int64(core.NodeWait)
+		p.upUntil = now.Add(core.NodeWait)
 	}
 	p.view.RecentlyUp = now < p.upUntil
 	if p.view.RecentlyUp {
@@ -268,7 +272,7 @@ func indexPools(pools []core.PoolView, last *core.Snapshot) map[core.PoolID]core
 }
 
 // publish builds and publishes the next snapshot.
-func (w *World) publish(now int64) {
+func (w *World) publish(now mono.Time) {
 	w.seq++
 	w.publishedAt = now
 	s := &core.Snapshot{Seq: w.seq, Config: w.cfg.Digest, Listeners: w.listeners, Pools: make([]core.PoolView, len(w.pools))}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/plan/intent"
 )
@@ -17,7 +18,7 @@ import (
 // history runs a world under random events, and checks it against a naive model.
 type history struct {
 	w         *World
-	now       int64
+	now       mono.Time
 	snap      *core.Snapshot
 	facts     *Facts
 	last      map[core.PoolID]*core.Table // of each pool, removed pools included
@@ -126,7 +127,7 @@ func (l *history) checkSnapshot(t *rapid.T, s *core.Snapshot) {
 
 // checkMerged compares the nodes of a snapshot with the merged configuration, edits and listings.
 func (l *history) checkMerged(t *rapid.T, s *core.Snapshot) {
-	merged, _ := intent.Merge(l.cfg, l.edits, l.listed, l.now)
+	merged, _ := intent.Merge(l.cfg, l.edits, l.listed, new(World).overdueAt(l.now))
 	if len(merged) != len(s.Pools) {
 		t.Fatalf("the snapshot has %d pools, want %d", len(s.Pools), len(merged))
 	}
@@ -430,7 +431,7 @@ func TestAnyOrderOfEventsKeepsTheInvariants(t *testing.T) {
 			},
 			"time passes": func(t *rapid.T) {
 				for range rapid.IntRange(1, 15).Draw(t, "ticks") {
-					l.now += int64(tickEvery)
+					l.now = l.now.Add(tickEvery)
 					l.step(t, Tick{})
 				}
 			},
@@ -455,14 +456,14 @@ func (l *history) settle(t *rapid.T) {
 		}
 	}
 	for range 100 {
-		l.now += int64(tickEvery)
+		l.now = l.now.Add(tickEvery)
 		l.step(t, Tick{})
 	}
 	if l.snap == nil {
 		return
 	}
 	rest := l.snap
-	l.now += int64(tickEvery)
+	l.now = l.now.Add(tickEvery)
 	if l.step(t, Tick{}); l.snap != rest {
 		t.Fatal("the world still publishes snapshots 10 s after the last event")
 	}
@@ -486,11 +487,11 @@ func TestIdleTickAndProbeDoNotAllocate(t *testing.T) {
 		return
 	}
 	w := NewWorld(newOrigin(1))
-	now := int64(0)
+	now := mono.Time(0)
 	w.Step(now, Configured{twoNodes(1)})
 	var e Event = Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: true}}
 	quiet := func() {
-		now += int64(tickEvery)
+		now = now.Add(tickEvery)
 		w.Step(now, Tick{})
 		w.Step(now, e)
 	}

@@ -14,20 +14,21 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Node is the health state of one node. The zero value is a node that has not been probed yet. Its
 // factor is full, so that startup need not wait for probes.
 type Node struct {
 	State  core.Health
-	Reason string // why the node is unhealthy, degraded or on probation; empty if healthy
-	Since  int64  // time of the last verdict change in Unix nanoseconds; 0 if none
+	Reason string    // why the node is unhealthy, degraded or on probation; empty if healthy
+	Since  mono.Time // time of the last verdict change; 0 if none
 
 	passes, failures int    // consecutive probe results
 	errorsInRow      uint64 // consecutive bad responses
 	ejections        int    // recent ejections, at most maxDoublings
-	ejectedUntil     int64
-	returnedAt       int64 // when slow start began; 0 if it never did
+	ejectedUntil     mono.Time
+	returnedAt       mono.Time // when slow start began; 0 if it never did
 
 	reported struct { // state at the last call of changed
 		verdict   core.Health
@@ -69,7 +70,7 @@ type Passive struct {
 // failure makes the node degraded, which only halves its share. cfg.Fall consecutive failures make it
 // unhealthy, and one success makes a degraded node healthy again. An unhealthy node recovers, with slow start,
 // after cfg.Rise consecutive successes once its ejection has ended.
-func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed bool) {
+func (n *Node) Probed(cfg *core.HealthSettings, now mono.Time, p Probe) (changed bool) {
 	if p.OK {
 		n.passes, n.failures = n.passes+1, 0
 	} else {
@@ -99,7 +100,7 @@ func (n *Node) Probed(cfg *core.HealthSettings, now int64, p Probe) (changed boo
 // Outcomes within one call are unordered, so errors count as consecutive only
 // across calls without a good response. A node that fails every request is ejected within a call or
 // two.
-func (n *Node) RequestsEnded(cfg *core.HealthSettings, now int64, p Passive) (changed bool) {
+func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive) (changed bool) {
 	if n.State == core.Unhealthy {
 		return false // late requests, or those tried in panic, must not extend the ejection
 	}
@@ -124,14 +125,14 @@ func reason(p Passive, what string) string { return strings.TrimSuffix(what+": "
 // is set, probes can detect recovery, and the first ejection lasts only until they do. One refused
 // connection, caused by a restart or a briefly full backlog, must not displace the node's keys for
 // long.
-func (n *Node) eject(cfg *core.HealthSettings, now int64, probed bool, reason string) {
+func (n *Node) eject(cfg *core.HealthSettings, now mono.Time, probed bool, reason string) {
 	doublings := n.ejections
 	if probed {
 		doublings--
 	}
 	n.ejectedUntil = now
 	if doublings >= 0 {
-		n.ejectedUntil += int64(cfg.Eject) << doublings
+		n.ejectedUntil = n.ejectedUntil.Add(cfg.Eject << doublings)
 	}
 	n.ejections = min(n.ejections+1, maxDoublings)
 	n.passes = 0 // earlier successes no longer count
@@ -140,11 +141,11 @@ func (n *Node) eject(cfg *core.HealthSettings, now int64, probed bool, reason st
 
 // Tick ends expired ejections and advances slow start. It reports whether the verdict or the factor
 // changed.
-func (n *Node) Tick(cfg *core.HealthSettings, now int64) (changed bool) {
+func (n *Node) Tick(cfg *core.HealthSettings, now mono.Time) (changed bool) {
 	switch {
 	case n.State == core.Unhealthy:
 		n.endEjection(cfg, now)
-	case now-n.returnedAt >= backoffResetPeriods*int64(cfg.Eject):
+	case now.Sub(n.returnedAt) >= backoffResetPeriods*cfg.Eject:
 		n.ejections = 0
 	}
 	return n.changed(cfg, now)
@@ -152,7 +153,7 @@ func (n *Node) Tick(cfg *core.HealthSettings, now int64) (changed bool) {
 
 // endEjection returns a dead node to service once its ejection has ended and enough probes have
 // succeeded. A node without probes returns on probation.
-func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
+func (n *Node) endEjection(cfg *core.HealthSettings, now mono.Time) {
 	if now < n.ejectedUntil {
 		return
 	}
@@ -169,7 +170,7 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now int64) {
 }
 
 // Readmit ends an ejection at once and without slow start, because the pool needs the node.
-func (n *Node) Readmit(now int64) {
+func (n *Node) Readmit(now mono.Time) {
 	n.setState(core.Healthy, "", now)
 	n.ejectedUntil = now
 	n.errorsInRow = 0
@@ -178,21 +179,21 @@ func (n *Node) Readmit(now int64) {
 
 // StartSlowly begins the slow start of a node that joins a pool which is already serving. With a
 // time of 0, it ends slow start.
-func (n *Node) StartSlowly(now int64) { n.returnedAt = now }
+func (n *Node) StartSlowly(now mono.Time) { n.returnedAt = now }
 
 // Warming reports whether slow start still reduces the node's share.
-func (n *Node) Warming(cfg *core.HealthSettings, now int64) bool {
+func (n *Node) Warming(cfg *core.HealthSettings, now mono.Time) bool {
 	return n.slowFactor(cfg, now) < fullFactor
 }
 
 // Recheck discards a good verdict, because the node may have been restarted since.
-func (n *Node) Recheck(now int64) {
+func (n *Node) Recheck(now mono.Time) {
 	if n.State != core.Unhealthy {
 		n.setState(core.Checking, "", now)
 	}
 }
 
-func (n *Node) setState(v core.Health, reason string, now int64) {
+func (n *Node) setState(v core.Health, reason string, now mono.Time) {
 	if n.State != v {
 		n.State, n.Since = v, now
 	}
@@ -201,7 +202,7 @@ func (n *Node) setState(v core.Health, reason string, now int64) {
 
 // Factor returns the fraction of its planned share that the node should receive, in thousandths:
 // none when unhealthy, half when degraded, and from a tenth to all of it during slow start.
-func (n *Node) Factor(cfg *core.HealthSettings, now int64) uint32 {
+func (n *Node) Factor(cfg *core.HealthSettings, now mono.Time) uint32 {
 	f := uint32(fullFactor)
 	switch n.State {
 	case core.Unhealthy:
@@ -212,16 +213,16 @@ func (n *Node) Factor(cfg *core.HealthSettings, now int64) uint32 {
 	return min(f, n.slowFactor(cfg, now))
 }
 
-func (n *Node) slowFactor(cfg *core.HealthSettings, now int64) uint32 {
-	if age := now - n.returnedAt; n.returnedAt != 0 && age < int64(cfg.SlowStart) {
-		step := 1 + age*slowSteps/int64(cfg.SlowStart)
+func (n *Node) slowFactor(cfg *core.HealthSettings, now mono.Time) uint32 {
+	if age := now.Sub(n.returnedAt); n.returnedAt != 0 && age < cfg.SlowStart {
+		step := 1 + int64(age*slowSteps/cfg.SlowStart)
 		return uint32(step) * fullFactor / slowSteps
 	}
 	return fullFactor
 }
 
 // changed reports whether the verdict or the factor has changed since the last call.
-func (n *Node) changed(cfg *core.HealthSettings, now int64) bool {
+func (n *Node) changed(cfg *core.HealthSettings, now mono.Time) bool {
 	before := n.reported
 	n.reported.verdict, n.reported.reduction = n.State, fullFactor-n.Factor(cfg, now)
 	return n.reported != before

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/health"
 )
 
@@ -115,7 +116,7 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 	if err != nil {
 		return "", err
 	}
-	now := start + int64(at)
+	now := mono.Time(start + int64(at))
 	var changed bool
 	switch what := strings.Join(words[1:min(3, len(words))], " "); {
 	case words[1] == "tick":
@@ -169,12 +170,12 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			SlowStart: time.Duration(rnd.IntN(3)) * 7 * time.Second, Eject: time.Duration(rnd.IntN(3)) * 5 * time.Second,
 		}
 		var n health.Node
-		now := int64(start)
+		now := mono.Time(start)
 		row := uint64(0) // errors in a row, by the documented approximation
 		lastVerdict, lastFactor := n.State, uint32(1000)
 		fails, passes := 0, 0
 		for range 200 {
-			now += int64(rnd.IntN(3000)) * int64(time.Millisecond)
+			now = now.Add(time.Duration(rnd.IntN(3000)) * time.Millisecond)
 			before := n.State
 			var changed, cause, probed, passed bool
 			switch rnd.IntN(5) {
@@ -228,8 +229,8 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 		}
 		// Without further failures, the node regains its full weight within the longest ejection, the
 		// required probes and slow start.
-		end := now + 32*int64(cfg.Eject) + int64(cfg.SlowStart) + int64(10*time.Second)
-		for ; now < end; now += int64(time.Second) {
+		end := now.Add(32 * cfg.Eject).Add(cfg.SlowStart).Add(10 * time.Second)
+		for ; now < end; now = now.Add(time.Second) {
 			n.Tick(&cfg, now)
 			if cfg.Kind != core.HealthNone {
 				n.Probed(&cfg, now, health.Probe{OK: true})
@@ -244,12 +245,12 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 func TestSlowStartOfANewNode(t *testing.T) {
 	cfg := &core.HealthSettings{SlowStart: 10 * time.Second}
 	var n health.Node
-	if n.Warming(cfg, int64(time.Second)) {
+	if n.Warming(cfg, mono.Time(time.Second)) {
 		t.Error("a node is warming up although its slow start has not begun")
 	}
 	n.StartSlowly(start)
 	for after, want := range map[time.Duration]uint32{0: 100, 5 * time.Second: 600, 9 * time.Second: 1000} {
-		now := start + int64(after)
+		now := mono.Time(start + int64(after))
 		if got := n.Factor(cfg, now); got != want || n.Warming(cfg, now) != (want < 1000) {
 			t.Errorf("after %v: factor %d and Warming = %t, want the factor %d", after, got, n.Warming(cfg, now), want)
 		}
@@ -282,8 +283,8 @@ func TestSteadyNeedsAFullShareThatWasReported(t *testing.T) {
 		{"Recheck", func() { n.Recheck(start) }, false},
 		{"the next tick", func() { n.Tick(cfg, start) }, true},
 		{"the first step of slow start", func() { n.StartSlowly(start); n.Tick(cfg, start) }, false},
-		{"its end", func() { n.Tick(cfg, start+int64(time.Minute)) }, true},
-		{"a failed probe", func() { n.Probed(cfg, start+int64(time.Minute), health.Probe{}) }, false},
+		{"its end", func() { n.Tick(cfg, mono.Time(start+int64(time.Minute))) }, true},
+		{"a failed probe", func() { n.Probed(cfg, mono.Time(start+int64(time.Minute)), health.Probe{}) }, false},
 	} {
 		if step.do(); n.Steady() != step.want {
 			t.Errorf("after %s: Steady = %t, want %t", step.name, n.Steady(), step.want)

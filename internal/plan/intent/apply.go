@@ -39,7 +39,7 @@ func Apply(cfg *core.Config, e *core.Edits, listed []core.Listing, c core.Change
 	}
 	before := editsOf(e, id)
 	listed = slices.DeleteFunc(slices.Clone(listed), func(l core.Listing) bool { return l.Pool != id })
-	a := applier{merger: merge(&cfg.Pools[i], before, listed, 0), conf: &cfg.Pools[i], edits: before, listed: listed, starting: starting}
+	a := applier{merger: merge(&cfg.Pools[i], before, listed, nil), conf: &cfg.Pools[i], edits: before, listed: listed, starting: starting}
 	if len(cfg.Pools) > 1 {
 		a.flag = " --pool " + string(id)
 	}

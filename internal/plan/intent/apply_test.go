@@ -276,7 +276,7 @@ func TestRandomChangesMatchModel(t *testing.T) {
 				}
 				e = next
 			}
-			pools, _ := Merge(m.cfg, e, m.listed, 0)
+			pools, _ := Merge(m.cfg, e, m.listed, nil)
 			for i := range pools {
 				next, err := build(tables[pools[i].ID], &pools[i])
 				if err != nil {

@@ -24,7 +24,7 @@ func largePool() (*core.Config, *core.Edits, []core.Listing) {
 func BenchmarkMergeOf1000Nodes(b *testing.B) {
 	cfg, e, listed := largePool()
 	for b.Loop() {
-		Merge(cfg, e, listed, 0)
+		Merge(cfg, e, listed, nil)
 	}
 }
 

@@ -24,7 +24,10 @@ import (
 // 60,000 broken rows must not produce as many status lines.
 const maxNotes = 50
 
-// Merge returns the pools in effect at now (Unix nanoseconds), in the order of cfg.Pools, and notes
+// Overdue reports whether the deadline of a hold has passed. With nil, none has.
+type Overdue func(core.Hold) bool
+
+// Merge returns the pools in effect, in the order of cfg.Pools, and notes
 // for each pool on the edits and listings that could not be used. A pool without edits or listings
 // is returned as configured.
 //
@@ -33,12 +36,12 @@ const maxNotes = 50
 // finally service discovery. If two IDs have the same address, the source with the higher
 // precedence wins. The operators' weights, holds, pins and homes are applied last. A Draining hold
 // whose deadline has passed becomes Down.
-func Merge(cfg *core.Config, e *core.Edits, listed []core.Listing, now int64) (pools []core.Pool, notes map[core.PoolID][]string) {
+func Merge(cfg *core.Config, e *core.Edits, listed []core.Listing, overdue Overdue) (pools []core.Pool, notes map[core.PoolID][]string) {
 	pools, notes = make([]core.Pool, len(cfg.Pools)), map[core.PoolID][]string{}
 	in := byPool(listed)
 	for i := range cfg.Pools {
 		id := cfg.Pools[i].ID
-		m := merge(&cfg.Pools[i], editsOf(e, id), in[id], now)
+		m := merge(&cfg.Pools[i], editsOf(e, id), in[id], overdue)
 		pools[i] = m.pool
 		if messages := m.notes.list(); messages != nil {
 			notes[id] = messages
@@ -121,7 +124,7 @@ type merger struct {
 }
 
 // merge builds one pool from its configuration, edits and listings.
-func merge(conf *core.Pool, e core.PoolEdits, listed []core.Listing, now int64) merger {
+func merge(conf *core.Pool, e core.PoolEdits, listed []core.Listing, overdue Overdue) merger {
 	m := merger{pool: *conf}
 	// With node sources, pins may name nodes that are not listed yet, so a full merge is needed.
 	if len(listed) == 0 && isEmpty(e) && len(conf.Sources) == 0 && conf.Service == "" {
@@ -130,7 +133,7 @@ func merge(conf *core.Pool, e core.PoolEdits, listed []core.Listing, now int64) 
 	m.mergeNodes(listedNodes(conf, e, listed))
 	m.describeListings(listed)
 	m.applyWeights(e.Weights)
-	m.applyHolds(e.Holds, now)
+	m.applyHolds(e.Holds, overdue)
 	m.useTerminatingNodes(listed)
 	m.mergePins(conf.Intent.Pins, e.Pins)
 	switch {
@@ -347,7 +350,7 @@ func (m *merger) applyWeights(weights map[core.NodeID]uint32) {
 	}
 }
 
-func (m *merger) applyHolds(holds map[core.NodeID]core.Hold, now int64) {
+func (m *merger) applyHolds(holds map[core.NodeID]core.Hold, overdue Overdue) {
 	for _, id := range slices.Sorted(maps.Keys(holds)) {
 		h, n := holds[id], m.node(id)
 		switch {
@@ -362,7 +365,7 @@ func (m *merger) applyHolds(holds map[core.NodeID]core.Hold, now int64) {
 	for i := range m.pool.Intent.Nodes {
 		holds := m.pool.Intent.Nodes[i].Holds
 		for j := range holds {
-			if at, ok := holds[j].CutAt(); ok && now >= at {
+			if overdue != nil && holds[j].Deadline > 0 && overdue(holds[j]) {
 				holds[j].Kind = core.Down
 			}
 		}

@@ -20,7 +20,7 @@ func TestMergeMatchesModelAndYieldsBuildableTables(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg, e, listed, now := drawConfig(t), drawEdits(t), drawListed(t), rapid.Int64Range(0, 20).Draw(t, "now")
 		before := fmt.Sprint(cfg, e, listed)
-		pools, notes := Merge(cfg, e, listed, now)
+		pools, notes := Merge(cfg, e, listed, overdueAt(now))
 		if after := fmt.Sprint(cfg, e, listed); after != before {
 			t.Fatalf("Merge modified its input:\nbefore %s\nafter  %s", before, after)
 		}
@@ -52,7 +52,7 @@ func TestMergeIsOrderIndependent(t *testing.T) {
 			l.Nodes = append(drawNodes(t, "dns"), drawNodes(t, "dns")...)
 			listed = append(listed, l)
 		}
-		pools, notes := Merge(cfg, e, listed, 7)
+		pools, notes := Merge(cfg, e, listed, overdueAt(7))
 
 		rnd := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 		mixed := *cfg
@@ -70,7 +70,7 @@ func TestMergeIsOrderIndependent(t *testing.T) {
 		for i := range listed {
 			listed[i].Nodes = shuffled(rnd, listed[i].Nodes)
 		}
-		again, shuffledNotes := Merge(&mixed, other, listed, 7)
+		again, shuffledNotes := Merge(&mixed, other, listed, overdueAt(7))
 		for i := range pools {
 			if untouched := reflect.DeepEqual(again[i], mixed.Pools[i]); !untouched && !reflect.DeepEqual(pools[i], again[i]) {
 				t.Errorf("the merged pool depends on the input order:\n%+v\nafter shuffling:\n%+v", pools[i], again[i])
@@ -128,7 +128,7 @@ func TestNotesExplainIgnoredEntries(t *testing.T) {
 			{Key: "m", Homes: 1, Nodes: []core.NodeID{"a"}}, {Key: strings.Repeat("x", 5000), Homes: 1}},
 		Homes: 9,
 	})
-	pools, notes := Merge(cfg, e, []core.Listing{listing("lb_nodes", "10.0.0.2:80=10.0.0.2:80"), listing("agent", "b=10.0.0.22:80"), listing("consul", "b=nowhere")}, 0)
+	pools, notes := Merge(cfg, e, []core.Listing{listing("lb_nodes", "10.0.0.2:80=10.0.0.2:80"), listing("agent", "b=10.0.0.22:80"), listing("consul", "b=nowhere")}, nil)
 	want := []string{
 		`node "bad name" from the API is left out: a name must have 1 to 63 characters: letters, digits and, except at the start, - _ .`,
 		`node "c" from the API is left out: address "169.254.169.254:80" is a link-local or metadata address, which could expose credentials`,
@@ -175,7 +175,7 @@ func TestStrongestSourceWins(t *testing.T) {
 					listed = append(listed, l)
 				}
 			}
-			pools, notes := Merge(cfg, e, listed, 0)
+			pools, notes := Merge(cfg, e, listed, nil)
 			var got []string
 			for _, n := range pools[0].Intent.Nodes {
 				got = append(got, fmt.Sprint(n.ID, n.Addr, len(n.Sources), n.Sources[0].Kind))
@@ -200,7 +200,7 @@ func TestDrainBecomesDownAtItsDeadline(t *testing.T) {
 		int64(time.Hour + time.Minute):     core.Down,
 		math.MaxInt64:                      core.Down,
 	} {
-		pools, _ := Merge(onePool("a=10.0.0.1:80"), edits(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": hold}}), nil, now)
+		pools, _ := Merge(onePool("a=10.0.0.1:80"), edits(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": hold}}), nil, overdueAt(now))
 		got := pools[0].Intent.Nodes[0].Holds
 		if len(got) != 1 || got[0].Kind != want || got[0].Since != hold.Since || got[0].Deadline != hold.Deadline {
 			t.Errorf("holds at %v: %+v, want one of kind %d with the original times", time.Duration(now), got, want)
@@ -212,15 +212,15 @@ func TestHoldsOfOtherCausesStayBesideTheOperators(t *testing.T) {
 	agent := listing("agent", "a=10.0.0.1:80")
 	agent.Nodes[0].Holds = []core.Hold{{Kind: core.Draining, Cause: "agent", Deadline: 1}}
 	e := edits(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": {Kind: core.Down, Cause: "operator"}}})
-	pools, _ := Merge(onePool("a=10.0.0.1:80"), e, []core.Listing{agent}, 0)
+	pools, _ := Merge(onePool("a=10.0.0.1:80"), e, []core.Listing{agent}, nil)
 	if h := pools[0].Intent.Nodes[0].Holds; len(h) != 2 || h[0].Cause != "operator" || h[1].Cause != "agent" {
 		t.Errorf("holds: %+v, want the operator's and then the agent's", h)
 	}
-	Merge(onePool(), nil, []core.Listing{agent}, 2)
+	Merge(onePool(), nil, []core.Listing{agent}, overdueAt(2))
 	if h := agent.Nodes[0].Holds; len(h) != 1 || h[0].Kind != core.Draining {
 		t.Errorf("Merge changed the holds in its input to %+v, want the one drain", h)
 	}
-	pools, _ = Merge(onePool("a=10.0.0.1:80"), nil, []core.Listing{agent}, 0)
+	pools, _ = Merge(onePool("a=10.0.0.1:80"), nil, []core.Listing{agent}, nil)
 	if h := pools[0].Intent.Nodes[0].Holds; len(h) != 1 || h[0].Cause != "agent" {
 		t.Errorf("holds without edits: %+v, want only the agent's", h)
 	}
@@ -231,7 +231,7 @@ func TestSourceIsListedOnce(t *testing.T) {
 	l.Source.From, l.Source.Rev = "m1", 7
 	older, other := l, l
 	older.Source.Rev, other.Source.From = 6, "m2"
-	pools, notes := Merge(onePool(), nil, []core.Listing{older, other, l}, 0)
+	pools, notes := Merge(onePool(), nil, []core.Listing{older, other, l}, nil)
 	want := []core.Source{{Kind: "agent", From: "m1", Rev: 7}, {Kind: "agent", From: "m2", Rev: 7}}
 	if n := pools[0].Intent.Nodes; len(n) != 1 || !slices.Equal(n[0].Sources, want) || len(notes) > 0 {
 		t.Errorf("nodes %+v, notes %q; want one node with the sources %+v, and no notes", n, notes, want)
@@ -240,7 +240,7 @@ func TestSourceIsListedOnce(t *testing.T) {
 
 func TestPoolWithoutEditsMatchesConfiguration(t *testing.T) {
 	cfg := onePool("b=10.0.0.2:80", "a=10.0.0.1:80")
-	pools, notes := Merge(cfg, edits(core.PoolEdits{}), []core.Listing{{Pool: "other", Nodes: listing("dns", "c=10.0.0.3:80").Nodes}}, 0)
+	pools, notes := Merge(cfg, edits(core.PoolEdits{}), []core.Listing{{Pool: "other", Nodes: listing("dns", "c=10.0.0.3:80").Nodes}}, nil)
 	if len(notes) > 0 || &pools[0].Intent.Nodes[0] != &cfg.Pools[0].Intent.Nodes[0] {
 		t.Errorf("Merge = %+v, notes %q; want the configuration's own node slice, and no notes", pools, notes)
 	}
@@ -252,7 +252,7 @@ func TestMoreNodesThanAPoolCanHoldAreLeftOutWithTheWeakestFirst(t *testing.T) {
 		addr := fmt.Sprintf("10.%d.%d.%d:80", 1+i>>16, i>>8&255, i&255)
 		l.Nodes = append(l.Nodes, core.Node{ID: core.NodeID(addr), Addr: addr, Weight: core.WeightOne})
 	}
-	pools, notes := Merge(onePool("a=10.0.0.1:80"), edits(core.PoolEdits{Nodes: listing("api", "z=10.0.0.2:80").Nodes}), []core.Listing{l}, 0)
+	pools, notes := Merge(onePool("a=10.0.0.1:80"), edits(core.PoolEdits{Nodes: listing("api", "z=10.0.0.2:80").Nodes}), []core.Listing{l}, nil)
 	nodes := pools[0].Intent.Nodes
 	if len(nodes) != core.MaxNodes || nodes[0].ID != "z" || nodes[1].ID != "a" || !slices.Equal(notes["fn"], []string{"2 nodes are left out: a pool has at most 65535"}) {
 		t.Errorf("%d nodes, notes %q; want %d starting with z and a, and a note that 2 are left out", len(nodes), notes, core.MaxNodes)
@@ -264,7 +264,7 @@ func TestNotesAreLimited(t *testing.T) {
 	for i := range 1000 {
 		l.Nodes = append(l.Nodes, core.Node{ID: "x", Addr: fmt.Sprint(i), Weight: core.WeightOne})
 	}
-	_, notes := Merge(onePool(), nil, []core.Listing{l}, 0)
+	_, notes := Merge(onePool(), nil, []core.Listing{l}, nil)
 	if n := notes["fn"]; len(n) != maxNotes+1 || n[maxNotes] != "and 950 more" {
 		t.Errorf("%d notes, the last one %q; want %d, ending with \"and 950 more\"", len(n), n[len(n)-1], maxNotes+1)
 	}
@@ -293,7 +293,7 @@ func TestAddressesMustBeCanonical(t *testing.T) {
 func TestPeerConfiguredNodesAreValidated(t *testing.T) {
 	good, bad := core.Node{ID: "a", Addr: "10.0.0.1:80", Weight: core.WeightOne}, core.Node{ID: "b", Addr: "10.0.0.2:80"} // a later version might allow a node without a weight
 	cfg := &core.Config{Pools: []core.Pool{{ID: "fn", Intent: core.Intent{Nodes: []core.Node{good}}}}}
-	pools, notes := Merge(cfg, nil, []core.Listing{{Source: core.Source{Kind: "file", From: "lb2"}, Pool: "fn", Nodes: []core.Node{bad}}}, 0)
+	pools, notes := Merge(cfg, nil, []core.Listing{{Source: core.Source{Kind: "file", From: "lb2"}, Pool: "fn", Nodes: []core.Node{bad}}}, nil)
 	if n := pools[0].Intent.Nodes; len(n) != 1 || n[0].ID != "a" || len(notes["fn"]) != 1 {
 		t.Errorf("nodes %+v, notes %q; want only a, and one note about the peer's invalid node", n, notes)
 	}
@@ -330,7 +330,7 @@ func TestLatestListingDeterminesNodeAddress(t *testing.T) {
 		{from("lb1", 5, "a=10.0.0.1:80", "gone=10.0.0.3:80"), from("lb2", 9, "a=10.0.0.2:80")},
 		{from("lb2", 5, "a=10.0.0.1:80", "gone=10.0.0.3:80"), from("lb1", 9, "a=10.0.0.2:80")},
 	} {
-		pools, _ := Merge(cfg, nil, listed, 0)
+		pools, _ := Merge(cfg, nil, listed, nil)
 		if n := pools[0].Intent.Nodes; len(n) != 2 || n[0].Addr != "10.0.0.2:80" || n[1].ID != "gone" { // probes will find that "gone" is dead
 			t.Errorf("nodes: %+v; want a at 10.0.0.2:80, and gone", n)
 		}
@@ -343,13 +343,21 @@ func TestPinsWaitForNodesThatASourceMayList(t *testing.T) {
 	for _, pool := range []core.Pool{{Sources: []core.NodeSource{{Scheme: "docker", Name: "app"}}}, {Service: "shop"}} {
 		pool.ID, pool.Intent.Pins = "fn", pins
 		cfg := &core.Config{Pools: []core.Pool{pool}}
-		pools, notes := Merge(cfg, nil, nil, 0)
+		pools, notes := Merge(cfg, nil, nil, nil)
 		if got := pools[0].Intent.Pins; len(got) != 1 || got[0].Key != "two" || len(notes["fn"]) != 1 {
 			t.Errorf("pool %+v before any listing: pins %+v, notes %q; want only the pin of two, and one note", pool, got, notes)
 		}
-		pools, _ = Merge(cfg, nil, []core.Listing{listing("docker:app", "10.0.0.9:80=10.0.0.9:80")}, 0)
+		pools, _ = Merge(cfg, nil, []core.Listing{listing("docker:app", "10.0.0.9:80=10.0.0.9:80")}, nil)
 		if len(pools[0].Intent.Pins) != 2 {
 			t.Errorf("pins once the node is listed: %+v, want both", pools[0].Intent.Pins)
 		}
+	}
+}
+
+// overdueAt compares deadlines with a time in Unix nanoseconds.
+func overdueAt(now int64) Overdue {
+	return func(h core.Hold) bool {
+		at, _ := h.CutAt()
+		return now >= at
 	}
 }

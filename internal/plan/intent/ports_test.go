@@ -12,7 +12,7 @@ import (
 type ports = map[string]uint16
 
 func mergedPorts(cfg *core.Config, e *core.Edits, listed []core.Listing) string {
-	pools, notes := Merge(cfg, e, listed, 0)
+	pools, notes := Merge(cfg, e, listed, nil)
 	var lines []string
 	for _, n := range pools[0].Intent.Nodes {
 		lines = append(lines, strings.TrimSpace(fmt.Sprintln(n.ID, n.Addr, n.Ports, n.Public)))

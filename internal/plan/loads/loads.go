@@ -11,6 +11,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -57,7 +58,7 @@ func (t *Tracker) Follow(views []core.PoolView) {
 
 // Tick samples the counters. If send is set, it returns reports for the other balancers once a
 // second. now is in nanoseconds and must never decrease.
-func (t *Tracker) Tick(now int64, send bool) (reports []Report) {
+func (t *Tracker) Tick(now mono.Time, send bool) (reports []Report) {
 	t.ticks++
 	second := t.ticks%ticksPerSecond == 0
 	t.resting = true

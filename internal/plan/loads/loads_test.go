@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/wire"
@@ -24,7 +25,7 @@ type balancer struct {
 
 type cluster struct {
 	t       *testing.T
-	now     int64
+	now     mono.Time
 	all     []*balancer
 	packets []int // sizes
 }
@@ -77,7 +78,7 @@ func (b *balancer) set(inFlight ...int64) {
 
 func (c *cluster) pass(d time.Duration) {
 	for range d / loads.TickEvery {
-		c.now += int64(loads.TickEvery)
+		c.now = c.now.Add(loads.TickEvery)
 		for _, from := range c.all {
 			for _, r := range from.Tick(c.now, true) {
 				c.send(from, wire.EncodeLoads(r))

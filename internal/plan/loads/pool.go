@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -25,7 +26,7 @@ type pool struct {
 	live      *core.PoolLive
 	rests     bool // without requests, further samples would change nothing that keys.Skip does not
 	changed   bool // there is a new view or report since the last sample
-	sampledAt int64
+	sampledAt mono.Time
 
 	view   *core.PoolView
 	roster uint64 // identifies the pool and the order of its nodes in reports
@@ -97,8 +98,8 @@ func reordered[T any](values []T, places map[core.NodeID]int, nodes []core.NodeV
 }
 
 // sample advances the smoothed loads by one tick.
-func (p *pool) sample(now int64) {
-	if skipped := int((now-p.sampledAt)/int64(TickEvery)) - 1; p.rests && skipped > 0 {
+func (p *pool) sample(now mono.Time) {
+	if skipped := int(now.Sub(p.sampledAt)/TickEvery) - 1; p.rests && skipped > 0 {
 		p.keys.Skip(&p.live.Keys, skipped)
 	}
 	if p.live.InFlight.Load() > 0 {
@@ -140,7 +141,7 @@ func smooth(mean, sample float64) float64 {
 }
 
 // sumPeers sums the fresh reports and drops the stale ones.
-func (p *pool) sumPeers(now int64) {
+func (p *pool) sumPeers(now mono.Time) {
 	if len(p.peers) == 0 {
 		return
 	}

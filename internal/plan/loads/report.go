@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -68,27 +69,27 @@ func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report 
 // peerLoads are the loads that another balancer reported for a pool.
 type peerLoads struct {
 	from    core.Incarnation
-	staleAt int64        // expiry of the latest report
+	staleAt mono.Time    // expiry of the latest report
 	nodes   []peerReport // by NodeRef
 }
 
 type peerReport struct {
 	load    float64
-	staleAt int64
+	staleAt mono.Time
 }
 
 // Receive records a report from another balancer. It takes effect at the next Tick. Parts whose
 // roster differs from the local one are dropped.
-func (t *Tracker) Receive(from core.Incarnation, r Report, now int64) {
+func (t *Tracker) Receive(from core.Incarnation, r Report, now mono.Time) {
 	for _, part := range r.Parts {
 		if p := t.byRoster[part.Roster]; p != nil && int(part.First)+len(part.Loads) <= len(p.nodes) {
-			p.receive(from, part, now+int64(staleAfter))
+			p.receive(from, part, now.Add(staleAfter))
 			p.changed, t.resting = true, false
 		}
 	}
 }
 
-func (p *pool) receive(from core.Incarnation, part Part, staleAt int64) {
+func (p *pool) receive(from core.Incarnation, part Part, staleAt mono.Time) {
 	at := slices.IndexFunc(p.peers, func(peer peerLoads) bool { return peer.from == from })
 	if at < 0 {
 		at, p.peers = len(p.peers), append(p.peers, peerLoads{from: from, nodes: make([]peerReport, len(p.nodes))})

@@ -34,7 +34,7 @@ func (p *Planner) moveEmptySlots() {
 		}
 		row := t.Row(slot)
 		first := p.nodes[row[0]]
-		if first.Unhealthy != "" && p.now-first.failedAt < int64(censusLag) {
+		if first.Unhealthy != "" && p.now.Sub(first.failedAt) < censusLag {
 			continue // a group may have connected just before the failure
 		}
 		if u != nil && u.lender != nil && takes(u.lender) && p.inRoster(u.lender) {

@@ -67,7 +67,7 @@ func (p *Planner) Arrived() (some bool) {
 
 // Uneven reports whether the nodes are uneven enough for a routine rebalance.
 func (p *Planner) Uneven() bool {
-	if !p.pool.Settings.Rebalances() || p.displacedAt != 0 && p.now-p.displacedAt < int64(outageCooldown) {
+	if !p.pool.Settings.Rebalances() || p.displacedAt != 0 && p.now.Sub(p.displacedAt) < outageCooldown {
 		return false
 	}
 	return slices.ContainsFunc(p.nodes, func(n *node) bool {

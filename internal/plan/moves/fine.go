@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -74,9 +75,9 @@ func (p *Planner) stepEvery() time.Duration {
 
 // Rests reports whether a routine call of Observe with table t can be skipped, given the time of the
 // last one. To save CPU time, a large table that has not changed is observed only twice per step.
-func (p *Planner) Rests(last, now int64, t *core.Table) bool {
+func (p *Planner) Rests(last, now mono.Time, t *core.Table) bool {
 	pause := int64(p.stepEvery() / 2)
-	return pause > int64(StepEvery) && t == p.pool.Table && now/pause == last/pause
+	return pause > int64(StepEvery) && t == p.pool.Table && int64(now)/pause == int64(last)/pause
 }
 
 // slotCounts returns the connections of each slot. If the table has more slots than a census, the

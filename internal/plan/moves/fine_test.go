@@ -17,7 +17,7 @@ func (f *fleet) sleepAtOnce(n core.KeyHash) {
 			f.groups[k] = 0
 		}
 	}
-	f.now += int64(reconnectTime)
+	f.now = f.now.Add(reconnectTime)
 	f.count()
 }
 
@@ -28,13 +28,13 @@ func TestSleepersBeyondTheCoarseRangesStayAfterARestart(t *testing.T) {
 	f.join(1)
 	f.run(StepEvery)
 	f.OlderPeers = true // too late to matter
-	f.now += int64(steadyAfter)
+	f.now = f.now.Add(steadyAfter)
 	if f.run(time.Second); f.shareOfNewKeys(3) < 0.16 || len(f.moves) > 0 || f.Saturated() {
 		t.Errorf("the new node gets %.2f of new keys, %d groups moved, Saturated = %t; want at least 0.16, 0 and false", f.shareOfNewKeys(3), len(f.moves), f.Saturated())
 	}
-	f.now = f.now - f.now%int64(time.Second) + int64(time.Second)
+	f.now = f.now.Add(-time.Duration(f.now) % time.Second).Add(time.Second)
 	f.count()
-	if soon, later := f.Rests(f.now, f.now+int64(StepEvery), f.Table), f.Rests(f.now, f.now+int64(time.Second), f.Table); !soon || later {
+	if soon, later := f.Rests(f.now, f.now.Add(StepEvery), f.Table), f.Rests(f.now, f.now.Add(time.Second), f.Table); !soon || later {
 		t.Errorf("with %d slots, Rests = %t after 0.5 s and %t after 1 s; want true and false", f.Table.Slots(), soon, later)
 	}
 }
@@ -97,7 +97,7 @@ func TestSkipEndsWithAChangeOrATimeout(t *testing.T) {
 	f := newFleet(t, 1, 3, times(2000, 1)...)
 	check := func(when string, after time.Duration, want bool) {
 		t.Helper()
-		f.now += int64(after)
+		f.now = f.now.Add(after)
 		if got := f.Skip(f.now, f.Pool); got != want {
 			t.Fatalf("%s: Skip = %t, want %t", when, got, want)
 		}

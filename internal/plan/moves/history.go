@@ -8,23 +8,24 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // rangeUse records when a key range was last in use.
 type rangeUse struct {
 	index core.KeyRange
-	at    int64
+	at    mono.Time
 }
 
 // observeRanges remembers the key ranges in the census and drops expired ones.
 func (p *Planner) observeRanges() {
 	p.noteUse(p.pool.Census.Ranges, p.now, p.now)
-	p.seen = slices.DeleteFunc(p.seen, func(s rangeUse) bool { return p.now-s.at > int64(p.pool.Settings.Remember) })
+	p.seen = slices.DeleteFunc(p.seen, func(s rangeUse) bool { return p.now.Sub(s.at) > p.pool.Settings.Remember })
 }
 
 // noteUse records that ranges were in use at time at. It does not update ranges whose recorded use
 // is at or after unless.
-func (p *Planner) noteUse(ranges core.KeyRanges, at, unless int64) {
+func (p *Planner) noteUse(ranges core.KeyRanges, at, unless mono.Time) {
 	known, i := len(p.seen), 0
 	for _, r := range ranges {
 		for i < known && p.seen[i].index < r {
@@ -39,7 +40,7 @@ func (p *Planner) noteUse(ranges core.KeyRanges, at, unless int64) {
 	sortTail(p.seen, known, func(a, b rangeUse) int { return cmp.Compare(a.index, b.index) })
 }
 
-func (p *Planner) lastUse(k core.KeyHash) (at int64, remembered bool) {
+func (p *Planner) lastUse(k core.KeyHash) (at mono.Time, remembered bool) {
 	for _, r := range [...]core.KeyRange{core.FineRange(k), core.FineRange(k).Coarse()} {
 		if i, found := slices.BinarySearchFunc(p.seen, r, func(s rangeUse, r core.KeyRange) int { return cmp.Compare(s.index, r) }); found {
 			at = max(at, p.seen[i].at)
@@ -135,7 +136,7 @@ type Displaced struct {
 // expires early.
 const ageClasses = 16
 
-func (p *Planner) ageStep() int64 { return max(1, int64(p.pool.Settings.Remember)/ageClasses) }
+func (p *Planner) ageStep() time.Duration { return max(1, p.pool.Settings.Remember/ageClasses) }
 
 // History returns the planner's history, or false if it is empty.
 func (p *Planner) History() (History, bool) {
@@ -144,13 +145,13 @@ func (p *Planner) History() (History, bool) {
 		return History{}, false
 	}
 	h := History{Pool: t.Pool, Hash: t.Hash.Sum(nil), SlotBits: t.SlotBits}
-	byAge := map[int64]core.KeyRanges{}
+	byAge := map[time.Duration]core.KeyRanges{}
 	for _, s := range p.seen {
-		age := (p.now - s.at) / p.ageStep() * p.ageStep()
+		age := p.now.Sub(s.at) / p.ageStep() * p.ageStep()
 		byAge[age] = append(byAge[age], s.index)
 	}
 	for _, age := range slices.Sorted(maps.Keys(byAge)) {
-		h.Idle = append(h.Idle, IdleRanges{time.Duration(age), byAge[age]})
+		h.Idle = append(h.Idle, IdleRanges{age, byAge[age]})
 	}
 	index := map[[2]*node]int{}
 	p.eachOccupied(p.pool.Dead, func(u *unit, owner *node) {
@@ -179,9 +180,9 @@ func (p *Planner) Restore(h History) {
 		return
 	}
 	for _, idle := range h.Idle[:min(len(h.Idle), ageClasses+1)] {
-		at := p.now - int64(max(0, idle.For))
+		at := p.now.Add(-max(0, idle.For))
 		// Allow for rounding, so that a group does not get younger with every exchange.
-		p.noteUse(idle.Ranges, at, at-p.ageStep())
+		p.noteUse(idle.Ranges, at, at.Add(-p.ageStep()))
 	}
 	p.Observe(p.now, p.pool)
 	for _, d := range h.Displaced {

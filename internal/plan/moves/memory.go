@@ -20,7 +20,7 @@ const (
 )
 
 func (p *Planner) observeMemory(n *node) {
-	if p.now-n.sentAt >= int64(memoryLag) {
+	if p.now.Sub(n.sentAt) >= memoryLag {
 		n.expected = 0
 	}
 	if cost := (n.Memory + n.expected) / float64(max(1, n.load)); n.Memory > 0 && cost < n.cost || n.Memory >= fullFrom && !n.short && n.load > 0 {
@@ -36,7 +36,7 @@ func (p *Planner) relieve(from *node) {
 	switch {
 	case from.Memory <= relieveTo || !from.serves || from.Unhealthy == core.UnhealthyInGrace:
 		from.owed = 0
-	case from.Memory > relieveAbove && from.owed <= 0 && p.now-from.relieved >= int64(memoryLag):
+	case from.Memory > relieveAbove && from.owed <= 0 && p.now.Sub(from.relieved) >= memoryLag:
 		from.owed = int(math.Ceil(float64(from.load) * (1 - relieveTo/from.Memory)))
 	}
 	urgent := from.Memory > urgentAbove

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -57,7 +58,7 @@ type Step struct {
 // Planner plans the moves of one pool. The zero value is ready for use. Call Observe before any
 // other method.
 type Planner struct {
-	now     int64
+	now     mono.Time
 	pool    Pool
 	slots   []*unit  // nil until the slot is first occupied or lent
 	used    []uint32 // the occupied slots, sorted
@@ -68,17 +69,17 @@ type Planner struct {
 	counted int // connections in the census; the rest are reconnecting
 
 	seen        []rangeUse // key ranges in use within MoveSettings.Remember, sorted
-	displacedAt int64      // when a failure or drain last moved a group
+	displacedAt mono.Time  // when a failure or drain last moved a group
 	moved       []LargeMove
 	rollout     rolloutPace
 
-	step   Step    // the step being built
-	recent []batch // moves that count against the per-minute limit
-	lastAt int64   // time of the last step
-	nextAt int64   // earliest time of the next step in a large table
+	step   Step      // the step being built
+	recent []batch   // moves that count against the per-minute limit
+	lastAt mono.Time // time of the last step
+	nextAt mono.Time // earliest time of the next step in a large table
 
-	reconnecting bool  // the size of some unit differs from its count until a timeout
-	skippedAt    int64 // time of the last observation that Skip replaced
+	reconnecting bool      // the size of some unit differs from its count until a timeout
+	skippedAt    mono.Time // time of the last observation that Skip replaced
 }
 
 type node struct {
@@ -87,19 +88,19 @@ type node struct {
 	weight    uint32
 	serves    bool // the node can own keys
 	short     bool // the node is short of memory
-	healthyAt int64
-	failedAt  int64 // when Unhealthy was last set
-	arrived   bool  // joined or changed its weight; cleared by Arrived
-	joinedAt  int64 // time of its join or change of weight; 0 if the pool had no groups then
-	empty     bool  // healthy and open, but without groups of its own
-	recheck   bool  // arrived while groups were displaced; check its share again when they return
-	back      bool  // has just started serving or stopped draining
+	healthyAt mono.Time
+	failedAt  mono.Time // when Unhealthy was last set
+	arrived   bool      // joined or changed its weight; cleared by Arrived
+	joinedAt  mono.Time // time of its join or change of weight; 0 if the pool had no groups then
+	empty     bool      // healthy and open, but without groups of its own
+	recheck   bool      // arrived while groups were displaced; check its share again when they return
+	back      bool      // has just started serving or stopped draining
 
 	outage      Cause // why the node cannot keep groups, now or within tableLag
-	outageAt    int64
-	displaced   int   // groups that will return to the node
-	returning   int   // those of displaced that it has room for now
-	displacedAt int64 // when the last of those groups left
+	outageAt    mono.Time
+	displaced   int       // groups that will return to the node
+	returning   int       // those of displaced that it has room for now
+	displacedAt mono.Time // when the last of those groups left
 
 	units  []*unit // movable units that the node owns, smallest first
 	load   int     // connections of all its units
@@ -111,12 +112,12 @@ type node struct {
 	groups   int     // number of units that it owns
 	pins     int     // number of those that are pinned
 
-	credit   float64 // connections that may be moved to the node now
-	owed     int     // connections that it must shed to free memory
-	relieved int64   // when it last shed connections
-	expected float64 // estimated memory of the connections recently moved to it
-	cost     float64 // memory per connection when it became full, or a lower later value
-	sentAt   int64
+	credit   float64   // connections that may be moved to the node now
+	owed     int       // connections that it must shed to free memory
+	relieved mono.Time // when it last shed connections
+	expected float64   // estimated memory of the connections recently moved to it
+	cost     float64   // memory per connection when it became full, or a lower later value
+	sentAt   mono.Time
 }
 
 // open reports whether the node gets new groups.
@@ -127,10 +128,10 @@ func (n *node) open() bool {
 // full reports whether the node works, but has no room for more groups.
 func (n *node) full() bool { return n.short || n.Outlier || n.Unhealthy == core.UnhealthyServing }
 
-func (p *Planner) steady(n *node) bool { return p.now-n.healthyAt >= int64(steadyAfter) }
+func (p *Planner) steady(n *node) bool { return p.now.Sub(n.healthyAt) >= steadyAfter }
 
-// Observe updates the planner with the state of the pool at now, in Unix nanoseconds.
-func (p *Planner) Observe(now int64, pool Pool) {
+// Observe updates the planner with the state of the pool at now.
+func (p *Planner) Observe(now mono.Time, pool Pool) {
 	if at := p.skippedAt; at > p.now {
 		p.skippedAt = 0
 		p.Observe(at, p.pool) // timeouts count from the end of the unchanged state

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
@@ -17,7 +18,7 @@ type fleet struct {
 	Planner
 	Pool
 	t      testing.TB
-	now    int64
+	now    mono.Time
 	in     place.Input
 	groups map[core.KeyHash]int // their sizes
 	moves  map[core.KeyHash]int
@@ -26,7 +27,7 @@ type fleet struct {
 }
 
 func newFleet(t testing.TB, seed uint64, nodes int, sizes ...int) *fleet {
-	f := &fleet{t: t, now: int64(time.Hour), groups: map[core.KeyHash]int{}, moves: map[core.KeyHash]int{}, scope: Scope{Relieve: true},
+	f := &fleet{t: t, now: mono.Time(time.Hour), groups: map[core.KeyHash]int{}, moves: map[core.KeyHash]int{}, scope: Scope{Relieve: true},
 		in: place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 1, Owner: core.Available}}}
 	f.Settings, f.Dead = core.MoveSettings{Rate: 500, PerMinute: 25, Remember: time.Hour}, &core.Liveness{Dead: []uint64{0}}
 	rnd := rand.New(rand.NewPCG(seed, 17))
@@ -34,7 +35,7 @@ func newFleet(t testing.TB, seed uint64, nodes int, sizes ...int) *fleet {
 		f.groups[core.KeyHash(rnd.Uint64())] = size
 	}
 	f.join(nodes)
-	f.now += int64(steadyAfter)
+	f.now = f.now.Add(steadyAfter)
 	return f
 }
 
@@ -99,7 +100,7 @@ func (f *fleet) loads() []int {
 
 func (f *fleet) run(d time.Duration) {
 	for range d / StepEvery {
-		f.now += int64(StepEvery)
+		f.now = f.now.Add(StepEvery)
 		f.count()
 		f.scope.Even = f.Arrived() || f.scope.Even
 		step, even := f.Next(f.scope)
@@ -180,11 +181,11 @@ func TestLargeGroupMovesAlone(t *testing.T) {
 	}
 	delete(f.groups, a)
 	f.run(time.Minute)
-	f.now += int64(f.Settings.Remember - 2*time.Minute)
+	f.now = f.now.Add(f.Settings.Remember - 2*time.Minute)
 	if f.run(time.Second); f.Table.Exception(a) == nil {
 		t.Error("a sleeping group lost its exception before Remember had passed")
 	}
-	f.now += int64(2 * time.Minute)
+	f.now = f.now.Add(2 * time.Minute)
 	if f.run(time.Second); f.Table.Exception(a) != nil {
 		t.Error("a group without connections still has its exception after Remember has passed")
 	}
@@ -267,7 +268,7 @@ func BenchmarkStepAmong1000Nodes(b *testing.B) {
 	f := newFleet(b, 1, 1000, times(1_000_000, 10)...)
 	f.Nodes[0].Draining = true
 	for b.Loop() {
-		f.now += int64(StepEvery)
+		f.now = f.now.Add(StepEvery)
 		f.Observe(f.now, f.Pool)
 		f.Next(Scope{Relieve: true, Even: true})
 	}

@@ -46,7 +46,7 @@ func (p *Planner) observeOutage(n *node) {
 	case !n.serves || n.Unhealthy == core.UnhealthyInGrace:
 		n.outage = Failure
 	default:
-		if p.now-n.outageAt >= int64(tableLag) {
+		if p.now.Sub(n.outageAt) >= tableLag {
 			n.outage = ""
 		}
 		return
@@ -84,7 +84,7 @@ func (p *Planner) noteHome(u *unit, from, to *node, cause Cause) {
 }
 
 func (p *Planner) mayReturn(u *unit) bool {
-	return p.inRoster(u.home) && u.home != u.owner && p.now-u.home.displacedAt < int64(returnWithin) && !p.pinned(u) && !p.pool.Settings.WhenIdle
+	return p.inRoster(u.home) && u.home != u.owner && p.now.Sub(u.home.displacedAt) < returnWithin && !p.pinned(u) && !p.pool.Settings.WhenIdle
 }
 
 // canReturnHome reports whether a unit is displaced and its home can take it back.

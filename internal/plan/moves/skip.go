@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // maxSkip is the longest time without an observation. It may delay the expiry of groups and exceptions.
@@ -11,7 +13,7 @@ const maxSkip = time.Minute
 
 // Skip replaces a call of Observe and returns true if a large pool is unchanged and no short timeout
 // is pending. If the last step was empty, the next one would then be empty too, except in a rebalance.
-func (p *Planner) Skip(now int64, pool Pool) bool {
+func (p *Planner) Skip(now mono.Time, pool Pool) bool {
 	if !p.MaySkip(now) || !p.pool.equal(&pool) {
 		return false
 	}
@@ -20,8 +22,8 @@ func (p *Planner) Skip(now int64, pool Pool) bool {
 }
 
 // MaySkip reports whether Skip would accept an unchanged pool.
-func (p *Planner) MaySkip(now int64) bool {
-	return len(p.seen) > smallPool && now-p.now < min(int64(maxSkip), p.ageStep()) &&
+func (p *Planner) MaySkip(now mono.Time) bool {
+	return len(p.seen) > smallPool && now.Sub(p.now) < min(maxSkip, p.ageStep()) &&
 		!p.reconnecting && p.now >= p.nextAt && !slices.ContainsFunc(p.nodes, p.inTransition)
 }
 
@@ -29,7 +31,7 @@ func (p *Planner) MaySkip(now int64) bool {
 func (p *Planner) inTransition(n *node) bool {
 	recovering := !p.steady(n) && n.serves && !n.Doubted && !n.Draining || n.outage != "" && n.outageAt != p.now
 	shedding := len(n.units) > 0 && (n.Draining || n.short)
-	return recovering || shedding || n.arrived && n.open() || n.returning > 0 || n.expected != 0 || p.now-n.failedAt < int64(censusLag)
+	return recovering || shedding || n.arrived && n.open() || n.returning > 0 || n.expected != 0 || p.now.Sub(n.failedAt) < censusLag
 }
 
 func (p *Pool) equal(o *Pool) bool {

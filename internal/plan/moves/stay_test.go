@@ -199,11 +199,11 @@ func TestGroupsAreForgottenAfterRemember(t *testing.T) {
 		if !f.HasGroups(f.Table, "n0000") {
 			t.Fatal("HasGroups = false before Remember has passed, want true")
 		}
-		f.now += int64(f.Settings.Remember / 8)
+		f.now = f.now.Add(f.Settings.Remember / 8)
 		f.run(StepEvery)
 		f.restart()
 	}
-	f.now += int64(f.Settings.Remember / 8)
+	f.now = f.now.Add(f.Settings.Remember / 8)
 	if f.run(StepEvery); f.HasGroups(f.Table, "n0000") {
 		t.Error("HasGroups = true after Remember has passed, want false")
 	}
@@ -216,10 +216,10 @@ func TestNewNodeTakesSleepersOnlyIfNoSlotIsFree(t *testing.T) {
 	for k := range f.groups {
 		f.groups[k] = 0
 	}
-	f.now += int64(reconnectTime)
+	f.now = f.now.Add(reconnectTime)
 	f.count()
 	f.join(1)
-	f.now += int64(steadyAfter)
+	f.now = f.now.Add(steadyAfter)
 	if f.run(time.Second); f.shareOfNewKeys(3) < 0.22 || len(f.moves) > 26_000 || f.scope.Even {
 		t.Errorf("the new node has %.2f of the keys, and %d groups moved; want at least 0.22, at most 26000, and the rebalance finished", f.shareOfNewKeys(3), len(f.moves))
 	}

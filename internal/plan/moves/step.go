@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -25,7 +26,7 @@ type Scope struct {
 }
 
 type batch struct {
-	at    int64
+	at    mono.Time
 	conns int
 }
 
@@ -38,14 +39,14 @@ func (p *Planner) Next(scope Scope) (step Step, even bool) {
 	}
 	step, even = p.plan(scope)
 	if wait := p.stepEvery(); wait > StepEvery && len(step.Slots)+len(step.Keys) > 0 {
-		p.nextAt = p.now + int64(wait-StepEvery/2)
+		p.nextAt = p.now.Add(wait - StepEvery/2)
 	}
 	return step, even
 }
 
 func (p *Planner) plan(scope Scope) (step Step, even bool) {
 	for k, u := range p.keys {
-		if !u.occupied() && p.now-u.seenAt >= int64(keepException) {
+		if !u.occupied() && p.now.Sub(u.seenAt) >= keepException {
 			p.step.Keys[k] = core.NoNode
 		}
 	}
@@ -57,12 +58,12 @@ func (p *Planner) plan(scope Scope) (step Step, even bool) {
 	if p.step.SlotBits != 0 && p.mixesSleepers() {
 		return p.step, false // divide the slots first
 	}
-	rate, passed := p.pool.Settings.Rate, time.Duration(p.now-p.lastAt)
+	rate, passed := p.pool.Settings.Rate, p.now.Sub(p.lastAt)
 	if c := &p.pool.Census; c.Strays+c.Waiting > rate*max(1, p.receivers()) && passed < maxStepDelay {
 		return p.step, false
 	}
 	p.lastAt = p.now
-	p.recent = slices.DeleteFunc(p.recent, func(b batch) bool { return p.now-b.at >= int64(time.Minute) })
+	p.recent = slices.DeleteFunc(p.recent, func(b batch) bool { return p.now.Sub(b.at) >= time.Minute })
 	for _, n := range p.nodes {
 		n.credit = min(n.credit+float64(rate)*passed.Seconds(), float64(rate)*p.stepEvery().Seconds())
 	}

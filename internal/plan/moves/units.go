@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -35,10 +36,10 @@ type unit struct {
 	home       *node // node that it left in a failure or drain, and will return to
 	lender     *node // for an empty slot, the node that gets it back once it has room
 
-	seenAt        int64 // when it last had connections in the census
-	usedAt        int64 // when it was last in use, including connections too brief for the census
-	movingUntil   int64 // until then, counts are ignored because it is still moving
-	cooldownUntil int64 // end of the cooldown after an optional move
+	seenAt        mono.Time // when it last had connections in the census
+	usedAt        mono.Time // when it was last in use, including connections too brief for the census
+	movingUntil   mono.Time // until then, counts are ignored because it is still moving
+	cooldownUntil mono.Time // end of the cooldown after an optional move
 
 	name     string // key of a large group, if this balancer has its connections
 	lastSize int    // last nonzero size of a large group
@@ -60,7 +61,7 @@ func (p *Planner) observeCount(u *unit, conns uint32, certain bool) {
 	if conns > 0 {
 		u.seenAt = p.now
 	}
-	if p.now >= u.movingUntil && (conns > 0 || certain || p.now-u.seenAt >= int64(reconnectTime)) {
+	if p.now >= u.movingUntil && (conns > 0 || certain || p.now.Sub(u.seenAt) >= reconnectTime) {
 		u.size = int(conns)
 	}
 	p.reconnecting = p.reconnecting || u.size != int(conns)
@@ -227,7 +228,7 @@ func (p *Planner) assignUnits() {
 		// A failure or split soon after a join can take the new node's groups away again.
 		wasEmpty := n.empty
 		n.empty = n.open() && !n.Doubted && n.displaced == 0 && n.groups == n.pins
-		n.arrived = n.arrived || n.empty && !wasEmpty && n.joinedAt != 0 && p.now-n.joinedAt < int64(outageCooldown)
+		n.arrived = n.arrived || n.empty && !wasEmpty && n.joinedAt != 0 && p.now.Sub(n.joinedAt) < outageCooldown
 		for _, units := range [...][]*unit{n.units, n.sleepers} {
 			for _, u := range units {
 				if p.canReturnHome(u) {
@@ -248,11 +249,11 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 		p.noteLargeMove(u, from, owner, cause)
 		p.noteHome(u, from, owner, cause)
 		if u.size > 0 {
-			u.movingUntil = p.now + int64(reconnectTime) + int64(u.size)*int64(time.Second)/int64(p.pool.Settings.Rate)
+			u.movingUntil = p.now.Add(reconnectTime).Add(time.Duration(u.size) * time.Second / time.Duration(p.pool.Settings.Rate))
 		}
 		u.shed = from.short
 		if !cause.forced() && cause != Return { // a rebalance would take the cooldown of a return for an even load
-			u.cooldownUntil = p.now + int64(moveCooldown)
+			u.cooldownUntil = p.now.Add(moveCooldown)
 		}
 	}
 	if u.home != nil && !p.mayReturn(u) {

@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -37,14 +38,14 @@ type farm struct {
 	live  [nodes]core.Live
 	tags  []keyload.Tag // none for requests without a key
 	rnd   *rand.Rand
-	now   int64
+	now   mono.Time
 
 	bad      int           // responses that were not quick and good
 	evidence [nodes]string // the last against each node
 }
 
 func newFarm(seed uint64, keys int) *farm {
-	f := &farm{Pool: Pool{Burst: 5, Rest: rest}, rnd: rand.New(rand.NewPCG(seed, 1)), now: int64(time.Hour)}
+	f := &farm{Pool: Pool{Burst: 5, Rest: rest}, rnd: rand.New(rand.NewPCG(seed, 1)), now: mono.Time(time.Hour)}
 	for range nodes {
 		f.nodes = append(f.nodes, new(Node))
 	}
@@ -70,7 +71,7 @@ func (f *farm) run(seconds float64, respond behavior) {
 }
 
 func (f *farm) tick() {
-	f.now += int64(keyload.SampleEvery)
+	f.now = f.now.Add(keyload.SampleEvery)
 	for i, n := range f.nodes {
 		f.Collect(n, &f.live[i], f.now)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -14,12 +15,12 @@ const (
 	maxKeys     = 8192
 	// A key's usual level changes at most once in learnEvery, and rises by at most maxRise, so that a
 	// node which has become slow is found before its slowness is usual.
-	learnEvery = int64(5 * time.Second)
+	learnEvery = 5 * time.Second
 	maxRise    = 0.25
 	// forgivenAfter is the number of successes in a row after which a key's failures are forgotten.
 	forgivenAfter = 20
 	// servedSpan is long enough to include functions that are called only every few minutes.
-	servedSpan = int64(5 * time.Minute)
+	servedSpan = 5 * time.Minute
 )
 
 // keyMemory holds the facts about recent keys. When the current generation is full, the previous one is
@@ -35,7 +36,7 @@ type keyFacts struct {
 	triedFrom          *Node  // of the last keyTrial
 
 	usual     float32
-	learnedAt int64
+	learnedAt mono.Time
 	origin    *Node // the node on which usual depends; nil once another has confirmed or corrected it
 	repeated  bool  // origin has served the key twice, so usual is no cold start
 
@@ -65,7 +66,7 @@ func (m *keyMemory) put(tag keyload.Tag, key keyFacts) {
 }
 
 // learn records a good response of n.
-func (key *keyFacts) learn(n *Node, level float32, now int64) {
+func (key *keyFacts) learn(n *Node, level float32, now mono.Time) {
 	warm := key.servedBy&n.bit != 0
 	switch change := level - key.usual; {
 	case key.servedBy == 0:
@@ -80,7 +81,7 @@ func (key *keyFacts) learn(n *Node, level float32, now int64) {
 			key.usual = min(key.usual, level)
 			key.origin = nil
 		}
-	case now-key.learnedAt >= learnEvery && (change < 0 || n.Evidence == ""):
+	case now.Sub(key.learnedAt) >= learnEvery && (change < 0 || n.Evidence == ""):
 		key.usual += min(change/2, maxRise)
 		key.learnedAt = now
 	}
@@ -97,14 +98,14 @@ func (key *keyFacts) learn(n *Node, level float32, now int64) {
 // recentKeys holds the keys of the last one or two servedSpans.
 type recentKeys struct {
 	current, previous core.KeySet
-	since             int64
+	since             mono.Time
 }
 
 func (r *recentKeys) add(key keyload.Tag) { r.current |= core.KeySetOf(core.KeyHash(key)) }
 func (r *recentKeys) all() core.KeySet    { return r.current | r.previous }
 
-func (r *recentKeys) expire(now int64) {
-	if now-r.since >= servedSpan {
+func (r *recentKeys) expire(now mono.Time) {
+	if now.Sub(r.since) >= servedSpan {
 		*r = recentKeys{previous: r.current, since: now}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // slowerBy is the difference of levels from which a response is slow: a factor of 4.
@@ -26,12 +27,12 @@ type observed struct {
 	level      float32     // follows the median of the good responses; 0 if there was none
 	unanswered float32     // the recent part of requests without a good response, also of keys that do not count
 	slowResult core.Result // of the last slow request
-	slowAt     int64       // its time
+	slowAt     mono.Time   // its time
 
 	served     recentKeys
 	failedKeys core.KeySet // since the last good response
 	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
-	sentAt     *[core.SentSlots]int64
+	sentAt     *[core.SentSlots]mono.Time
 }
 
 type mean struct {
@@ -43,7 +44,7 @@ func (m mean) value() float32 { return m.sum / float32(max(m.count, 1)) }
 
 // Collect takes a node's samples. Call it for each node before Judge, several times a second while the pool
 // has requests.
-func (p *Pool) Collect(n *Node, live *core.Live, now int64) {
+func (p *Pool) Collect(n *Node, live *core.Live, now mono.Time) {
 	if n.bit == 0 {
 		n.bit = 1 << (p.nodesSeen % 64)
 		p.nodesSeen++
@@ -70,9 +71,9 @@ func (p *Pool) Collect(n *Node, live *core.Live, now int64) {
 
 // observePending observes the keys that pile up at a node that does not respond, each once a second. Their
 // clients may wait for minutes.
-func (p *Pool) observePending(n *Node, live *core.Live, now int64) {
+func (p *Pool) observePending(n *Node, live *core.Live, now mono.Time) {
 	if n.sentAt == nil {
-		n.sentAt = new([core.SentSlots]int64)
+		n.sentAt = new([core.SentSlots]mono.Time)
 	}
 	for i, at := range n.sentAt {
 		switch key := keyload.Tag(live.Samples.Sent[i].Load()); {
@@ -80,13 +81,13 @@ func (p *Pool) observePending(n *Node, live *core.Live, now int64) {
 			n.sentAt[i] = 0
 		case at == 0:
 			n.sentAt[i] = now
-		case now-at >= stepEvery && now-p.steppedAt >= stepEvery:
-			p.observe(n, core.Sample{Key: key, Result: core.Pending, Took: time.Duration(now - at)}, now)
+		case now.Sub(at) >= stepEvery && now.Sub(p.steppedAt) >= stepEvery:
+			p.observe(n, core.Sample{Key: key, Result: core.Pending, Took: now.Sub(at)}, now)
 		}
 	}
 }
 
-func (p *Pool) observe(n *Node, s core.Sample, now int64) {
+func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
 	key := p.keys.get(s.Key)
 	switch {
 	case s.Result == core.Failed:
@@ -121,7 +122,7 @@ func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 	n.sources |= source
 }
 
-func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now int64) {
+func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now mono.Time) {
 	n.taken[failed].good++
 	n.unanswered -= n.unanswered / recentRequests
 	if s.Key != 0 {
@@ -140,7 +141,7 @@ func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now int64) 
 }
 
 // observeTime counts a response, or a request that has none yet, and reports whether it is slow.
-func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now int64) (isSlow bool) {
+func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time) (isSlow bool) {
 	level, responded, warm := levelOf(s.Took), s.Result == core.Succeeded, key.servedBy&n.bit != 0
 	lag := level - key.usual
 	if key.servedBy == 0 && p.typical == 0 {

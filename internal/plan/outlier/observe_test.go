@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 func TestUsualLevelOfAKey(t *testing.T) {
@@ -37,7 +38,7 @@ func TestUsualLevelOfAKey(t *testing.T) {
 		var key keyFacts
 		for _, r := range c.responses {
 			all[r.node].bit = 1 << r.node
-			key.learn(&all[r.node], r.level, r.second*int64(time.Second))
+			key.learn(&all[r.node], r.level, mono.Time(time.Duration(r.second)*time.Second))
 		}
 		if trial := all[0].slowTrial; key.usual != c.usual || trial.quick != c.quick || trial.slow != c.slow {
 			t.Errorf("%s: usual level %g, %d quick and %d slow keys; want %g, %d and %d", name, key.usual, trial.quick, trial.slow, c.usual, c.quick, c.slow)

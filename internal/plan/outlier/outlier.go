@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Shares are in thousandths.
@@ -39,16 +40,16 @@ const (
 	minSlowSurprise   = 10
 	noiseTime         = float64(5 * time.Minute)
 	// slowFor lets a burst or a pause pass.
-	slowFor = int64(2 * time.Second)
+	slowFor = 2 * time.Second
 
 	// probation is the number of good responses with which a failing node begins after its rest. It needs
 	// as many again to end its run.
 	probation    = 12
 	maxDoublings = 5
 
-	stepEvery = int64(time.Second)
+	stepEvery = time.Second
 	// blindStep is the time after which a share rises without evidence.
-	blindStep = int64(10 * time.Second)
+	blindStep = 10 * time.Second
 	// A suspect's share falls while its lag exceeds that of the others by fallsAbove, and rises below risesBelow.
 	fallsAbove = 1
 	risesBelow = 0.6
@@ -68,7 +69,7 @@ type Pool struct {
 	nodesSeen uint
 	typical   float32    // the level below which most keys of most nodes respond
 	noise     [2]float64 // by kind
-	steppedAt int64
+	steppedAt mono.Time
 	budget    budget
 	lag       float32 // of the nodes in good standing, in the last step in which they responded
 	crowded   bool
@@ -92,9 +93,9 @@ type Node struct {
 	wasOut    bool
 	failing   bool // its errors stand out
 	scores    [2]score
-	cut       uint32 // fullShare minus the share
-	changedAt int64  // time of the share's last change
-	restUntil int64
+	cut       uint32    // fullShare minus the share
+	changedAt mono.Time // time of the share's last change
+	restUntil mono.Time
 	rests     int // recent ones, at most maxDoublings
 
 	observed
@@ -130,10 +131,10 @@ func (p *Pool) AtFault(n *Node) bool {
 }
 
 // Judge updates the scores and shares with the responses that Collect has taken.
-func (p *Pool) Judge(nodes []*Node, now int64) {
+func (p *Pool) Judge(nodes []*Node, now mono.Time) {
 	p.keys.setLimit(len(nodes))
 	p.addToScores(nodes, now)
-	if now-p.steppedAt >= stepEvery {
+	if now.Sub(p.steppedAt) >= stepEvery {
 		p.step(nodes, now)
 	}
 	p.budget = budgetOf(nodes)
@@ -158,7 +159,7 @@ func (n *Node) asModel(kind int) tally {
 	return n.taken[kind]
 }
 
-func (p *Pool) addToScores(nodes []*Node, now int64) {
+func (p *Pool) addToScores(nodes []*Node, now mono.Time) {
 	for kind, least := range [...]float64{failed: minFailedPart, slow: minSlowPart} {
 		var all tally
 		for _, n := range nodes {
@@ -183,7 +184,7 @@ func (p *Pool) standsOut(n *Node, kind, bad int, surprise float64) bool {
 func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
 
 // decide begins and ends a node's suspicion.
-func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
+func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	if n.wasOut && !n.Out {
 		p.endRest(n, now)
 	}
@@ -200,17 +201,17 @@ func (p *Pool) decide(n *Node, maySuspect bool, now int64) {
 		}
 	case resting:
 	case needsRest:
-		if now-n.changedAt > int64(10*p.Rest) {
+		if now.Sub(n.changedAt) > 10*p.Rest {
 			n.rests = 0
 		}
 		n.Evidence = n.describe(failed, "failed")
 		n.setShare(0, now)
-		n.restUntil = now + int64(p.Rest)<<n.rests
+		n.restUntil = now.Add(p.Rest << n.rests)
 	case n.Evidence != "":
 	case n.slowTrial.evidence != "":
 		n.Evidence = n.slowTrial.evidence
 		n.setShare(fullShare/2, now)
-	case n.slowAt-n.scores[slow].began >= slowFor && p.standsOut(n, slow, minBad, minSlowSurprise):
+	case n.slowAt.Sub(n.scores[slow].began) >= slowFor && p.standsOut(n, slow, minBad, minSlowSurprise):
 		what := [...]string{core.Succeeded: "were much slower than usual", core.Abandoned: "were abandoned by their clients", core.Pending: "got no response"}
 		n.Evidence = n.describe(slow, what[n.slowResult])
 		n.setShare(fullShare/2, now)
@@ -228,7 +229,7 @@ func (n *Node) describe(kind int, what string) string {
 
 // endRest lets a node return that has rested or was out of service. If it was failing, an early error makes
 // it so again.
-func (p *Pool) endRest(n *Node, now int64) {
+func (p *Pool) endRest(n *Node, now mono.Time) {
 	if n.failing {
 		n.scores[failed].own = tally{bad: p.minErrors() - 1, good: probation}
 	}
@@ -240,7 +241,7 @@ func (p *Pool) endRest(n *Node, now int64) {
 	}
 }
 
-func (n *Node) setShare(share uint32, now int64) {
+func (n *Node) setShare(share uint32, now mono.Time) {
 	n.cut = fullShare - min(share, fullShare)
 	n.changedAt = now
 	n.restUntil = 0
@@ -253,9 +254,9 @@ func (n *Node) setShare(share uint32, now int64) {
 
 // step does the work of each second. It moves the shares of suspects towards the point at which they respond
 // about as quickly as the other nodes.
-func (p *Pool) step(nodes []*Node, now int64) {
+func (p *Pool) step(nodes []*Node, now mono.Time) {
 	for kind := range p.noise {
-		p.noise[kind] *= math.Exp(-float64(now-p.steppedAt) / noiseTime)
+		p.noise[kind] *= math.Exp(-float64(now.Sub(p.steppedAt)) / noiseTime)
 	}
 	p.steppedAt = now
 	p.typical = typicalLevel(nodes)
@@ -279,7 +280,7 @@ func (p *Pool) step(nodes []*Node, now int64) {
 			n.setShare(n.Share()*2, now) // the queue is moving to the others, and the node's late responses hide that
 		case excess > fallsAbove:
 			n.setShare(max(n.Share()/2, leastShare), now)
-		case n.lag.count > 0 && excess < risesBelow, now-n.changedAt >= blindStep:
+		case n.lag.count > 0 && excess < risesBelow, now.Sub(n.changedAt) >= blindStep:
 			n.setShare(n.Share()*2, now)
 		}
 		n.lag = mean{}

@@ -263,7 +263,7 @@ func TestSuspectWithoutRequestsReturns(t *testing.T) {
 	for !f.nodes[0].Steady() {
 		f.tick()
 	}
-	if took := time.Duration(f.now - began); took < 30*time.Second || took > 42*time.Second {
+	if took := f.now.Sub(began); took < 30*time.Second || took > 42*time.Second {
 		t.Errorf("the node had its full share after %v, want four steps of 10 s", took)
 	}
 }

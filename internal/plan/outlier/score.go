@@ -1,6 +1,10 @@
 package outlier
 
-import "math"
+import (
+	"math"
+
+	"roost/internal/core/mono"
+)
 
 // worseBy is the factor by which a node's part of bad responses must exceed that of the other nodes.
 const worseBy = 1.5
@@ -24,11 +28,11 @@ func (t tally) likelihood() float64 {
 // with a bad response, and lasts while the node is clearly worse. The zero value is no run.
 type score struct {
 	own, others tally
-	began       int64
+	began       mono.Time
 }
 
 // add extends the run, and reports whether that has ended it. least is the smallest part of bad responses.
-func (s *score) add(own, others tally, least float64, now int64) (ended bool) {
+func (s *score) add(own, others tally, least float64, now mono.Time) (ended bool) {
 	if s.own.bad == 0 {
 		if own.bad == 0 {
 			return false

@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -17,20 +18,20 @@ const (
 	allUnanswered  = 0.45
 	minUnanswered  = 0.25
 	recentRequests = 8
-	keyTrialTime   = int64(30 * time.Second)
+	keyTrialTime   = 30 * time.Second
 )
 
 // keyTrial finds out whether a node or one key fails, by sending that key to its next home. A node with few
 // keys has no other evidence.
 type keyTrial struct {
-	until  int64 // neither the key nor this place has another trial before
+	until  mono.Time // neither the key nor this place has another trial before
 	key    keyload.Tag
 	left   uint8 // successes that the key still needs
 	errors bool  // the key had errors, which have yet to count against the node
 }
 
 // noteUnanswered records a request that has failed, or has waited in vain.
-func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now int64) {
+func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now mono.Time) {
 	n.unanswered += (1 - n.unanswered) / recentRequests
 	key.failures = min(key.failures, forgivenAfter) + 1
 	key.requests = min(key.requests, forgivenAfter) + 1
@@ -47,7 +48,7 @@ func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now int64) {
 		due = (due || key.failures >= triedAfter-1 && n.unanswered >= allUnanswered) && free >= 0
 	}
 	if due && s.Key != 0 && !slices.ContainsFunc(n.keyTrials[:], func(t keyTrial) bool { return now < t.until && t.key == s.Key }) {
-		n.keyTrials[free] = keyTrial{key: s.Key, until: now + keyTrialTime, left: key.requests, errors: s.Result == core.Failed}
+		n.keyTrials[free] = keyTrial{key: s.Key, until: now.Add(keyTrialTime), left: key.requests, errors: s.Result == core.Failed}
 		n.avoids[free] = s.Key
 		key.triedFrom = n
 	}
@@ -72,7 +73,7 @@ func (p *Pool) passKeyTrial(n *Node, trial int) {
 	}
 }
 
-func (n *Node) expireKeyTrials(now int64) {
+func (n *Node) expireKeyTrials(now mono.Time) {
 	for i, t := range n.keyTrials {
 		if now >= t.until {
 			n.avoids[i] = 0
@@ -82,9 +83,9 @@ func (n *Node) expireKeyTrials(now int64) {
 
 const (
 	slowTrialShare = 600
-	slowTrialTime  = int64(time.Minute)
+	slowTrialTime  = time.Minute
 	// slowTrialEvery is long, because a trial costs cold starts.
-	slowTrialEvery = int64(time.Hour)
+	slowTrialEvery = time.Hour
 	// slowTrialMargin is the number of keys by which one result must lead.
 	slowTrialMargin = 2
 )
@@ -94,9 +95,9 @@ const (
 type slowTrial struct {
 	// These keys have been at the node since countedFrom. Unexplained ones are slow, and were never quick.
 	unexplained, quickKeys core.KeySet
-	countedFrom            int64
+	countedFrom            mono.Time
 
-	began       int64
+	began       mono.Time
 	quick, slow int    // keys, by their time at another node
 	evidence    string // set from the verdict until the node has its full share again
 }
@@ -117,22 +118,22 @@ func (t *slowTrial) add(quick, isComparable bool) {
 }
 
 // advanceSlowTrial begins or ends the trial of a node that is not suspect.
-func (n *Node) advanceSlowTrial(now int64) {
+func (n *Node) advanceSlowTrial(now mono.Time) {
 	t := &n.slowTrial
 	switch unexplained := t.unexplained.Len(); {
-	case n.cut == 0 && unexplained > minBad && t.quickKeys.Len() <= unexplained/10 && (t.began == 0 || now-t.began >= slowTrialEvery):
+	case n.cut == 0 && unexplained > minBad && t.quickKeys.Len() <= unexplained/10 && (t.began == 0 || now.Sub(t.began) >= slowTrialEvery):
 		*t = slowTrial{began: now}
 		n.cut = fullShare - slowTrialShare
 	case n.cut == 0:
-		if now-t.countedFrom >= slowTrialTime {
+		if now.Sub(t.countedFrom) >= slowTrialTime {
 			*t = slowTrial{began: t.began, countedFrom: now}
 		}
 	case t.quick >= t.slow+slowTrialMargin:
 		n.cut = 0
 		t.evidence = fmt.Sprintf("%d of %d keys that were tried elsewhere had been much slower at this node", t.quick, t.quick+t.slow)
-	case t.slow >= t.quick+slowTrialMargin, now-t.began >= slowTrialTime:
+	case t.slow >= t.quick+slowTrialMargin, now.Sub(t.began) >= slowTrialTime:
 		n.cut = 0
-	case now-t.began >= slowTrialTime/4: // too few keys have moved
+	case now.Sub(t.began) >= slowTrialTime/4: // too few keys have moved
 		n.cut = fullShare - slowTrialShare/3
 	}
 }

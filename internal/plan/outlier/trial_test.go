@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // add gives a node one sample for each key, each in a tick of its own.
@@ -151,18 +152,18 @@ func TestAnsweredStreamsAreNotPending(t *testing.T) {
 }
 
 func TestSlowTrialBeginsForANodeWithOnlySlowKeys(t *testing.T) {
-	const now = int64(10 * time.Hour)
+	const now = mono.Time(10 * time.Hour)
 	const six = core.KeySet(1<<6 - 1)
 	for name, c := range map[string]struct {
-		now   int64
+		now   mono.Time
 		trial slowTrial
 		want  uint32
 	}{
 		"six slow keys":                {1, slowTrial{unexplained: six}, slowTrialShare},
 		"five":                         {now, slowTrial{unexplained: six >> 1}, fullShare},
 		"six and a quick one":          {now, slowTrial{unexplained: six, quickKeys: 1 << 9}, fullShare},
-		"soon after the last trial":    {now, slowTrial{unexplained: six, began: now - slowTrialEvery/2}, fullShare},
-		"an hour after the last trial": {now, slowTrial{unexplained: six, began: now - slowTrialEvery}, slowTrialShare},
+		"soon after the last trial":    {now, slowTrial{unexplained: six, began: now.Add(-slowTrialEvery / 2)}, fullShare},
+		"an hour after the last trial": {now, slowTrial{unexplained: six, began: now.Add(-slowTrialEvery)}, slowTrialShare},
 	} {
 		n := Node{slowTrial: c.trial}
 		if n.advanceSlowTrial(c.now); n.Share() != c.want {

@@ -21,6 +21,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Input holds everything that a table is built from, other than the previous table. The order of
@@ -37,7 +38,7 @@ type Input struct {
 	PeakNodes int       // the table has enough slots for at least this many nodes
 
 	// RemovedAt orders the removed nodes of the previous table. Those that it lacks are the oldest.
-	RemovedAt map[core.NodeID]int64
+	RemovedAt map[core.NodeID]mono.Time
 }
 
 // SlotsPerNode is the minimum number of slots per node. A slot, the granularity at which load

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
@@ -548,7 +549,7 @@ func TestBuildErrorsNameTheBadInput(t *testing.T) {
 func TestRosterFullOfNodesInUseRejectsNewNode(t *testing.T) {
 	grown := withRemoved(build(t, nil, input(many(3))), core.MaxNodes)
 	in := input(many(4))
-	in.RemovedAt = map[core.NodeID]int64{}
+	in.RemovedAt = map[core.NodeID]mono.Time{}
 	for _, n := range grown.Roster {
 		in.RemovedAt[n.ID] = place.StillInUse
 	}

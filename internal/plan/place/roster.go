@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // StillInUse is the value in Input.RemovedAt for a node that must not be forgotten.
@@ -95,7 +96,7 @@ func forgettable(prev *core.Table, in *Input, roster []core.RosterNode) (refs []
 			named[id] = true
 		}
 	}
-	removedAt := make([]int64, len(roster))
+	removedAt := make([]mono.Time, len(roster))
 	for ref, n := range roster {
 		removedAt[ref] = in.RemovedAt[n.ID]
 		if n.Share == 0 && prev.Roster[ref].Share == 0 && !named[n.ID] && removedAt[ref] != StillInUse {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
@@ -40,7 +41,7 @@ func TestNewNodeReplacesTheOldestUnusedEntry(t *testing.T) {
 	prev := withRemoved(build(t, nil, input(many(3))), 3+core.MinRemovedNodes)
 	in := input(nodes("node-2", "old-3", "new")) // two nodes leave now, and one returns
 	in.Pins = []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"old-4"}}}
-	in.RemovedAt = map[core.NodeID]int64{"old-5": place.StillInUse, "old-6": 1}
+	in.RemovedAt = map[core.NodeID]mono.Time{"old-5": place.StillInUse, "old-6": 1}
 	for ref, n := range build(t, prev, in).Roster {
 		if (n.ID == "new") != (ref == 7) {
 			t.Errorf("entry %d is %s, want the new node at 7", ref, n.ID)
@@ -51,7 +52,7 @@ func TestNewNodeReplacesTheOldestUnusedEntry(t *testing.T) {
 func TestOversizedRosterShrinks(t *testing.T) {
 	prev := withRemoved(build(t, nil, input(many(3))), 5000)
 	in := input(many(4))
-	in.RemovedAt = map[core.NodeID]int64{}
+	in.RemovedAt = map[core.NodeID]mono.Time{}
 	for _, n := range prev.Roster[4:][:core.MinRemovedNodes] {
 		in.RemovedAt[n.ID] = 1
 	}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -218,7 +219,7 @@ func (p *Prober) probe(ctx context.Context, t *core.Target, last *Dialect) {
 	if p.cannotProbe.Swap(false) {
 		p.log.Info("health checks resumed")
 	}
-	r := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: time.Now().UnixNano(), Memory: memory}
+	r := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: mono.Now(), Memory: memory}
 	if err != nil {
 		r.Reason, r.Refused = sanitize(err.Error()), machineAnswered(err)
 		_, broken := errors.AsType[connectionError](err)

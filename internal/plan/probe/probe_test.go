@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/clocktest"
 )
 
@@ -160,7 +161,7 @@ func TestFirstProbesComeSoonAndLaterOnesAtTheIntervalWithJitter(t *testing.T) {
 			t.Errorf("%d repeated probes in 10 minutes, want about 5,900", n)
 		}
 		for _, r := range w.results {
-			if !r.OK || r.Reason != "" || r.Pool != "p" || r.Addr == "" || r.At < start.UnixNano() {
+			if !r.OK || r.Reason != "" || r.Pool != "p" || r.Addr == "" || r.At < mono.Of(start) {
 				t.Fatalf("probe result %+v; want OK without a reason, with its pool, address and time", r)
 			}
 		}

@@ -16,36 +16,37 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
 const (
 	// hold is how long a node waits once it is ready. Kubernetes and scripts stop the next node within
 	// a second.
-	hold = int64(3 * time.Second)
+	hold = 3 * time.Second
 	// maxGap is how long a newcomer stays one although another newcomer leaves.
-	maxGap = int64(time.Minute)
+	maxGap = time.Minute
 	// window is how long a departure is remembered. It covers the restart of a slow server.
-	window = int64(10 * time.Minute)
+	window = 10 * time.Minute
 	// newFor is how long after the last join nodes count as newcomers. A drain of sessions can take an hour.
-	newFor = int64(2 * time.Hour)
+	newFor = 2 * time.Hour
 )
 
 // State is the recent history of one pool. It is immutable, and the zero value is empty.
 type State struct {
 	table     *core.Table
-	waiting   map[core.NodeID]int64 // open nodes without slots, with the time of their join
-	vacancies []vacancy             // oldest first
+	waiting   map[core.NodeID]mono.Time // open nodes without slots, with the time of their join
+	vacancies []vacancy                 // oldest first
 
-	newcomers map[core.NodeID]int64 // by time of their join
-	leavers   map[core.NodeID]int64 // by time of their departure
-	lastJoin  int64
+	newcomers map[core.NodeID]mono.Time // by time of their join
+	leavers   map[core.NodeID]mono.Time // by time of their departure
+	lastJoin  mono.Time
 	settled   map[core.NodeID]bool // newcomers that already have their sessions
 }
 
 type vacancy struct {
 	place.Vacancy
-	at   int64
+	at   mono.Time
 	lent bool // other nodes hold its slots, and may be uneven until it ends
 }
 
@@ -75,14 +76,14 @@ func standings(t *core.Table) map[core.NodeID]standing {
 
 // Next returns the state after table t has taken effect. Nodes that join before the pool is in use are
 // no newcomers.
-func (s State) Next(t *core.Table, inUse bool, now int64) (State, Gains) {
+func (s State) Next(t *core.Table, inUse bool, now mono.Time) (State, Gains) {
 	prev := s.table
 	if prev == nil || prev.Hash != t.Hash || prev.SlotBits > t.SlotBits || t.Policy.Owner != core.Shared {
 		return State{table: t}, nil
 	}
 	was := standings(prev)
 	is := standings(t)
-	next := State{table: t, waiting: map[core.NodeID]int64{}}
+	next := State{table: t, waiting: map[core.NodeID]mono.Time{}}
 	if inUse {
 		next.trackNewcomers(&s, was, is, now)
 	}
@@ -139,22 +140,22 @@ func (g Gains) findHeirs(t *core.Table, v *place.Vacancy) bool {
 
 // trackNewcomers adds the nodes that have joined or left. When a newcomer leaves, the next rollout has
 // begun, and the nodes of the last one are forgotten.
-func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, now int64) {
-	s.newcomers = map[core.NodeID]int64{}
-	s.leavers = map[core.NodeID]int64{}
+func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, now mono.Time) {
+	s.newcomers = map[core.NodeID]mono.Time{}
+	s.leavers = map[core.NodeID]mono.Time{}
 	s.lastJoin = last.lastJoin
-	if now-last.lastJoin < newFor {
+	if now.Sub(last.lastJoin) < newFor {
 		maps.Copy(s.newcomers, last.newcomers)
 	}
 	maps.Copy(s.leavers, last.leavers)
-	oldUntil := int64(math.MinInt64)
+	oldUntil := mono.Time(math.MinInt64)
 	for id, at := range last.newcomers {
 		if !is[id].open {
-			oldUntil = max(oldUntil, at, now-maxGap)
+			oldUntil = max(oldUntil, at, now.Add(-maxGap))
 		}
 	}
-	maps.DeleteFunc(s.newcomers, func(_ core.NodeID, at int64) bool { return at <= oldUntil })
-	maps.DeleteFunc(s.leavers, func(_ core.NodeID, at int64) bool { return at <= max(oldUntil, now-window) })
+	maps.DeleteFunc(s.newcomers, func(_ core.NodeID, at mono.Time) bool { return at <= oldUntil })
+	maps.DeleteFunc(s.leavers, func(_ core.NodeID, at mono.Time) bool { return at <= max(oldUntil, now.Add(-window)) })
 	for id, n := range is {
 		if n.open && !was[id].open {
 			s.newcomers[id] = now
@@ -174,11 +175,11 @@ func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, no
 //
 // count returns the sessions that each node has served lately. Only the time since the last join counts, because
 // a node that has restarted under its name has lost its earlier ones.
-func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now int64) State {
-	if len(s.newcomers) == 0 || now-s.lastJoin < maxGap {
+func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now mono.Time) State {
+	if len(s.newcomers) == 0 || now.Sub(s.lastJoin) < maxGap {
 		return s
 	}
-	sessions := count(time.Duration(now - s.lastJoin))
+	sessions := count(now.Sub(s.lastJoin))
 	var all, shares float64
 	for _, n := range s.table.Roster {
 		if place.IsOpen(&n) {
@@ -206,7 +207,7 @@ func (s *State) IsWaiting(id core.NodeID) bool {
 	return ok
 }
 
-func (s *State) open(now int64) (all []place.Vacancy) {
+func (s *State) open(now mono.Time) (all []place.Vacancy) {
 	for _, v := range s.Expire(now).vacancies {
 		all = append(all, v.Vacancy)
 	}
@@ -216,16 +217,16 @@ func (s *State) open(now int64) (all []place.Vacancy) {
 // Handover returns the input for the table after prev. It reserves the nodes that are still waiting,
 // and returns when the first reservation or vacancy ends, or 0. readyAt returns since when a node has
 // been healthy, or now if it is not.
-func (s *State) Handover(prev *core.Table, readyAt func(core.NodeID) int64, now int64) (h *place.Handover, due int64) {
+func (s *State) Handover(prev *core.Table, readyAt func(core.NodeID) mono.Time, now mono.Time) (h *place.Handover, due mono.Time) {
 	if prev == nil || s.table == nil || s.table.Digest != prev.Digest {
 		return nil, 0
 	}
 	h = &place.Handover{Vacancies: s.open(now)}
-	if i := slices.IndexFunc(s.vacancies, func(v vacancy) bool { return v.lent && now-v.at < window }); i >= 0 {
-		due = s.vacancies[i].at + window
+	if i := slices.IndexFunc(s.vacancies, func(v vacancy) bool { return v.lent && now.Sub(v.at) < window }); i >= 0 {
+		due = s.vacancies[i].at.Add(window)
 	}
 	for id, joinedAt := range s.waiting {
-		if end := min(max(joinedAt, readyAt(id)), joinedAt+window) + hold; now < end {
+		if end := min(max(joinedAt, readyAt(id)), joinedAt.Add(window)).Add(hold); now < end {
 			h.Reserved = append(h.Reserved, id)
 			due = min(cmp.Or(due, end), end)
 		}
@@ -241,8 +242,8 @@ func (s *State) IsDue(h *place.Handover) bool {
 }
 
 // Expire returns the state without the vacancies that have ended.
-func (s State) Expire(now int64) State {
-	for len(s.vacancies) > 0 && now-s.vacancies[0].at >= window {
+func (s State) Expire(now mono.Time) State {
+	for len(s.vacancies) > 0 && now.Sub(s.vacancies[0].at) >= window {
 		s.vacancies = s.vacancies[1:]
 	}
 	return s

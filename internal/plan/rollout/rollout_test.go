@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 )
 
@@ -16,23 +17,23 @@ import (
 type pool struct {
 	State
 	t       *testing.T
-	now     int64
+	now     mono.Time
 	unused  bool
-	readyAt map[core.NodeID]int64
+	readyAt map[core.NodeID]mono.Time
 	gains   Gains
 }
 
 func newPool(t *testing.T, nodes string) *pool {
-	p := &pool{t: t, now: 1e18, readyAt: map[core.NodeID]int64{}}
+	p := &pool{t: t, now: 1e18, readyAt: map[core.NodeID]mono.Time{}}
 	p.list(nodes)
 	return p
 }
 
-func (p *pool) handover() (*place.Handover, int64) {
-	return p.Handover(p.table, func(id core.NodeID) int64 { return min(p.readyAt[id], p.now) }, p.now)
+func (p *pool) handover() (*place.Handover, mono.Time) {
+	return p.Handover(p.table, func(id core.NodeID) mono.Time { return min(p.readyAt[id], p.now) }, p.now)
 }
 
-func (p *pool) wait(d time.Duration) { p.now += int64(d) }
+func (p *pool) wait(d time.Duration) { p.now = p.now.Add(d) }
 
 func (p *pool) list(nodes string) {
 	in := place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3}}
@@ -121,8 +122,8 @@ func TestSlowReplacementDoesNotDelayTheNextNode(t *testing.T) {
 
 func TestReservationBeginsWhenTheNodeIsReady(t *testing.T) {
 	p := newPool(t, "abc")
-	p.readyAt["d"] = p.now + int64(time.Minute)
-	p.readyAt["e"] = p.now + int64(59*time.Second)
+	p.readyAt["d"] = p.now.Add(time.Minute)
+	p.readyAt["e"] = p.now.Add(59 * time.Second)
 	p.list("abcde")
 	p.wait(time.Minute)
 	p.wantHandover("ed", "", 2*time.Second, false)
@@ -132,7 +133,7 @@ func TestReservationBeginsWhenTheNodeIsReady(t *testing.T) {
 
 func TestReservationOfANodeThatIsNeverReadyEnds(t *testing.T) {
 	p := newPool(t, "abc")
-	p.readyAt["d"] = p.now + int64(time.Hour)
+	p.readyAt["d"] = p.now.Add(time.Hour)
 	p.list("abcd")
 	p.wait(10*time.Minute + time.Second)
 	p.wantHandover("d", "", 2*time.Second, false)

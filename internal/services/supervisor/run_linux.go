@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
 )
@@ -26,7 +27,7 @@ import (
 // supervisor holds the state of the supervisor process.
 type supervisor struct {
 	o         Options
-	start     time.Time // wall time at which the clock of now was zero
+	start     mono.Time // wall time at which the clock of now was zero
 	lock      *os.File  // exclusive lock on the state directory
 	listener  *net.UnixListener
 	forwards  forwards
@@ -59,7 +60,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	s := &supervisor{o: o, start: time.Now().Add(-time.Duration(now())), over: make(chan struct{}),
+	s := &supervisor{o: o, start: mono.Now().Add(-time.Duration(now())), over: make(chan struct{}),
 		turnsDue: newTrigger(), deploymentsDue: newTrigger(), checksDue: newTrigger(),
 		services:  map[core.ServiceID]*service{},
 		addresses: map[string]*address{}, keys: map[core.ServiceID]string{}, watchers: map[chan Event]struct{}{}, states: map[core.ServiceID]Status{}}
@@ -168,7 +169,7 @@ func (s *supervisor) time(at int64) time.Time {
 	if at == 0 {
 		return time.Time{}
 	}
-	return s.start.Add(time.Duration(at)).Round(0)
+	return mono.CurrentOffset().UTC(s.start.Add(time.Duration(at))).Local()
 }
 
 // log logs a message, and also sends it to watchers, because operators read the balancer's log.

@@ -30,7 +30,7 @@ const maxLine = 7050
 // omitted.
 func appendLine(dst []byte, r *core.Record, listener string, mask Mask) []byte {
 	dst = append(dst, `{"ts":"`...)
-	dst = appendTime(dst, r.Start)
+	dst = appendTime(dst, r.Offset.UnixNano(r.Start))
 	dst = append(dst, '"')
 	dst = appendText(dst, `,"listener":`, listener, maxName)
 	if r.Route != nil {
@@ -100,7 +100,7 @@ func appendLine(dst []byte, r *core.Record, listener string, mask Mask) []byte {
 	}
 	if r.ClosedBy != 0 {
 		dst = appendText(dst, `,"closed_by":`, r.ClosedBy.String(), maxName)
-		dst = append(appendTime(append(dst, `,"end":"`...), r.Start+max(r.Nanos, 0)), '"')
+		dst = append(appendTime(append(dst, `,"end":"`...), r.Offset.UnixNano(r.End())), '"')
 	}
 	if r.TraceID != (core.TraceID{}) {
 		dst = append(hex.AppendEncode(append(dst, `,"trace_id":"`...), r.TraceID[:]), '"')

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -22,7 +23,7 @@ var start = time.Date(2026, 11, 20, 12, 0, 0, 123_456_789, time.UTC).UnixNano()
 // full returns the record of an ordinary exchange, with most fields set.
 func full() *core.Record {
 	return &core.Record{
-		Start: start, Route: &core.Route{Name: "functions"}, Pool: "fn", Key: []byte("app/thumbnail"), Node: "10.0.0.7:8080",
+		Start: mono.Time(start), Route: &core.Route{Name: "functions"}, Pool: "fn", Key: []byte("app/thumbnail"), Node: "10.0.0.7:8080",
 		Why: core.WhyHome, Tries: 1, Proto: "HTTP/1.1", Method: "POST", Host: "fn.example.com", Target: "/r/app/thumbnail?size=64",
 		Client: netip.MustParseAddr("203.0.113.9"), Status: 200, BytesIn: 512, BytesOut: 18_231, Nanos: 12_345_678,
 		NodeNanos: 11_000_400,
@@ -35,7 +36,7 @@ func records() []*core.Record {
 	retried.Why, retried.Tries, retried.Queued, retried.Spilled = core.WhyRetry, 3, 1_500_000, true
 	retried.Left = core.LeftNode{Node: "10.0.0.6:8080", Status: 503}
 	retried.Wait = 730_000_000
-	refused := &core.Record{Start: start, Proto: "HTTP/1.1", Status: 400, Reason: "head_invalid",
+	refused := &core.Record{Start: mono.Time(start), Proto: "HTTP/1.1", Status: 400, Reason: "head_invalid",
 		Cause: `the request line holds "\" `, Client: netip.MustParseAddr("::ffff:192.0.2.1"), Nanos: 42_000}
 	failed := full()
 	failed.Status, failed.Reason, failed.Cause, failed.Fault = 502, "node_unreachable", "10.0.0.7:8080: connection refused",

@@ -17,6 +17,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -32,7 +33,7 @@ const (
 	// mostWasted is the bound for PoolLive.Wasted: a tenth.
 	mostWasted = 100_000
 	// dominantFor is how long a key is refused first after it has dominated its pool.
-	dominantFor = int64(time.Second)
+	dominantFor = time.Second
 )
 
 // Observe records how an attempt has ended. Concurrent calls may count as one.
@@ -108,7 +109,7 @@ type Homes struct {
 func (h *Homes) All() []core.NodeRef { return h.refs[:h.n] }
 
 // HomesOf returns the homes of a key. It has none if it is 0, pinned or remembered, or if it is outgrowing them.
-func HomesOf(p *core.PoolView, k core.KeyHash, now int64) (h Homes) {
+func HomesOf(p *core.PoolView, k core.KeyHash, now mono.Time) (h Homes) {
 	load := p.Live.Keys.Get(keyload.Tag(k))
 	want := max(load.Homes, 1)
 	if k == 0 || p.Settings.Remember > 0 || want > core.RowLen || load.InFlight >= want*core.DefaultWalkFloor || p.Table.Exception(k) != nil {
@@ -125,18 +126,18 @@ func HomesOf(p *core.PoolView, k core.KeyHash, now int64) (h Homes) {
 
 // HasOpenSlot is like [pick.HasSlot], for a request that is not bound to the node. Such a request avoids
 // nodes that are unhealthy or on hold.
-func HasOpenSlot(p *core.PoolView, ref core.NodeRef, promised, now int64) bool {
+func HasOpenSlot(p *core.PoolView, ref core.NodeRef, promised int64, now mono.Time) bool {
 	return isOpen(p, ref, now) && pick.HasSlot(p, ref, promised)
 }
 
-func isOpen(p *core.PoolView, ref core.NodeRef, now int64) bool {
+func isOpen(p *core.PoolView, ref core.NodeRef, now mono.Time) bool {
 	n := &p.Nodes[ref]
 	return n.Weight > 0 && !p.Liveness.IsDead(ref) && (n.Via != nil || n.Live.HoldUntil.Load() <= now)
 }
 
 // AwaitedHome returns the first home of a request that should wait for its full homes, or NoNode. A retry does not wait.
-func AwaitedHome(p *core.PoolView, k *core.Key, t *core.Tried, now int64) core.NodeRef {
-	if t.Attempts > 0 || now-cmp.Or(t.QueuedAt, now) >= int64(Patience(p)) {
+func AwaitedHome(p *core.PoolView, k *core.Key, t *core.Tried, now mono.Time) core.NodeRef {
+	if t.Attempts > 0 || now.Sub(cmp.Or(t.QueuedAt, now)) >= Patience(p) {
 		return core.NoNode
 	}
 	homes := HomesOf(p, pick.HashOf(p, k), now)
@@ -153,13 +154,13 @@ func Dominates(p *core.PoolView, k core.KeyHash) bool {
 }
 
 // GaveWay records that a request of a key that dominates the pool was overtaken or refused for another key.
-func GaveWay(p *core.PoolView, k core.KeyHash, now int64) {
+func GaveWay(p *core.PoolView, k core.KeyHash, now mono.Time) {
 	p.Live.Dominant.Store(uint64(k))
 	p.Live.DominantAt.Store(now)
 }
 
 // RefusedFirst reports whether a full queue refuses the requests of a key before those of others. It holds for a
 // moment after the key has given way, because the queue keeps such a key at just about half of the slots.
-func RefusedFirst(p *core.PoolView, k core.KeyHash, now int64) bool {
-	return Dominates(p, k) || core.KeyHash(p.Live.Dominant.Load()) == k && now-p.Live.DominantAt.Load() < dominantFor
+func RefusedFirst(p *core.PoolView, k core.KeyHash, now mono.Time) bool {
+	return Dominates(p, k) || core.KeyHash(p.Live.Dominant.Load()) == k && now.Sub(p.Live.DominantAt.Load()) < dominantFor
 }

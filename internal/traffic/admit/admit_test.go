@@ -7,12 +7,13 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/admit"
 	"roost/internal/traffic/enginetest"
 )
 
 const (
-	now = int64(time.Hour)
+	now = mono.Time(time.Hour)
 	ms  = time.Millisecond
 	key = core.KeyHash(7)
 )
@@ -94,7 +95,7 @@ func TestOnlyAFirstAttemptWaitsForItsHome(t *testing.T) {
 		t.Errorf("AwaitedHome = %d while the home has a slot, want none", got)
 	}
 	p.Nodes[0].Live.InFlight.Store(2)
-	for tried, want := range map[core.Tried]core.NodeRef{{}: 0, {QueuedAt: now - int64(299*ms)}: 0, {QueuedAt: now - int64(300*ms)}: core.NoNode, {Attempts: 1}: core.NoNode} {
+	for tried, want := range map[core.Tried]core.NodeRef{{}: 0, {QueuedAt: now.Add(-299 * ms)}: 0, {QueuedAt: now.Add(-300 * ms)}: core.NoNode, {Attempts: 1}: core.NoNode} {
 		if got := admit.AwaitedHome(p, k, &tried, now); got != want {
 			t.Errorf("AwaitedHome after %+v = %d, want %d", tried, got, want)
 		}
@@ -106,7 +107,7 @@ func TestOnlyAFirstAttemptWaitsForItsHome(t *testing.T) {
 
 func TestOrderReversesOnlyWhileQueuedRequestsAreWasted(t *testing.T) {
 	p := pool()
-	abandon := func(queuedAt int64) {
+	abandon := func(queuedAt mono.Time) {
 		for range 4 {
 			admit.Observe(p, core.WhyHome, &core.Tried{QueuedAt: queuedAt}, &core.Outcome{Fault: core.FaultClientGone})
 		}

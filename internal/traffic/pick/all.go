@@ -1,6 +1,9 @@
 package pick
 
-import "roost/internal/core"
+import (
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
 
 // NextOfAll returns the first node from the position from on that gets a request for all nodes, or
 // NoNode. Draining and unhealthy nodes get it too, because they may serve from their caches again.
@@ -25,7 +28,7 @@ func BeginAt(p *core.PoolView, ref core.NodeRef, t *core.Tried) (a core.Attempt)
 
 // FinishAt is like Finish, for an attempt of BeginAt. It reports whether the node should be tried
 // again, because it had closed an idle connection. mayRepeat is false if that must not happen.
-func FinishAt(p *core.PoolView, a *core.Attempt, o *core.Outcome, mayRepeat bool, t *core.Tried, now int64) bool {
+func FinishAt(p *core.PoolView, a *core.Attempt, o *core.Outcome, mayRepeat bool, t *core.Tried, now mono.Time) bool {
 	countOutcome(p, a, o, now)
 	Release(a)
 	t.Allow(a.Node)

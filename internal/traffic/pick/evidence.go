@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // The functions in this file record whose requests a node serves and fails. Package outlier
@@ -14,7 +15,7 @@ import (
 
 // countOutcome updates the node's health counters from an outcome. A failure of the relaying peer
 // is not counted.
-func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64) {
+func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now mono.Time) {
 	if a.Port != "" && a.Addr == "" { // the node lacks the port and was not contacted
 		return
 	}
@@ -27,7 +28,7 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now int64)
 	}
 	// An attempt that began before the node last recovered went to the failed process. Its timeout
 	// must not eject the recovered node again.
-	late := now-o.Nanos < l.RecoveredAt.Load()
+	late := now.Add(-time.Duration(o.Nanos)) < l.RecoveredAt.Load()
 	switch {
 	// A raw TCP connection was established.
 	case o.Status == 0 && o.Fault == core.NoFault && o.Stage == core.StageDone:

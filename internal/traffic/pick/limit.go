@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Limit returns how many requests a node may have in flight before a key's next candidate is tried.
@@ -20,7 +21,7 @@ import (
 // root term dominates, which allows four times the mean at three requests per node. The limit is
 // deliberately loose, so that random peaks do not send small keys away from their caches. At a node
 // that has been overloaded for several seconds, a key with concurrent requests has 1.25*a and a + sqrt(a).
-func Limit(p *core.PoolView, n *core.NodeView, k core.KeyHash, now int64) int64 {
+func Limit(p *core.PoolView, n *core.NodeView, k core.KeyHash, now mono.Time) int64 {
 	return limitsOf(p, nextLoad(p)).of(n, loadOf(p, k).Concurrent(), now)
 }
 
@@ -47,7 +48,7 @@ func limitsOf(p *core.PoolView, total poolLoad) limits {
 	return limits{max(floor, 1.5*a, a+5*root), max(floor, 1.25*a, a+root)}
 }
 
-func (l limits) of(n *core.NodeView, concurrent bool, now int64) int64 {
+func (l limits) of(n *core.NodeView, concurrent bool, now mono.Time) int64 {
 	base := l.loose
 	if concurrent && n.Live.Overloaded.Load() {
 		base = l.tight
@@ -123,7 +124,7 @@ func claim(p *core.PoolView, ref core.NodeRef, reserve int64) bool {
 // load returns a node's in-flight requests divided by its weight, for comparing nodes. Pressure and
 // recent refusals add load, so that the node is avoided even in an idle pool. Requests from other
 // balancers are multiplied by others.
-func load(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64 {
+func load(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) float64 {
 	n := &p.Nodes[ref]
 	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.PeerInFlight.Load())
 	if r := refusals(n.Live.Refusals.Load()); r.weight() >= refusing {
@@ -138,7 +139,7 @@ func load(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64
 }
 
 // cautiousLoad is like load, for a choice that ignores [Admits]. A reduced share adds load instead.
-func cautiousLoad(p *core.PoolView, ref core.NodeRef, others float64, now int64) float64 {
+func cautiousLoad(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) float64 {
 	l := load(p, ref, others, now)
 	if weight, share := p.Nodes[ref].Weight, p.Table.Roster[ref].Share; weight < share {
 		l += 1/float64(max(weight, 1)) - 1/float64(share)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -195,7 +196,7 @@ func TestBeginAgreesWithModel(t *testing.T) {
 				n.Via = &core.RelayPath{Member: "lb2"}
 			}
 			if rnd.IntN(4) == 0 {
-				n.Live.Report(core.Load{Has: true, Pressure: uint16(rnd.Uint32())}, now-rnd.Int64N(30e9))
+				n.Live.Report(core.Load{Has: true, Pressure: uint16(rnd.Uint32())}, mono.Time(now-rnd.Int64N(30e9)))
 			}
 			switch r := rnd.IntN(10) - 3*ill; {
 			case r < 0 && rnd.IntN(2) == 0:

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -86,7 +87,7 @@ func TestGenerationRestsUntilAHoldEnds(t *testing.T) {
 			t.Errorf("nodes %s: Rest = %v, want a pause", state, pause)
 		}
 		refused(t, p, k, tried, core.RefusedEmpty)
-		if _, got := pick.Begin(p, k, tried, 1, now+int64(pick.HoldFor)); got != core.NotRefused {
+		if _, got := pick.Begin(p, k, tried, 1, mono.Time(now+int64(pick.HoldFor))); got != core.NotRefused {
 			t.Errorf("nodes %s: refusal after the hold = %v, want a node", state, got)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // HoldFor is how long this balancer avoids a node after a failed connect. It only has to last until
@@ -25,7 +26,7 @@ const HoldFor = time.Second
 // For a response that is forwarded to the client, call Finish once, when the response ends. The
 // exception is a busy response (Outcome.Busy): call Finish at its head, with StageHead, and forward
 // the response if the result is StepDone.
-func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
+func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now mono.Time) core.Step {
 	countOutcome(p, a, o, now)
 	if o.Fault == core.FaultConnect && t.Unacked < core.MaxTries {
 		t.Unacked++
@@ -62,7 +63,7 @@ func IsOutage(p *core.PoolView, a *core.Attempt, t *core.Tried, o *core.Outcome,
 
 // FinishExcused is like Finish, for a failure caused by the client. The failure does not count
 // against the node's health.
-func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) core.Step {
+func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now mono.Time) core.Step {
 	Release(a)
 	switch {
 	case o.Fault == core.NoFault && !(o.Busy && retriesBusy(p, a, o, replay, t, now)):
@@ -74,7 +75,7 @@ func FinishExcused(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay co
 	return core.StepRetry
 }
 
-func retriesBusy(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now int64) bool {
+func retriesBusy(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Replay, t *core.Tried, now mono.Time) bool {
 	may := p.Settings.RetryOn503 == core.RetryAll || p.Settings.RetryOn503 == core.RetryIdempotent && replay.Idempotent
 	elsewhere := p.ActiveNodes > int(t.N) && p.Table.Policy.Owner == core.Shared && !t.Session && !hasTriedItsHomes(p, a, t)
 	return may && elsewhere && mayResend(p, replay, false) && !o.ResponseStarted &&
@@ -133,13 +134,13 @@ func mayResend(p *core.PoolView, replay core.Replay, sent bool) bool {
 	return p.Settings.MaxTries > 1 && !replay.EarlyData && replay.Replayable && (!sent || replay.Idempotent)
 }
 
-func hold(p *core.PoolView, l *core.Live, now int64) {
-	l.HoldUntil.Store(now + int64(max(HoldFor, p.Table.Policy.HoldFor)))
+func hold(p *core.PoolView, l *core.Live, now mono.Time) {
+	l.HoldUntil.Store(now.Add(max(HoldFor, p.Table.Policy.HoldFor)))
 }
 
 // CountUnacked records that the host of an ongoing attempt is not acknowledging data. For health
 // tracking, this counts as a failed connect.
-func CountUnacked(p *core.PoolView, a *core.Attempt, began, now int64) {
+func CountUnacked(p *core.PoolView, a *core.Attempt, began, now mono.Time) {
 	// For an attempt that began before the node recovered, the kernel may not have retransmitted
 	// since then.
 	if a.Via == nil && began >= a.Live.RecoveredAt.Load() {
@@ -152,7 +153,7 @@ func CountUnacked(p *core.PoolView, a *core.Attempt, began, now int64) {
 // the request may be retried, and that p, the current view of the pool, offers another node or
 // another path to the same node. Otherwise it is better to keep waiting, because the kernel keeps
 // retransmitting. The entries of t must refer to the nodes of p.
-func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, t *core.Tried, rnd uint64, now int64) bool {
+func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, t *core.Tried, rnd uint64, now mono.Time) bool {
 	if !mayResend(p, replay, sent) {
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/pick"
 )
@@ -336,7 +337,7 @@ func TestFailedConnectionPutsNodeOnHold(t *testing.T) {
 	pick.Finish(p, &a, &refused, replays[get], &tried, now)
 	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
 	for after, want := range map[time.Duration]core.NodeRef{pick.HoldFor - 1: o[1], pick.HoldFor: o[0]} {
-		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, now+int64(after)); a.Node != want {
+		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, mono.Time(now+int64(after))); a.Node != want {
 			t.Errorf("Begin %v after a refused connection chose node %d, want %d", after, a.Node, want)
 		}
 	}
@@ -476,7 +477,7 @@ func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 
 func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 	for name, c := range map[string]struct {
-		back int64
+		back mono.Time
 		via  *core.RelayPath
 		want uint64
 	}{
@@ -610,11 +611,11 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 		"refused": {Fault: core.FaultRefused},
 		"error":   {Stage: core.StageDone, Status: 500},
 	} {
-		for began, counts := range map[int64]bool{now - 2: false, now: true} {
+		for began, counts := range map[mono.Time]bool{now - 2: false, now: true} {
 			p := pool(t, shared, 1)
 			a, _ := pick.Begin(p, nil, &core.Tried{}, 1, began)
 			a.Live.RecoveredAt.Store(now - 1)
-			o.Nanos = now + 5 - began
+			o.Nanos = int64(mono.Time(now + 5).Sub(began))
 			pick.Finish(p, &a, &o, replays[post], &core.Tried{}, now+5)
 			if got := a.Live.ConnectFail.Load() + a.Live.Broken.Load() + a.Live.Errors.Load(); (got == 1) != counts {
 				t.Errorf("%s, begun %d ns after the node recovered: %d failures counted, want counted = %t", name, began-now+1, got, counts)

@@ -20,16 +20,17 @@ package pick
 import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // Begin chooses a node for an attempt, increments the in-flight counts of the node and the pool,
 // and adds the node to t. k is the request's key, or nil; its Hash is computed if it is 0. t lists
 // the nodes that the exchange has already tried, which are avoided. rnd is any random number, and
-// now is in Unix nanoseconds. A refusal leaves the counts unchanged, and the caller may try again.
+// A refusal leaves the counts unchanged, and the caller may try again.
 //
 // The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed
 // them by one request each. Exactness would cost a compare-and-swap loop on the hottest cache lines.
-func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now int64) (a core.Attempt, _ core.Refusal) {
+func Begin(p *core.PoolView, k *core.Key, t *core.Tried, rnd uint64, now mono.Time) (a core.Attempt, _ core.Refusal) {
 	s := search{pool: p, tried: t, now: now}
 	if k != nil {
 		a.Key = HashOf(p, k)

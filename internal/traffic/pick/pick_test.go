@@ -11,6 +11,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 )
@@ -232,7 +233,7 @@ func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
 	o := order(p, k)
 	p.Nodes[o[0]].Live.Report(core.Load{Has: true, Pressure: 65535}, now)
 	at := func(seconds int64) core.NodeRef {
-		a, _ := pick.Begin(p, k, &core.Tried{}, 1, now+seconds*1e9)
+		a, _ := pick.Begin(p, k, &core.Tried{}, 1, mono.Time(now+seconds*1e9))
 		pick.Release(&a)
 		return a.Node
 	}
@@ -591,7 +592,7 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 				}
 				var tried core.Tried
 				for step := core.StepRetry; step == core.StepRetry; {
-					at := now + int64(i)*1e9
+					at := mono.Time(now + int64(i)*1e9)
 					a, refusal := pick.Begin(p, k, &tried, rnd.Uint64(), at)
 					if refusal != core.NotRefused {
 						break

@@ -5,6 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 )
 
 // A node that refuses requests at once has none in flight, so it would look the least busy. Its
@@ -21,23 +22,23 @@ const (
 	acceptsAfter = time.Second
 )
 
-// refusals is the value of Live.Refusals: the time of the last refusal in Unix milliseconds, and in
+// refusals is the value of Live.Refusals: the time of the last refusal in milliseconds, and in
 // the lowest two bits the sum of the weights, up to refusing.
 type refusals uint64
 
 func (r refusals) weight() int { return int(r & 3) }
 
 // left returns the part of the load that has not faded, from 0 to 1.
-func (r refusals) left(now int64) float64 {
+func (r refusals) left(now mono.Time) float64 {
 	return max(0, 1-float64(r.age(now))/float64(refusalFades))
 }
 
-func (r refusals) age(now int64) time.Duration {
-	return (time.Duration(now) - time.Duration(r>>2)*time.Millisecond).Abs()
+func (r refusals) age(now mono.Time) time.Duration {
+	return now.Sub(mono.Time(time.Duration(r>>2) * time.Millisecond)).Abs()
 }
 
 // anotherAccepts reports whether a node that a request has not tried refuses no requests.
-func anotherAccepts(p *core.PoolView, t *core.Tried, now int64) bool {
+func anotherAccepts(p *core.PoolView, t *core.Tried, now mono.Time) bool {
 	for i := range p.Nodes {
 		r := refusals(p.Nodes[i].Live.Refusals.Load())
 		if ref := core.NodeRef(i); takesRequests(p, ref) && !t.Has(ref) && !r.count(now) && r.age(now) >= acceptsAfter {
@@ -47,11 +48,11 @@ func anotherAccepts(p *core.PoolView, t *core.Tried, now int64) bool {
 	return false
 }
 
-func (r refusals) count(now int64) bool { return r.weight() >= refusing && r.left(now) > 0 }
+func (r refusals) count(now mono.Time) bool { return r.weight() >= refusing && r.left(now) > 0 }
 
 // load returns the number of requests in flight that stands for the refusals of n. It begins at twice
 // the mean, so that one refusal is enough however busy the other nodes are.
-func (r refusals) load(p *core.PoolView, n *core.NodeView, now int64) float64 {
+func (r refusals) load(p *core.PoolView, n *core.NodeView, now mono.Time) float64 {
 	mean := float64(p.Live.InFlight.Load()) * float64(n.Weight) / float64(max(p.Weight, 1))
 	return 2 * (mean + 1) * r.left(now)
 }
@@ -72,7 +73,7 @@ func refusalWeight(why core.Why, o *core.Outcome) int {
 }
 
 // noteResponse updates the refusals of the node that has sent a response.
-func noteResponse(a *core.Attempt, o *core.Outcome, now int64) {
+func noteResponse(a *core.Attempt, o *core.Outcome, now mono.Time) {
 	old := refusals(a.Live.Refusals.Load())
 	if o.Status < 400 && old.weight() != 0 {
 		a.Live.Refusals.Store(uint64(old &^ 3))
@@ -80,7 +81,7 @@ func noteResponse(a *core.Attempt, o *core.Outcome, now int64) {
 		if old.left(now) > 0 {
 			weight = min(weight+old.weight(), refusing)
 		}
-		a.Live.Refusals.Store(uint64(now/1e6)<<2 | uint64(weight))
+		a.Live.Refusals.Store(uint64(now.Milliseconds())<<2 | uint64(weight))
 	}
 }
 
@@ -89,7 +90,7 @@ func noteResponse(a *core.Attempt, o *core.Outcome, now int64) {
 //
 // A key loses a node that has not accepted its first request, that is full, or that refuses other keys
 // too. Other errors leave it there: an agent may call an endpoint that the node does not have.
-func Responded(p *core.PoolView, a *core.Attempt, t *core.Tried, status uint16, busy bool, now int64) {
+func Responded(p *core.PoolView, a *core.Attempt, t *core.Tried, status uint16, busy bool, now mono.Time) {
 	if status < 400 {
 		Accepted(p, a, t, now)
 		return

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
 // respond begins an attempt at the given time, ends it with the status that statusOf returns, and returns its node.
-func respond(t *testing.T, p *core.PoolView, k *core.Key, rnd uint64, at int64, statusOf func(core.NodeRef) uint16) core.NodeRef {
+func respond(t *testing.T, p *core.PoolView, k *core.Key, rnd uint64, at mono.Time, statusOf func(core.NodeRef) uint16) core.NodeRef {
 	t.Helper()
 	var tried core.Tried
 	a, refusal := pick.Begin(p, k, &tried, rnd, at)
@@ -47,7 +48,7 @@ func TestRefusingNodeDoesNotAttractRequests(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(1, 2))
 			refusals := 0
 			for i := range 600 { // one minute
-				respond(t, p, keyOf(i), rnd.Uint64(), now+int64(i)*1e8, func(ref core.NodeRef) uint16 {
+				respond(t, p, keyOf(i), rnd.Uint64(), mono.Time(now+int64(i)*1e8), func(ref core.NodeRef) uint16 {
 					if ref != 3 {
 						return 200
 					}
@@ -88,7 +89,7 @@ func TestKeyLeavesOnlyANodeThatRefusesIt(t *testing.T) {
 			respond(t, p, key("other"), 1, now, always(c.status))
 		}
 		first := respond(t, p, k, 1, now, always(c.status))
-		next := respond(t, p, k, 1, now+int64(time.Second), always(200))
+		next := respond(t, p, k, 1, mono.Time(now+int64(time.Second)), always(200))
 		if first != o[0] || (next == first) != c.stays {
 			t.Errorf("%s: requests went to nodes %d and %d; want %d first, and stays = %t", c.name, first, next, o[0], c.stays)
 		}

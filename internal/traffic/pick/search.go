@@ -3,6 +3,7 @@ package pick
 import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // search holds the state for choosing the node of one attempt, including facts about the candidates
@@ -10,7 +11,7 @@ import (
 type search struct {
 	pool  *core.PoolView
 	tried *core.Tried
-	now   int64
+	now   mono.Time
 
 	total  poolLoad
 	bySlot bool         // the key is known to have no exception

@@ -5,6 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/sticky"
 )
 
@@ -23,7 +24,7 @@ func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
 	}
 	if named {
 		own = s.findTag(o, tag)
-		age := sticky.Age(k.Bytes, s.now)
+		age := time.Duration(k.CookieAge) * time.Second
 		if k.AwaitNode && s.isUnknown(own, age) {
 			return choice{refusal: core.RefusedUnknownNode}, true
 		}
@@ -147,21 +148,21 @@ func (s *search) chooseOrWait(ref core.NodeRef, why core.Why) choice {
 }
 
 // Bind makes a node the node of a session, if p remembers keys.
-func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now int64) {
+func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
 	if m, ok := choices.Of(p); ok {
 		m.Put(k, node, 0, now)
 	}
 }
 
 // Offer records a new value of Roost's own cookie, if p remembers keys.
-func Offer(p *core.PoolView, k core.KeyHash, node core.NodeRef, now int64) {
+func Offer(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
 	if m, ok := choices.Of(p); ok {
 		m.Offer(k, node, now)
 	}
 }
 
 // KeepInUse renews a session that has a connection to a node, unless the session has moved since.
-func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now int64) {
+func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now mono.Time) {
 	if m, ok := choices.Of(p); ok && m.KeepsSessions() {
 		if ref := m.Get(k, now).Node; ref != core.NoNode && p.Nodes[ref].Live == node {
 			m.Put(k, ref, 0, now)
@@ -171,7 +172,7 @@ func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now int64) {
 
 // Accepted must be called when the node of an attempt has responded, unless it was busy, or has
 // accepted a raw connection. p must be the view that was passed to Begin.
-func Accepted(p *core.PoolView, a *core.Attempt, t *core.Tried, now int64) {
+func Accepted(p *core.PoolView, a *core.Attempt, t *core.Tried, now mono.Time) {
 	if t.Binds && !learnedMeanwhile(p, a, t, now) {
 		Bind(p, a.Key, a.Node, now)
 	}
@@ -179,7 +180,7 @@ func Accepted(p *core.PoolView, a *core.Attempt, t *core.Tried, now int64) {
 
 // learnedMeanwhile reports whether a session is remembered on another node that can serve it, as when
 // a peer's update arrives during the attempt. The attempt was then a wrong guess, and is no move.
-func learnedMeanwhile(p *core.PoolView, a *core.Attempt, t *core.Tried, now int64) bool {
+func learnedMeanwhile(p *core.PoolView, a *core.Attempt, t *core.Tried, now mono.Time) bool {
 	m, ok := choices.Of(p)
 	if !ok || !t.Session || a.Why == core.WhyCookie {
 		return false

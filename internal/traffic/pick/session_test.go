@@ -11,6 +11,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/sticky"
@@ -38,7 +39,7 @@ func cookieOf(p *core.PoolView, node core.NodeRef, rnd uint64) *core.Key {
 }
 
 // visit runs a request that ends at once, and returns its node.
-func visit(t testing.TB, p *core.PoolView, k *core.Key, rnd uint64, at int64) core.NodeRef {
+func visit(t testing.TB, p *core.PoolView, k *core.Key, rnd uint64, at mono.Time) core.NodeRef {
 	a, refusal := pick.Begin(p, k, &core.Tried{}, rnd, at)
 	if refusal != core.NotRefused {
 		t.Errorf("Begin refused with %v, want a node", refusal)
@@ -136,7 +137,7 @@ func TestIdlePoolSpreadsNewSessionsByWeight(t *testing.T) {
 					if keyed {
 						k = chosenKey(fmt.Sprint(i))
 					}
-					counts[visit(t, p, k, rnd.Uint64(), now+int64(i)*int64(gap))]++
+					counts[visit(t, p, k, rnd.Uint64(), mono.Time(now+int64(i)*int64(gap)))]++
 				}
 				for i, got := range counts {
 					if want := sessions * float64(p.Nodes[i].Weight) / float64(p.Weight); math.Abs(got-want) > want/4 {

@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 )
@@ -154,7 +155,7 @@ func TestPinHoldsUpToTheHardLimit(t *testing.T) {
 }
 
 // callWithRetries sends a request to nodes of which some refuse it.
-func callWithRetries(p *core.PoolView, k *core.Key, at int64, refuses func(core.NodeRef) bool) (attempts int, served bool) {
+func callWithRetries(p *core.PoolView, k *core.Key, at mono.Time, refuses func(core.NodeRef) bool) (attempts int, served bool) {
 	var tried core.Tried
 	for {
 		a, _ := pick.Begin(p, k, &tried, 1, at)
@@ -182,7 +183,7 @@ func TestRefusalsAreRetriedFreelyOnlyWhileANodeAccepts(t *testing.T) {
 		p := pool(t, shared, equal(8)...)
 		var failed, attempts int
 		for i := range int64(2000) {
-			n, served := callWithRetries(p, key(fmt.Sprint(i)), now+i*5e6, c.refuses)
+			n, served := callWithRetries(p, key(fmt.Sprint(i)), mono.Time(now+i*5e6), c.refuses)
 			attempts += n
 			if !served {
 				failed++

@@ -6,7 +6,9 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/sticky"
 )
 
 func hashed(p *core.PoolView, k *core.Key) *core.Key {
@@ -44,10 +46,10 @@ func TestSessionStaysWhileItsNodeCanServeIt(t *testing.T) {
 }
 
 func TestOnlyIdleSessionsLeaveADrainingNode(t *testing.T) {
-	const own, later = 2, now + int64(10*time.Minute)
+	const own, later = 2, mono.Time(now + int64(10*time.Minute))
 	for _, c := range []struct {
 		state         string
-		usedAt        int64
+		usedAt        mono.Time
 		cookie, stays bool
 	}{
 		{"draining", now, false, false},
@@ -64,6 +66,7 @@ func TestOnlyIdleSessionsLeaveADrainingNode(t *testing.T) {
 		pick.KeepInUse(p, k.Hash, p.Nodes[own].Live, c.usedAt)
 		pick.KeepInUse(p, k.Hash, p.Nodes[0].Live, later) // a connection from before a move renews nothing
 		setState(p, own, c.state)
+		sticky.SetAge(k, int64(later))
 		a, _ := pick.Begin(p, k, &core.Tried{}, 0, later)
 		if (a.Node == own) != c.stays || c.stays && (a.Why == core.WhyCookie) != c.cookie {
 			t.Errorf("%+v: the session of node %d went to node %d (%v)", c, own, a.Node, a.Why)

@@ -39,7 +39,7 @@ func (s *search) bounded(d time.Duration) time.Duration {
 }
 
 func (s *search) waited() time.Duration {
-	return time.Duration(s.now - cmp.Or(s.tried.QueuedAt, s.now))
+	return s.now.Sub(cmp.Or(s.tried.QueuedAt, s.now))
 }
 
 // waitsForOwn reports whether the request should wait if its node is full. A key that has a request

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/admit"
 	"roost/internal/traffic/pick"
 )
@@ -23,7 +24,7 @@ func conversations(t testing.TB, slots int) (*core.PoolView, *core.Key, []core.N
 func generation(waited time.Duration) *core.Tried {
 	t := &core.Tried{Kind: core.Generation}
 	if waited > 0 {
-		t.QueuedAt = now - int64(waited)
+		t.QueuedAt = mono.Time(now - int64(waited))
 	}
 	return t
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
@@ -55,14 +56,14 @@ type attempts struct {
 	Request core.Request
 	Key     core.Key
 	Attempt core.Attempt
-	Record  core.Record
+	Record  core.Record  // the engine sets its Offset before each use
 	Lookup  *core.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
 	Rates   *Rates       // set once by the engine
 
 	listener *core.ListenerView
 	peer     *Peer
 	scratch  []byte
-	began    int64 // start time of the current attempt
+	began    mono.Time // start time of the current attempt
 	fault    core.Fault
 	step     core.Step // result of the last attempt
 	status   uint16    // status of the node's response, or 0
@@ -78,7 +79,7 @@ type attempts struct {
 }
 
 // begin initializes x, which must be zero. scratch is the previous use's buffer, or nil.
-func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start int64) {
+func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start mono.Time) {
 	if cap(scratch) < core.MaxKey {
 		scratch = make([]byte, 0, core.MaxKey)
 	}
@@ -87,6 +88,12 @@ func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start int64)
 	x.Request.SNI, x.Request.Cert, x.Request.TLVs = p.SNI, p.Cert, p.TLVs
 	x.Record.Start, x.Record.Listener, x.Record.Client, x.Record.ClientPort = start, p.Listener, p.Addr, p.Port
 }
+
+// unixSeconds returns the time of day, for the expiry of tokens.
+func (x *attempts) unixSeconds(now mono.Time) int64 { return x.Record.Offset.Unix(now) }
+
+// unixNano returns the time of day, for Date fields and cookies.
+func (x *attempts) unixNano(now mono.Time) int64 { return x.Record.Offset.UnixNano(now) }
 
 // useRoute checks that the client may use the matched route, which may be nil, and finds its pool.
 // On failure it returns the reply to send.
@@ -116,9 +123,9 @@ func (x *attempts) useRoute(s *core.Snapshot, rt *core.Route) (reply LocalReply,
 
 // findKey extracts the key that the route specifies. If a required key is missing, or the key is over
 // its rate limit, it returns the reply to send.
-func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
+func (x *attempts) findKey(now mono.Time) (reply LocalReply, ok bool) {
 	rt := x.Record.Route
-	value, index, ok := route.ExtractValue(rt, &x.Request, x.scratch, now/1e9)
+	value, index, ok := route.ExtractValue(rt, &x.Request, x.scratch, x.unixSeconds(now))
 	if ok {
 		x.useValue(value, index)
 	}
@@ -173,7 +180,7 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 }
 
 // choose starts the next attempt.
-func (x *attempts) choose(rnd uint64, now int64) core.Refusal {
+func (x *attempts) choose(rnd uint64, now mono.Time) core.Refusal {
 	var k *core.Key
 	if x.keyed {
 		k = &x.Key
@@ -211,7 +218,7 @@ func (x *attempts) failure() LocalReply {
 }
 
 // start makes a the current attempt.
-func (x *attempts) start(a core.Attempt, now int64) {
+func (x *attempts) start(a core.Attempt, now mono.Time) {
 	a.Port = *x.port
 	if a.Port != "" {
 		a.Addr = x.Pool.Nodes[a.Node].AddrOf(a.Port)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/forwardauth"
 	"roost/internal/traffic/route"
 )
@@ -123,7 +124,7 @@ func (x *Exchange) appendBasicChallenge(dst []byte) []byte {
 }
 
 // authenticated continues after the last check. Its results are those of Accept.
-func (x *Exchange) authenticated(now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) authenticated(now mono.Time) (reply LocalReply, ok bool) {
 	x.flags.authenticating = false
 	for _, check := range x.auth.checks {
 		for _, name := range check.Copy {

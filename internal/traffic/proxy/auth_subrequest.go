@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/forwardauth"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
@@ -21,7 +22,7 @@ import (
 //	SubrequestFailed    no node of the service has responded; refuse the client's request
 type subrequest struct {
 	outgoing
-	deadline int64 // Unix nanoseconds
+	deadline mono.Time
 }
 
 // maxAnswerWait is the size up to which the body of a 2xx is awaited and discarded, so that its
@@ -32,30 +33,30 @@ const maxAnswerWait = 16 << 10
 func (x *Exchange) InSubrequest() bool { return x.outgoing != &x.own }
 
 // BeginSubrequest directs the next attempts to the service of NextAuth.
-func (x *Exchange) BeginSubrequest(now int64) {
+func (x *Exchange) BeginSubrequest(now mono.Time) {
 	check, sub := &x.auth.checks[x.auth.passed], &x.auth.subrequest
 	sub.outgoing = outgoing{Pool: check.service, port: &check.Port, method: h1.GET, bodiless: true}
-	sub.deadline = now + int64(check.Timeout)
+	sub.deadline = now.Add(check.Timeout)
 	x.outgoing = &sub.outgoing
 }
 
 // SubrequestTimeLeft returns the time until the service must have responded. It is at least 1, because
 // a timeout of 0 means none.
-func (x *Exchange) SubrequestTimeLeft(now int64) time.Duration {
-	return time.Duration(max(x.auth.subrequest.deadline-now, 1))
+func (x *Exchange) SubrequestTimeLeft(now mono.Time) time.Duration {
+	return max(x.auth.subrequest.deadline.Sub(now), 1)
 }
 
 // SubrequestOverdue reports whether the service's time is up.
-func (x *Exchange) SubrequestOverdue(now int64) bool { return now >= x.auth.subrequest.deadline }
+func (x *Exchange) SubrequestOverdue(now mono.Time) bool { return now >= x.auth.subrequest.deadline }
 
 // cutShort reports whether the deadline has ended an attempt that began late, after a queue or a retry.
 // That timeout must not count against the node's health.
-func (x *Exchange) cutShort(now int64) bool {
-	return x.SubrequestOverdue(now) && now-x.began < int64(x.NextAuth().Timeout/2)
+func (x *Exchange) cutShort(now mono.Time) bool {
+	return x.SubrequestOverdue(now) && now.Sub(x.began) < x.NextAuth().Timeout/2
 }
 
 // limitToSubrequest shortens a timeout, which is 0 for none, to the time that the subrequest has left.
-func (x *Exchange) limitToSubrequest(timeout time.Duration, now int64) time.Duration {
+func (x *Exchange) limitToSubrequest(timeout time.Duration, now mono.Time) time.Duration {
 	left := x.SubrequestTimeLeft(now)
 	return min(cmp.Or(timeout, left), left)
 }
@@ -108,7 +109,7 @@ func (x *Exchange) appendDescription(dst []byte) []byte {
 }
 
 // handleAnswer is HandleResponse for a final response of the service.
-func (x *Exchange) handleAnswer(h *h1.Head, text string, now int64) Action {
+func (x *Exchange) handleAnswer(h *h1.Head, text string, now mono.Time) Action {
 	switch {
 	case h.Status == 101:
 		x.status = 0
@@ -186,7 +187,7 @@ func (x *Exchange) SubrequestPassed() bool {
 
 // SubrequestFailed ends the subrequest, and returns the client's reply in place of r, which describes
 // the failure of the service's pool.
-func (x *Exchange) SubrequestFailed(r LocalReply, now int64) LocalReply {
+func (x *Exchange) SubrequestFailed(r LocalReply, now mono.Time) LocalReply {
 	late := x.SubrequestOverdue(now) || x.fault == core.FaultTimeout
 	switch {
 	case r.Status == 0: // the client is gone

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -21,9 +22,9 @@ type BodyPeek struct {
 const maxBodyFraming = route.MaxBodyScan / 4
 
 // needsBody reports whether the key depends on the request body.
-func (x *Exchange) needsBody(now int64) bool {
+func (x *Exchange) needsBody(now mono.Time) bool {
 	rt := x.Record.Route
-	return !x.ReqBody.Body.Done() && route.ReadsBody(rt) && !x.GRPC() && route.NeedsMoreBody(rt, &x.Request, nil, x.scratch, now/1e9)
+	return !x.ReqBody.Body.Done() && route.ReadsBody(rt) && !x.GRPC() && route.NeedsMoreBody(rt, &x.Request, nil, x.scratch, x.unixSeconds(now))
 }
 
 // StartBodyPeek resets p for this exchange. If the client waits for permission to send the body, it
@@ -52,7 +53,7 @@ func (p *BodyPeek) Stop() { p.scan.Stop() }
 //
 // An error in the framing after the key is left to ReqBody, because those bytes could just as well
 // have arrived later.
-func (x *Exchange) FindBodyKey(s *core.Snapshot, p *BodyPeek, in []byte, end bool, now int64) (used int, _ PeekResult, _ LocalReply) {
+func (x *Exchange) FindBodyKey(s *core.Snapshot, p *BodyPeek, in []byte, end bool, now mono.Time) (used int, _ PeekResult, _ LocalReply) {
 	used, err := p.read(in)
 	if err == nil && end && !p.body.Body.Done() {
 		err = h1.ErrTruncated
@@ -67,7 +68,7 @@ func (x *Exchange) FindBodyKey(s *core.Snapshot, p *BodyPeek, in []byte, end boo
 	// Evaluating the keys may verify a JWT, so it is not repeated for every piece.
 	unchanged := p.scan.Open() == p.open
 	p.open = p.scan.Open()
-	if unchanged || route.NeedsMoreBody(x.Record.Route, &x.Request, &p.scan, x.scratch, now/1e9) {
+	if unchanged || route.NeedsMoreBody(x.Record.Route, &x.Request, &p.scan, x.scratch, x.unixSeconds(now)) {
 		if err != nil {
 			return used, Reject, framingReply(err)
 		}

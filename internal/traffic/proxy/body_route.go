@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/route"
 )
 
@@ -47,7 +48,7 @@ func (x *Exchange) RouteInBody() bool {
 
 // findBodyRoute matches the routes once the body is complete, and then finds the key. err is the
 // error in the body's framing, if any.
-func (x *Exchange) findBodyRoute(s *core.Snapshot, p *BodyPeek, err error, now int64) (PeekResult, LocalReply) {
+func (x *Exchange) findBodyRoute(s *core.Snapshot, p *BodyPeek, err error, now mono.Time) (PeekResult, LocalReply) {
 	if p.body.Body.Done() {
 		p.scan.End()
 	}
@@ -64,7 +65,7 @@ func (x *Exchange) findBodyRoute(s *core.Snapshot, p *BodyPeek, err error, now i
 	return x.useMembers(s, &p.scan, now)
 }
 
-func (x *Exchange) useMembers(s *core.Snapshot, body route.Members, now int64) (PeekResult, LocalReply) {
+func (x *Exchange) useMembers(s *core.Snapshot, body route.Members, now mono.Time) (PeekResult, LocalReply) {
 	x.refundShared()
 	mustRedirect := x.mustRedirect()
 	rt := route.MatchBody(x.listener, &x.Request, mustRedirect, body)

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
@@ -25,9 +26,10 @@ type DryRun struct {
 const NoHost = "none.invalid"
 
 // TCP runs the steps of a connection, up to the choice of a node.
-func (x *DryRun) TCP(s *core.Snapshot, p Peer, now int64) {
+func (x *DryRun) TCP(s *core.Snapshot, p Peer, now mono.Time) {
 	p.TLS = true // p.SNI stands for the ClientHello
 	t := TCPSession{attempts{Rates: x.Rates}}
+	t.Record.Offset = x.Record.Offset
 	_, x.Reply = t.Accept(s, &p, "", true, now, now)
 	if t.Lookup != nil {
 		x.Reply, _ = t.LookedUp("", nil)
@@ -36,7 +38,7 @@ func (x *DryRun) TCP(s *core.Snapshot, p Peer, now int64) {
 }
 
 // HTTP runs the steps of a request with the given head, up to the choice of a node.
-func (x *DryRun) HTTP(s *core.Snapshot, p Peer, text string, now int64) {
+func (x *DryRun) HTTP(s *core.Snapshot, p Peer, text string, now mono.Time) {
 	set, head := &s.Listener(p.Listener).Settings, new(h1.Head)
 	parser := h1.Parser{Limits: h1.Limits{Head: set.MaxHead, Fields: set.MaxFields}}
 	parser.Reset(h1.Request)
@@ -91,7 +93,7 @@ func (x *DryRun) UseRoute(rt *core.Route) {
 
 // Choose chooses a node without querying other balancers. After a refusal it sets Reply, unless the
 // request would wait.
-func (x *DryRun) Choose(now int64) (r core.Refusal) {
+func (x *DryRun) Choose(now mono.Time) (r core.Refusal) {
 	x.Key.Recall = false
 	x.Key.AwaitNode = false
 	if x.head == nil {
@@ -118,7 +120,7 @@ type Findings struct {
 }
 
 // Findings returns the decisions so far.
-func (x *DryRun) Findings(now int64) Findings {
+func (x *DryRun) Findings(now mono.Time) Findings {
 	if x.head != nil {
 		x.chooseCoding(nil, 0, false)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
@@ -53,7 +54,7 @@ type Exchange struct {
 	text   string
 	report report
 	pool   core.PoolView // target of Pool once the response is being forwarded
-	headAt int64         // arrival time of the response head; 0 until then
+	headAt mono.Time     // arrival time of the response head; 0 until then
 	fanOut fanOut
 	reason h1.Reason // the parse error, for FaultClientFrames
 	flags  flags
@@ -89,7 +90,7 @@ func (x *Exchange) useExtras() *extras {
 type Env struct {
 	Random    func() uint64             // unpredictable numbers, for request IDs and cookies
 	Challenge func(token string) string // the response to a pending ACME challenge, or ""; may be nil
-	Now       *int64                    // the loop's time, in Unix nanoseconds
+	Now       *mono.Time                // the loop's time
 	Scratch   core.Scratch
 	// AdmitCompression reports whether there is capacity to compress a response. Nil means never.
 	AdmitCompression func() bool
@@ -127,9 +128,9 @@ type flags struct {
 const MaxInterim = 16
 
 // Accept starts an exchange with a request head that was parsed from text. start is the arrival
-// time of the first byte; start and now are in Unix nanoseconds. If ok is true, the exchange continues
+// time of the first byte. If ok is true, the exchange continues
 // with Next. Otherwise reply is the response to send.
-func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now mono.Time) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
 	if x.auth != nil {
@@ -216,7 +217,7 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 }
 
 // seekKey finds the key, unless it comes after the head.
-func (x *Exchange) seekKey(now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) seekKey(now mono.Time) (reply LocalReply, ok bool) {
 	x.KeyInBody, x.KeyInMessage = x.needsBody(now), x.needsMessage(now)
 	if x.KeyInBody || x.KeyInMessage {
 		return LocalReply{}, true
@@ -231,7 +232,7 @@ func (x *Exchange) mustRedirect() bool {
 
 // applyRoute applies the rules of the matched route, which may be nil, that do not depend on the key.
 // body is nil unless it has selected the route. If ok is false, reply is the response to send.
-func (x *Exchange) applyRoute(s *core.Snapshot, rt *core.Route, body route.Members, now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) applyRoute(s *core.Snapshot, rt *core.Route, body route.Members, now mono.Time) (reply LocalReply, ok bool) {
 	refusedByOther := x.Request.Covered && rt != nil && route.Refuses(rt, x.Request.Client)
 	if refusedByOther {
 		x.hideSecretTarget()
@@ -288,7 +289,7 @@ func (x *Exchange) answerOrForward() (reply LocalReply, ok bool) {
 
 // RejectHead starts and ends an exchange whose head is invalid. h holds the part that could be
 // parsed, or is nil.
-func (x *Exchange) RejectHead(s *core.Snapshot, p *Peer, h *h1.Head, why h1.Reason, start int64) LocalReply {
+func (x *Exchange) RejectHead(s *core.Snapshot, p *Peer, h *h1.Head, why h1.Reason, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	x.flags.noBody = h != nil && h.Method == h1.HEAD
@@ -297,7 +298,7 @@ func (x *Exchange) RejectHead(s *core.Snapshot, p *Peer, h *h1.Head, why h1.Reas
 
 // RejectTLS returns the reply for a client that sends TLS to a cleartext listener. The client
 // cannot parse the reply, but its raw bytes and the log show the problem.
-func (x *Exchange) RejectTLS(s *core.Snapshot, p *Peer, start int64) LocalReply {
+func (x *Exchange) RejectTLS(s *core.Snapshot, p *Peer, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return LocalReply{400, "tls_on_clear_text", "the client sent TLS to a clear-text listener"}
@@ -306,7 +307,7 @@ func (x *Exchange) RejectTLS(s *core.Snapshot, p *Peer, start int64) LocalReply 
 // RejectClearText returns the reply for a client that sends cleartext to a TLS listener. first
 // holds the bytes received so far. The reply is also in cleartext, for users who type http://
 // instead of https://.
-func (x *Exchange) RejectClearText(s *core.Snapshot, p *Peer, first string, start int64) LocalReply {
+func (x *Exchange) RejectClearText(s *core.Snapshot, p *Peer, first string, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	x.flags.noBody = strings.HasPrefix(first, "HEAD ")
@@ -314,14 +315,14 @@ func (x *Exchange) RejectClearText(s *core.Snapshot, p *Peer, first string, star
 }
 
 // RejectLate returns the reply for a request head that timed out.
-func (x *Exchange) RejectLate(s *core.Snapshot, p *Peer, start int64) LocalReply {
+func (x *Exchange) RejectLate(s *core.Snapshot, p *Peer, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return LocalReply{408, "head_timeout", "timed out reading the request head"}
 }
 
 // RejectOverLimit returns the reply for a connection over the listener's limit.
-func (x *Exchange) RejectOverLimit(s *core.Snapshot, p *Peer, start int64) LocalReply {
+func (x *Exchange) RejectOverLimit(s *core.Snapshot, p *Peer, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return overLimitReply()
@@ -331,10 +332,10 @@ func overLimitReply() LocalReply {
 	return LocalReply{503, "too_many_connections", "the listener is at its limit of connections"}
 }
 
-func (x *Exchange) reset(s *core.Snapshot, p *Peer, start int64) {
-	scratch, extras, auth, env, rates := x.scratch, x.extras, x.auth, x.Env, x.Rates
+func (x *Exchange) reset(s *core.Snapshot, p *Peer, start mono.Time) {
+	scratch, extras, auth, env, rates, offset := x.scratch, x.extras, x.auth, x.Env, x.Rates, x.Record.Offset
 	*x = Exchange{Replayable: true} // drop all references to the previous exchange
-	x.extras, x.auth, x.Env, x.Rates = extras, auth, env, rates
+	x.extras, x.auth, x.Env, x.Rates, x.Record.Offset = extras, auth, env, rates, offset
 	x.begin(scratch, s, p, start)
 }
 
@@ -408,7 +409,7 @@ func (x *Exchange) mayUpgrade(token string) bool {
 }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *Exchange) Choose(rnd uint64, now int64) core.Refusal {
+func (x *Exchange) Choose(rnd uint64, now mono.Time) core.Refusal {
 	x.pool.Settings = x.Pool.Settings
 	x.Key.Size = uint32(min(max(x.head.Length, 0), math.MaxUint32))
 	x.tried.Kind = x.kind()

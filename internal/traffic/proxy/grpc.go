@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 )
 
@@ -68,12 +69,12 @@ func (x *Exchange) HasDeadline() bool {
 
 // DeadlineExpired reports whether the request is a gRPC call whose grpc-timeout has run out. The
 // last tenth of the timeout counts as expired, because servers round the value.
-func (x *Exchange) DeadlineExpired(now int64) bool {
+func (x *Exchange) DeadlineExpired(now mono.Time) bool {
 	if !x.GRPC() {
 		return false
 	}
 	timeout, ok := grpcTimeout(fieldValue(x.head, x.text, "grpc-timeout"))
-	return ok && time.Duration(now-x.Record.Start) >= timeout-timeout/10
+	return ok && now.Sub(x.Record.Start) >= timeout-timeout/10
 }
 
 // grpcTimeout parses up to eight digits and a unit. It reports false for a value that is invalid or

@@ -126,7 +126,7 @@ func (x *Exchange) applyResponseRules(dst []byte, start int, rt *core.Route, h *
 }
 
 func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []core.HeaderRule, caching route.Caching) []byte {
-	f := route.Facts{Request: &x.Request, ID: &x.Record.RequestID, Scheme: x.scheme(), Now: x.Record.Start / 1e9}
+	f := route.Facts{Request: &x.Request, ID: &x.Record.RequestID, Scheme: x.scheme(), Now: x.unixSeconds(x.Record.Start)}
 	if ofListener != nil {
 		dst = caching.EditFields(dst, start, ofListener, &f)
 	}

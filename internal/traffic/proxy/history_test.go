@@ -43,7 +43,7 @@ func (s *site) travel(cookie string, nodes []behaviour) journey {
 				return j
 			}
 			x.Enqueued(r, s.now)
-			s.now += int64(2 * time.Second) // holds expire
+			s.now = s.now.Add(2 * time.Second) // holds expire
 			rests++
 			continue
 		}
@@ -113,7 +113,7 @@ func TestRetriesOverAllBehavioursOfFourNodes(t *testing.T) {
 				}
 				for i := range 8 * 8 * 8 * 8 {
 					nodes := []behaviour{all[i&7], all[i>>3&7], all[i>>6&7], all[i>>9]}
-					s.now += int64(time.Minute) // holds and refusals expire
+					s.now = s.now.Add(time.Minute) // holds and refusals expire
 					p.Liveness = &core.Liveness{Dead: []uint64{0}}
 					p.Live.Budget.Tenths.Store(0)
 					j := s.travel(kind.cookie, nodes)

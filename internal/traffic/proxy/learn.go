@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 	"roost/internal/traffic/sticky"
@@ -27,7 +28,7 @@ const (
 )
 
 // learn binds the keys in the response head h to its node, and starts the search of the body.
-func (x *Exchange) learn(h *h1.Head, text string, now int64) {
+func (x *Exchange) learn(h *h1.Head, text string, now mono.Time) {
 	var places route.Places
 	lengths := uint64(1) << len("set-cookie") // of the field names that matter
 	keys := x.Record.Route.Learns
@@ -65,7 +66,7 @@ func (x *Exchange) RecallTimeout() time.Duration {
 	return 200 * time.Millisecond
 }
 
-func (x *Exchange) learnField(name, value string, now int64) {
+func (x *Exchange) learnField(name, value string, now mono.Time) {
 	switch {
 	case equalFold(name, "set-cookie"):
 		x.learnCookie(value, now)
@@ -97,7 +98,7 @@ func (x *Exchange) requestHas(p *core.KeyProgram, key []byte) bool {
 
 // learnCookie handles a Set-Cookie field. It reports no duplicates, because all nodes may end a
 // session with the same value, such as PHP's "deleted".
-func (x *Exchange) learnCookie(field string, now int64) {
+func (x *Exchange) learnCookie(field string, now mono.Time) {
 	rt := x.Record.Route
 	name, value := sticky.ParseSetCookie(field)
 	if x.flags.setsCookie && name == route.StickyCookie(rt) {
@@ -126,25 +127,25 @@ func (x *Exchange) learnCookie(field string, now int64) {
 }
 
 // learnLocation learns the key in a URL, if the listener's routes lead it to the same pool.
-func (x *Exchange) learnLocation(location string, now int64) {
+func (x *Exchange) learnLocation(location string, now mono.Time) {
 	r := x.Request
 	scratch := route.FollowLocation(&r, location, x.spare())
 	rt := route.Match(x.listener, &r)
 	if rt == nil || rt.PoolID != x.Record.Route.PoolID {
 		return
 	}
-	if key, i, _ := route.ExtractValue(rt, &r, scratch, now/1e9); i >= 0 && route.IssuedIn(&rt.Keys[i])&route.InLocation != 0 {
+	if key, i, _ := route.ExtractValue(rt, &r, scratch, x.unixSeconds(now)); i >= 0 && route.IssuedIn(&rt.Keys[i])&route.InLocation != 0 {
 		x.learnKey(key, inHead, now)
 	}
 }
 
-func (x *Exchange) learnKey(key []byte, how mention, now int64) {
+func (x *Exchange) learnKey(key []byte, how mention, now mono.Time) {
 	if m, ok := choices.Of(x.Pool); ok {
 		x.bindIssued(m, &x.Pool.Table.Hash, key, how, now)
 	}
 }
 
-func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, how mention, now int64) {
+func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, how mention, now mono.Time) {
 	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) || how == echoed {
 		return
 	}

@@ -187,7 +187,7 @@ func TestGuessForJSessionIDYieldsToTheNodeThatAPeerLearned(t *testing.T) {
 	}
 	learner, learned := newBalancer()
 	guesser, guessed := newBalancer()
-	guesser.now += int64(5 * time.Second) // the guess is the later entry
+	guesser.now = guesser.now.Add(5 * time.Second) // the guess is the later entry
 	guess := followLink(guesser)
 	learner.setNode(guess, core.AdminDraining, core.Healthy) // so that another node issues the ID
 	learner.begin("")
@@ -222,7 +222,7 @@ func TestReplacedCookieValueIsEvictedFirst(t *testing.T) {
 			return key
 		}
 		idlest := addRival(1)
-		s.now += int64(time.Minute)
+		s.now = s.now.Add(time.Minute)
 		s.begin("")
 		node, _ := s.finish("Set-Cookie: s=old")
 		s.begin("old")
@@ -246,15 +246,15 @@ func TestUnreturnedCookiesDoNotGrowTheMemoryOrLoseADrainingNode(t *testing.T) {
 	table := s.pool.Live.Choices.Load()
 	budget.Store(1 << 30)
 	table.SetBudget(&budget)
-	s.now += 2 * int64(s.pool.Settings.Remember)
+	s.now = s.now.Add(2 * s.pool.Settings.Remember)
 	s.begin("")
 	node, _ := s.finish()
 	first := string(s.x.Record.Key)
-	s.now += int64(time.Second)
+	s.now = s.now.Add(time.Second)
 	for range 400_000 {
 		pick.Offer(s.pool, core.KeyHash(rand.Uint64()), node, s.now)
 	}
-	s.now += int64(time.Second)
+	s.now = s.now.Add(time.Second)
 	for n := range core.KeyHash(50) {
 		pick.Offer(s.pool, s.pool.Table.Hash.Sum([]byte(first))^(n+1)<<48, node, s.now) // in the same buckets
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
@@ -49,7 +50,7 @@ func badBodyReply(reason h1.Reason) LocalReply {
 
 // AppendReply appends a local reply. If the client's connection cannot be reused, the engine must
 // set Close first.
-func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
+func (x *Exchange) AppendReply(dst []byte, r LocalReply, now mono.Time) []byte {
 	x.Record.Status, x.Record.Reason = r.Status, r.Code
 	if r.Status == 0 {
 		x.Record.Reason, x.Record.Aborted = "client_gone", true
@@ -68,7 +69,7 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	dst = strconv.AppendInt(dst, int64(r.Status), 10)
 	dst = append(append(append(dst, ' '), reasonPhrase(r.Status)...), "\r\n"...)
 	start, form := len(dst), x.formOf(r)
-	dst = x.appendReplyFields(appendDate(dst, now), r)
+	dst = x.appendReplyFields(appendDate(dst, x.unixNano(now)), r)
 	dst = x.appendContentFields(x.appendPersistence(dst), form)
 	dst = x.editResponse(dst, start, nil, "", form.caching(r.Status))
 	if r.Status == 204 || r.Status == 304 { // these have neither content nor a length

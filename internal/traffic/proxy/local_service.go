@@ -1,9 +1,8 @@
 package proxy
 
 import (
-	"time"
-
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // cannotStart reports whether a node, which may be nil, is a local service whose program cannot start.
@@ -24,9 +23,9 @@ func (x *attempts) countLocal() {
 }
 
 // noteLocalResponse records the response time of a counted attempt, which is then no longer pending.
-func (x *attempts) noteLocalResponse(now int64) {
+func (x *attempts) noteLocalResponse(now mono.Time) {
 	if local := x.countedAt(); local != nil {
-		local.Requests.NoteResponse(x.localPlace, time.Duration(now-x.began))
+		local.Requests.NoteResponse(x.localPlace, now.Sub(x.began))
 		x.uncountLocal()
 	}
 }

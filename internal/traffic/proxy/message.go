@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/route"
 )
 
@@ -39,10 +40,10 @@ func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
 }
 
 // needsMessage reports whether the key depends on the first message of a WebSocket.
-func (x *Exchange) needsMessage(now int64) bool {
+func (x *Exchange) needsMessage(now mono.Time) bool {
 	rt := x.Record.Route
 	return x.upgrade && x.ReqBody.Body.Done() && rt.ReadsMessage() && x.OpensWebSocket() &&
-		route.NeedsMoreBytes(rt, &x.Request, x.scratch, now/1e9)
+		route.NeedsMoreBytes(rt, &x.Request, x.scratch, x.unixSeconds(now))
 }
 
 // StartPeek resets p for this exchange.
@@ -55,7 +56,7 @@ func (p *Peek) fail(reply LocalReply) { p.failed, p.reply = true, reply }
 // Unwrap decodes the new bytes in held and appends their payload to message. held is everything
 // that the client has sent after the head. Unwrap appends to out any response that the client needs
 // in order to continue: a 101 or pongs. end reports whether the client has closed its side.
-func (x *Exchange) Unwrap(p *Peek, message, out, held []byte, end bool, now int64) (_, _ []byte) {
+func (x *Exchange) Unwrap(p *Peek, message, out, held []byte, end bool, now mono.Time) (_, _ []byte) {
 	if !x.Switched {
 		out = x.AppendSwitch(out, now)
 	}
@@ -81,9 +82,9 @@ func (p *Peek) unwrapFrames(message, out, in []byte, end bool) (_, _ []byte) {
 
 // FindMessageKey searches the output of Unwrap for the key. It ignores errors that come after the
 // key, because those bytes could just as well have arrived later.
-func (x *Exchange) FindMessageKey(p *Peek, message string, now int64) (PeekResult, LocalReply) {
+func (x *Exchange) FindMessageKey(p *Peek, message string, now mono.Time) (PeekResult, LocalReply) {
 	x.Request.First = message
-	if !p.final && route.NeedsMoreBytes(x.Record.Route, &x.Request, x.scratch, now/1e9) {
+	if !p.final && route.NeedsMoreBytes(x.Record.Route, &x.Request, x.scratch, x.unixSeconds(now)) {
 		if p.failed {
 			return Reject, p.reply
 		}

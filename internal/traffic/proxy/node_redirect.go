@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
@@ -16,11 +17,11 @@ func (x *Exchange) MayRedirect() bool {
 func (x *Exchange) HasOrigin() bool { return fieldValue(x.head, x.text, "origin") != "" }
 
 // AppendNodeRedirect appends a 307 response that redirects the request to address, a host and port.
-func (x *Exchange) AppendNodeRedirect(dst []byte, address string, now int64) []byte {
+func (x *Exchange) AppendNodeRedirect(dst []byte, address string, now mono.Time) []byte {
 	x.Record.Status = 307
 	dst = append(x.appendVersion(dst), "307 Temporary Redirect\r\n"...)
 	start := len(dst)
-	dst = append(appendDate(dst, now), "Location: http"...)
+	dst = append(appendDate(dst, x.unixNano(now)), "Location: http"...)
 	if x.Pool.Settings.TLS != nil {
 		dst = append(dst, 's')
 	}

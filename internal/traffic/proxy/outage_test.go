@@ -40,7 +40,7 @@ func TestUnsentRequestWaitsOutAShortOutage(t *testing.T) {
 					return
 				}
 				_, rest := s.x.Enqueued(r, s.now)
-				s.now += int64(rest)
+				s.now = s.now.Add(rest)
 				if left, _ := s.x.Enqueued(round(s.choose()), s.now); rest == 0 || left != core.NodeWait-rest {
 					t.Errorf("timeout after a rest of %v = %v, want the remainder of %v", rest, left, core.NodeWait)
 				}

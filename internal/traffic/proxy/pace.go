@@ -3,6 +3,8 @@ package proxy
 import (
 	"errors"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // Pace measures how fast a client sends a request body or reads a response body. Only time spent
@@ -22,8 +24,8 @@ type Pace struct {
 	// transfer, or a pause that the timeout allows would count as too slow.
 	Grace time.Duration
 
-	behind int64 // nanoseconds
-	since  int64 // start of the current wait; 0 if not waiting
+	behind time.Duration // nanoseconds
+	since  mono.Time     // start of the current wait; 0 if not waiting
 }
 
 // ErrTooSlow is the cause of a FaultClientSlow that a Pace detected.
@@ -31,7 +33,7 @@ var ErrTooSlow = errors.New("client is slower than the minimum body transfer rat
 
 // Wait marks the start of a wait for the client, unless one is in progress. now is in nanoseconds
 // on any clock.
-func (p *Pace) Wait(now int64) {
+func (p *Pace) Wait(now mono.Time) {
 	if p.since == 0 {
 		p.since = now
 	}
@@ -39,14 +41,14 @@ func (p *Pace) Wait(now int64) {
 
 // Moved ends the wait after n bytes were transferred to or from the client, and reports whether the
 // client is too slow.
-func (p *Pace) Moved(n, now int64) (slow bool) {
+func (p *Pace) Moved(n int64, now mono.Time) (slow bool) {
 	if p.Rate <= 0 {
 		return false
 	}
 	if p.since != 0 {
-		p.behind += max(0, now-p.since)
+		p.behind += max(0, now.Sub(p.since))
 		p.since = 0
 	}
-	p.behind = int64(max(0, float64(p.behind)-float64(n)*float64(time.Second)/float64(p.Rate)))
-	return p.behind > int64(p.Grace)
+	p.behind = time.Duration(max(0, float64(p.behind)-float64(n)*float64(time.Second)/float64(p.Rate)))
+	return p.behind > p.Grace
 }

@@ -5,9 +5,11 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
-func second(n float64) int64 { return noon + int64(n*1e9) }
+func second(n float64) mono.Time { return noon.Add(time.Duration(n * 1e9)) }
 
 func TestOneByteASecondIsTooSlow(t *testing.T) {
 	p := Pace{Rate: 240, Grace: 30 * time.Second}

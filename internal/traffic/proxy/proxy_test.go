@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 )
@@ -47,7 +48,7 @@ func newWorld(t testing.TB) *world {
 
 func (w *world) set() *core.ListenerSettings { return &w.snap.Listeners[0].Settings }
 
-const noon = int64(1_700_000_000_000_000_000)
+const noon = mono.Time(1_700_000_000_000_000_000)
 
 func lines(l ...string) string { return strings.Join(l, "\r\n") + "\r\n\r\n" }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/admit"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
@@ -24,7 +25,7 @@ func (x *Exchange) kind() core.RequestKind {
 }
 
 // awaitsHome reports whether the request should wait for its full home, although another node may be free.
-func (x *Exchange) awaitsHome(now int64) bool {
+func (x *Exchange) awaitsHome(now mono.Time) bool {
 	if x.Pool.Settings.MaxInFlight == 0 || !x.keyed {
 		return false
 	}
@@ -40,7 +41,7 @@ func (x *Exchange) MayQueue(r core.Refusal) bool {
 // Enqueued records that the request joins the queue after a refusal. It returns how long the request
 // may wait, and how long it must rest before it calls Choose again. All waits of a generation share
 // one timeout. So do those in an outage, during which a request returns to the queue many times.
-func (x *Exchange) Enqueued(r core.Refusal, now int64) (timeout, rest time.Duration) {
+func (x *Exchange) Enqueued(r core.Refusal, now mono.Time) (timeout, rest time.Duration) {
 	t := &x.tried
 	if t.QueuedAt == 0 || t.Kind != core.Generation && r != core.RefusedEmpty {
 		t.QueuedAt = now
@@ -49,7 +50,7 @@ func (x *Exchange) Enqueued(r core.Refusal, now int64) (timeout, rest time.Durat
 	if x.InSubrequest() {
 		timeout = min(timeout, x.SubrequestTimeLeft(now))
 	}
-	return min(timeout, max(timeout-time.Duration(now-t.QueuedAt), time.Millisecond)), x.StillQueued(r)
+	return min(timeout, max(timeout-now.Sub(t.QueuedAt), time.Millisecond)), x.StillQueued(r)
 }
 
 // StillQueued is like Enqueued, for a request that is refused while it is in the queue.
@@ -60,8 +61,8 @@ func (x *Exchange) StillQueued(r core.Refusal) (rest time.Duration) {
 	return pick.Rest(&x.tried)
 }
 
-// QueuedAt returns when the request began to wait, in Unix nanoseconds.
-func (x *Exchange) QueuedAt() int64 { return x.tried.QueuedAt }
+// QueuedAt returns when the request began to wait.
+func (x *Exchange) QueuedAt() mono.Time { return x.tried.QueuedAt }
 
 // KeyHash returns the hash of the request's key, or 0 if it has none.
 func (x *Exchange) KeyHash() core.KeyHash {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/route"
 )
@@ -13,7 +14,7 @@ import (
 // Rates connects the exchanges and sessions of one event loop to the balancer's rate limiter.
 type Rates struct {
 	Limiter *rate.Limiter // nil disables rate limits
-	Now     *int64        // the loop's cached time, on the limiter's clock
+	Now     *mono.Time    // the loop's cached time
 }
 
 const (
@@ -74,13 +75,13 @@ func (x *Exchange) appendRetryAfter(dst []byte) []byte {
 
 // appendResourceExhausted appends the response to a gRPC call that is over its rate limit. It has the
 // HTTP status 200, because gRPC clients would report a 429 as UNAVAILABLE. The record keeps the 429.
-func (x *Exchange) appendResourceExhausted(dst []byte, r LocalReply, now int64) []byte {
+func (x *Exchange) appendResourceExhausted(dst []byte, r LocalReply, now mono.Time) []byte {
 	if x.Trace != nil {
 		x.Trace.GRPC = grpcResourceExhausted
 	}
 	dst = append(x.appendVersion(dst), "200 OK\r\n"...)
 	start := len(dst)
-	dst = x.appendPersistence(x.appendRetryAfter(appendDate(dst, now)))
+	dst = x.appendPersistence(x.appendRetryAfter(appendDate(dst, x.unixNano(now))))
 	dst = append(dst, "Content-Type: application/grpc\r\nGrpc-Status: 8\r\nGrpc-Message: "...)
 	dst = append(append(append(dst, r.Code...), ": "...), r.Text...)
 	dst = strconv.AppendUint(append(dst, "\r\nGrpc-Retry-Pushback-Ms: "...), uint64(x.retryAfter), 10)

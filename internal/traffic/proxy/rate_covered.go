@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/route"
@@ -11,7 +12,7 @@ import (
 
 // applyCovering applies the auth and the limits of the other routes that cover the request, after
 // limitClient has admitted it.
-func (x *Exchange) applyCovering(s *core.Snapshot, body route.Members, now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) applyCovering(s *core.Snapshot, body route.Members, now mono.Time) (reply LocalReply, ok bool) {
 	var covering []*core.Route
 	if x.Env != nil {
 		covering = x.Env.covering[:0]
@@ -31,7 +32,7 @@ func (x *Exchange) applyCovering(s *core.Snapshot, body route.Members, now int64
 
 // limitCovered applies the limits of the covering routes. If one of them refuses the request, it counts
 // against none.
-func (x *Exchange) limitCovered(s *core.Snapshot, covering []*core.Route, now int64) (reply LocalReply, ok bool) {
+func (x *Exchange) limitCovered(s *core.Snapshot, covering []*core.Route, now mono.Time) (reply LocalReply, ok bool) {
 	if x.Rates == nil || x.Rates.Limiter == nil {
 		return LocalReply{}, true
 	}
@@ -62,8 +63,8 @@ func (x *Exchange) limitCovered(s *core.Snapshot, covering []*core.Route, now in
 }
 
 // subjectFor returns the subject for the limits by key of a covering route. It overwrites x.Key.
-func (x *Exchange) subjectFor(s *core.Snapshot, rt *core.Route, now int64) rate.Subject {
-	key, ok := route.CoveringKey(rt, &x.Request, x.scratch, now/1e9)
+func (x *Exchange) subjectFor(s *core.Snapshot, rt *core.Route, now mono.Time) rate.Subject {
+	key, ok := route.CoveringKey(rt, &x.Request, x.scratch, x.unixSeconds(now))
 	if !ok {
 		return rate.Client(x.Request.Client)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/rate"
@@ -22,7 +23,7 @@ func (w *world) limit(rates ...core.Rate) *core.Route {
 	rt := w.snap.Listeners[0].Routes[0]
 	rt.Rates, rt.Keys = rates, []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromQuery, Name: "org"}}}}
 	rate.Compile([]*core.Route{rt})
-	w.x.Rates = &Rates{Limiter: rate.New([2]uint64{1, 0x9e3779b97f4a7c15}), Now: new(int64)}
+	w.x.Rates = &Rates{Limiter: rate.New([2]uint64{1, 0x9e3779b97f4a7c15}), Now: new(mono.Time)}
 	w.x.Rates.Limiter.Enable()
 	return rt
 }
@@ -152,7 +153,7 @@ func TestRateLimitsAllocateNothing(t *testing.T) {
 	const runs = 100
 	refused := 0
 	if n := testing.AllocsPerRun(runs, func() {
-		*w.x.Rates.Now += int64(time.Hour) // refills the buckets
+		*w.x.Rates.Now = (*w.x.Rates.Now).Add(time.Hour) // refills the buckets
 		for range 80 {
 			if reply, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 				out = w.x.AppendReply(out[:0], reply, noon)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/admit"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/h1"
@@ -31,7 +32,7 @@ const (
 )
 
 // HandleResponse processes a response head from the node and returns the action to take.
-func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
+func (x *Exchange) HandleResponse(h *h1.Head, text string, now mono.Time) Action {
 	if h.Status < 200 && h.Status != 101 {
 		return x.interim(h)
 	}
@@ -47,9 +48,9 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		x.readLoad(h, text)
 	}
 	if !x.GRPC() { // see end
-		pick.HeadArrived(&x.Attempt, x.status, now-x.began)
+		pick.HeadArrived(&x.Attempt, x.status, int64(now.Sub(x.began)))
 	} else if x.status == 200 && !blamesServer(x.ResBody.status) {
-		pick.CallBegan(&x.Attempt, now-x.began)
+		pick.CallBegan(&x.Attempt, int64(now.Sub(x.began)))
 	}
 	if x.InSubrequest() {
 		return x.handleAnswer(h, text, now)
@@ -91,7 +92,7 @@ func (x *Exchange) readLoad(h *h1.Head, text string) {
 }
 
 // switchProtocols handles a 101.
-func (x *Exchange) switchProtocols(h *h1.Head, text string, now int64) Action {
+func (x *Exchange) switchProtocols(h *h1.Head, text string, now mono.Time) Action {
 	if !x.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
 		x.status = 0   // do not count this as a response
 		return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
@@ -108,7 +109,7 @@ func (x *Exchange) switchProtocols(h *h1.Head, text string, now int64) Action {
 
 // retryBusy ends the attempt if the node is busy and the pool retries busy responses. It reports
 // whether another attempt follows.
-func (x *Exchange) retryBusy(h *h1.Head, text string, now int64) bool {
+func (x *Exchange) retryBusy(h *h1.Head, text string, now mono.Time) bool {
 	if x.status != 503 || x.Pool.Settings.RetryOn503 == core.RetryNone || x.isFunctionResult(h, text) {
 		return false
 	}
@@ -190,7 +191,7 @@ func (x *Exchange) AppendInterim(dst []byte, h *h1.Head, text string) []byte {
 }
 
 // AppendResponse appends the response's head for the client.
-func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64) []byte {
+func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now mono.Time) []byte {
 	x.Record.Status = h.Status
 	if x.Switched {
 		return dst
@@ -211,7 +212,7 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 		dst = h1.AppendField(dst, "Roost-Why", x.Attempt.Why.String())
 	}
 	if !h.Seen.Has(h1.Date) {
-		dst = appendDate(dst, now) // a proxy must add a missing Date (RFC 9110, 6.6.1)
+		dst = appendDate(dst, x.unixNano(now)) // a proxy must add a missing Date (RFC 9110, 6.6.1)
 	}
 	dst = x.editResponse(dst, start, h, text, route.CachingOf(h.Status))
 	if x.flags.setsCookie {
@@ -295,7 +296,7 @@ func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
 // StepFail, Failed returns the reply, provided that nothing was sent to the client. cause is logged
 // for operators and may be nil. If HandleResponse has already ended the attempt, End only records
 // the fault.
-func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int64) core.Step {
+func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now mono.Time) core.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
 		if !x.Excused {
@@ -323,14 +324,14 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now int6
 	return x.step
 }
 
-func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step {
+func (x *Exchange) end(stage core.Stage, fault core.Fault, now mono.Time) core.Step {
 	x.uncountLocal()
 	until := x.headAt
 	if until == 0 {
 		until = now
 	}
 	o := core.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
-		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: until - x.began, Load: x.report.load,
+		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: int64(until.Sub(x.began)), Load: x.report.load,
 		NoKey: x.flags.keyGenerated, Client: x.Record.Client}
 	if x.GRPC() && o.Status != 0 {
 		o.CallFailed = blamesServer(x.ResBody.status)
@@ -364,7 +365,7 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now int64) core.Step 
 // the engine should End the attempt with fault. The engine must then make sure that the data
 // already sent is never delivered, or an old PUT could overwrite a newer one. If retry is false,
 // the attempt continues, and the engine should call RetryUnacked again soon.
-func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault core.Fault, retry bool) {
+func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now mono.Time) (fault core.Fault, retry bool) {
 	if fault = core.FaultConnect; x.Attempt.Via != nil {
 		fault = core.FaultRelay
 	}
@@ -388,11 +389,11 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now int64) (fault 
 
 // hasAlternative reports whether the snapshot has another node, or another path to the node, for
 // the request.
-func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint64, now int64) bool {
+func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint64, now mono.Time) bool {
 	if x.sendToAll {
 		return true // the next node
 	}
-	if limit := int64(x.Pool.Settings.HeadTimeout); limit > 0 && now-x.Record.Start > limit {
+	if limit := x.Pool.Settings.HeadTimeout; limit > 0 && now.Sub(x.Record.Start) > limit {
 		return false // the time for retries is used up
 	}
 	p := s.Pool(x.Pool.ID)
@@ -403,7 +404,7 @@ func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint
 	translateTried(&tried, x.Pool, p)
 	var k *core.Key
 	if x.keyed {
-		k = &core.Key{Bytes: x.Key.Bytes, Cookie: x.Key.Cookie}
+		k = &core.Key{Bytes: x.Key.Bytes, Cookie: x.Key.Cookie, CookieAge: x.Key.CookieAge}
 	}
 	return pick.HasAlternative(p, &x.Attempt, k, x.Sent, replay, &tried, rnd, now)
 }
@@ -434,9 +435,9 @@ func NodeIdle(h *h1.Head, text string) time.Duration {
 }
 
 // Finish completes the record. Its strings point into the request's bytes.
-func (x *Exchange) Finish(now int64) *core.Record {
+func (x *Exchange) Finish(now mono.Time) *core.Record {
 	r := &x.Record
-	r.Nanos = now - r.Start
+	r.Nanos = int64(now.Sub(r.Start))
 	if x.flags.authenticating {
 		x.finishAuth()
 	}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
 )
@@ -20,7 +21,7 @@ type fanOut struct {
 }
 
 // chooseNext starts the attempt at the next node. It returns RefusedTried after the last one.
-func (x *Exchange) chooseNext(now int64) core.Refusal {
+func (x *Exchange) chooseNext(now mono.Time) core.Refusal {
 	ref := pick.NextOfAll(x.Pool, x.fanOut.next)
 	switch {
 	case ref == core.NoNode && x.fanOut.sent == 0:
@@ -34,7 +35,7 @@ func (x *Exchange) chooseNext(now int64) core.Refusal {
 
 // endAtNode counts the result of one node. A 404 is a success, because some caches send it for a
 // page that they do not have.
-func (x *Exchange) endAtNode(o *core.Outcome, now int64) core.Step {
+func (x *Exchange) endAtNode(o *core.Outcome, now mono.Time) core.Step {
 	mayRepeat := x.Replayable && x.Request.Method != "POST" && x.Request.Method != "PATCH"
 	if pick.FinishAt(x.Pool, &x.Attempt, o, mayRepeat, &x.tried, now) {
 		return core.StepRetry

@@ -43,7 +43,7 @@ func TestSharedCookieKeepsItsValue(t *testing.T) {
 		s.setNode(node, core.AdminUp, core.Healthy)
 		for range 3 {
 			s.wantVisit(cookie, moved)
-			s.now += int64(31 * time.Minute)
+			s.now = s.now.Add(31 * time.Minute)
 			if _, renewed := s.visit(cookie); renewed != cookie {
 				t.Errorf("foreign %t: renewed cookie = %q, want %q", foreign, renewed, cookie)
 			}
@@ -81,8 +81,8 @@ func TestCookieForFramesIsSetPartitionedAndPlain(t *testing.T) {
 
 func TestPlainCookiePrecedesItsPartitionedCopy(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
-	a := string(sticky.AppendValue(nil, s.pool, 0, 1, s.now))
-	b := string(sticky.AppendValue(nil, s.pool, 1, 1, s.now))
+	a := string(sticky.AppendValue(nil, s.pool, 0, 1, int64(s.now)))
+	b := string(sticky.AppendValue(nil, s.pool, 1, 1, int64(s.now)))
 	for format, want := range map[string]core.NodeRef{
 		`"%s"; s=%s`:   1,
 		`%s; s="%s"`:   0,
@@ -118,13 +118,13 @@ func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
 	failed, shared := first.visit("")
 	second.wantVisit(shared, failed)
 	first.setNode(failed, core.AdminUp, core.Unhealthy)
-	first.now += int64(time.Minute)
+	first.now = first.now.Add(time.Minute)
 	moved, own := first.visitWithPoolCookie(shared, "")
 	first.setNode(failed, core.AdminUp, core.Healthy)
 	third.route().OnMissing = core.MissingBalance // as in a route that inherits the key
 	for i, s := range []*site{first, second, third} {
 		for _, minute := range []time.Duration{2, 3} {
-			s.now = noon + int64(minute*time.Minute)
+			s.now = noon.Add(minute * time.Minute)
 			if node, set := s.visitWithPoolCookie(shared, own); node != moved || set != "" {
 				t.Errorf("balancer %d chose node %d and set %q, want node %d and no cookie", i, node, set, moved)
 			}
@@ -138,7 +138,7 @@ func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
 		t.Errorf("after a later move: node %d and the cookie %q, want node %d and a new cookie", node, set, failed)
 	}
 
-	later := string(sticky.AppendValue(nil, second.pool, failed, 1, second.now))
+	later := string(sticky.AppendValue(nil, second.pool, failed, 1, int64(second.now)))
 	if node, _ := second.visitWithPoolCookie(later, own); node != failed {
 		t.Errorf("a new session with the pool's cookie of an earlier one reached node %d, want %d", node, failed)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/h1"
 )
@@ -19,7 +20,7 @@ const sessionIdle = 30 * time.Minute
 type site struct {
 	*world
 	pool *core.PoolView
-	now  int64
+	now  mono.Time
 }
 
 func newSite(t testing.TB, onMissing core.OnMissing) *site {
@@ -155,10 +156,10 @@ func TestSessionStaysOnADrainingNodeUntilItIsIdle(t *testing.T) {
 	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
 		s.setNode(node, core.AdminDraining, core.Healthy)
 		for range 3 {
-			s.now += int64(sessionIdle - time.Minute)
+			s.now = s.now.Add(sessionIdle - time.Minute)
 			s.wantVisit(cookie, node)
 		}
-		s.now += int64(sessionIdle + time.Minute)
+		s.now = s.now.Add(sessionIdle + time.Minute)
 		if moved, _ := s.visit(cookie); moved == node {
 			t.Errorf("an idle session returned to the draining node %d, want another node", node)
 		}
@@ -167,7 +168,7 @@ func TestSessionStaysOnADrainingNodeUntilItIsIdle(t *testing.T) {
 
 func TestIdleSessionStaysOnItsNode(t *testing.T) {
 	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
-		s.now += int64(12 * time.Hour)
+		s.now = s.now.Add(12 * time.Hour)
 		s.wantVisit(cookie, node)
 		if why := s.x.Attempt.Why; why != core.WhyCookie && why != core.WhyRemembered {
 			t.Errorf("Attempt.Why = %v, want WhyCookie or WhyRemembered", why)
@@ -256,13 +257,13 @@ func TestUnknownSessionUsesTheTableAndMayBeRecalled(t *testing.T) {
 
 func TestOldCookieDoesNotWaitForAForgottenNode(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
-	s.now += int64(time.Hour)
+	s.now = s.now.Add(time.Hour)
 	for range core.MinRemovedNodes {
 		s.pool.Table.Roster = append(s.pool.Table.Roster, core.RosterNode{})
 		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{AdminState: core.AdminDown, Live: new(core.Live)})
 	}
 	for age, want := range map[int64]core.Refusal{1: core.RefusedUnknownNode, 60: core.NotRefused} {
-		text := lines("GET / HTTP/1.1", "Host: h", fmt.Sprintf("Cookie: s=%08x%016x.123456789abc", s.now/1e9-age, 0))
+		text := lines("GET / HTTP/1.1", "Host: h", fmt.Sprintf("Cookie: s=%08x%016x.123456789abc", int64(s.now)/1e9-age, 0))
 		parse(t, h1.Request, text, &s.req)
 		s.x.Accept(s.snap, &s.peer, &s.req, text, s.now, s.now)
 		if got := s.choose(); got != want {
@@ -300,9 +301,9 @@ func TestCookieWithALifetimeIsRenewedWhileInUse(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
 	s.route().Cookie.MaxAge = time.Hour
 	node, cookie := s.visit("")
-	s.now += int64(29 * time.Minute)
+	s.now = s.now.Add(29 * time.Minute)
 	s.wantVisit(cookie, node)
-	s.now += int64(2 * time.Minute)
+	s.now = s.now.Add(2 * time.Minute)
 	again, renewed := s.visit(cookie)
 	if again != node || renewed == "" {
 		t.Fatalf("after half of MaxAge the session went to node %d with the cookie %q, want node %d and a renewed cookie", again, renewed, node)

@@ -22,6 +22,7 @@ func (x *Exchange) useSharedCookie() {
 		return
 	}
 	p, now := x.Pool, x.Record.Start
+	timeOfDay := x.unixNano(now)
 	last := choices.Choice{Node: core.NoNode}
 	if m, ok := choices.Of(p); ok {
 		last = m.Get(p.Table.Hash.Sum(x.Key.Bytes), now)
@@ -30,20 +31,21 @@ func (x *Exchange) useSharedCookie() {
 	x.Key.Cookie = x.Key.Cookie && !last.Found && slices.ContainsFunc(p.Nodes, func(n core.NodeView) bool { return n.Tag == tag })
 
 	// The value cannot record a renewal, so the first request in each half of its lifetime renews it.
-	rt, age := x.Record.Route, sticky.Age(x.Key.Bytes, now)
+	rt, age := x.Record.Route, sticky.Age(x.Key.Bytes, timeOfDay)
 	if half := rt.Cookie.MaxAge / 2; half > 0 && !x.Switched {
-		x.flags.setsCookie = age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, now-int64(last.Age))/half)
+		x.flags.setsCookie = age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, timeOfDay-int64(last.Age))/half)
 	}
 
 	name := p.Settings.PoolCookie.Name()
 	text := route.CookieBeside(&rt.Keys[x.program-1], &x.Request, string(name[:]))
 	own := append(x.scratch[x.valueLen:x.valueLen], text[:min(len(text), sticky.Len)]...)
 	switch tag, named = sticky.Node(own); {
-	case !named || sticky.Age(own, now) > age: // absent, or left from an earlier session
+	case !named || sticky.Age(own, timeOfDay) > age: // absent, or left from an earlier session
 	case last.Node != core.NoNode && p.Nodes[last.Node].Tag == tag:
-	case last.Found && last.Age+time.Second < sticky.Age(own, now):
+	case last.Found && last.Age+time.Second < sticky.Age(own, timeOfDay):
 		x.flags.setsCookie = rt.OnMissing == core.MissingSetCookie && !x.Switched
 	default:
 		x.Key = core.Key{Bytes: own, Cookie: true, AwaitNode: true}
+		sticky.SetAge(&x.Key, timeOfDay)
 	}
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 	"roost/internal/traffic/sniff"
@@ -26,11 +27,11 @@ const MaxPeek = max(sniff.MaxHello, core.MaxFirst, core.MaxMessage)
 
 // Accept starts a session. first holds the bytes that the client has sent so far, and must not
 // change until StartTunnel or Finish. final reports that no more bytes will arrive. start is the
-// time when the connection was accepted; start and now are in Unix nanoseconds.
+// time when the connection was accepted.
 //
 // If no route uses the first bytes, Accept returns Ready without waiting for any, because in many
 // protocols the server sends first.
-func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool, start, now int64) (PeekResult, LocalReply) {
+func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool, start, now mono.Time) (PeekResult, LocalReply) {
 	x.reset(s, p, start)
 	r := &x.Request
 	r.First, r.Client = first, p.Addr
@@ -53,7 +54,7 @@ func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool,
 	if x.Record.Route.Reply != nil { // on a TCP listener, only a route that blocks clients has one
 		return Reject, LocalReply{403, "address_forbidden", "this address is not allowed"}
 	}
-	if !final && route.NeedsMoreBytes(x.Record.Route, r, x.scratch, now/1e9) {
+	if !final && route.NeedsMoreBytes(x.Record.Route, r, x.scratch, x.unixSeconds(now)) {
 		return NeedMore, LocalReply{}
 	}
 	if x.Record.Route.Rates != nil { // not earlier, because Accept is repeated until it has enough bytes
@@ -68,24 +69,27 @@ func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool,
 }
 
 // RejectProxyHeader starts a session that ReadProxyHeader has rejected.
-func (x *TCPSession) RejectProxyHeader(s *core.Snapshot, p *Peer, start int64) { x.reset(s, p, start) }
+func (x *TCPSession) RejectProxyHeader(s *core.Snapshot, p *Peer, start mono.Time) {
+	x.reset(s, p, start)
+}
 
 // RejectLate starts a session whose first bytes timed out, and returns the reason for the record.
-func (x *TCPSession) RejectLate(s *core.Snapshot, p *Peer, start int64) LocalReply {
+func (x *TCPSession) RejectLate(s *core.Snapshot, p *Peer, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	return LocalReply{408, "peek_timeout", "timed out waiting for the first bytes of the connection"}
 }
 
 // RejectOverLimit starts a session that is over the listener's limit, and returns the reason for
 // the record.
-func (x *TCPSession) RejectOverLimit(s *core.Snapshot, p *Peer, start int64) LocalReply {
+func (x *TCPSession) RejectOverLimit(s *core.Snapshot, p *Peer, start mono.Time) LocalReply {
 	x.reset(s, p, start)
 	return overLimitReply()
 }
 
-func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start int64) {
-	scratch := x.scratch
+func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start mono.Time) {
+	scratch, offset := x.scratch, x.Record.Offset
 	*x = TCPSession{attempts{Rates: x.Rates}}
+	x.Record.Offset = offset
 	x.begin(scratch, s, p, start)
 	x.Record.Proto = core.ProtoTCP
 }
@@ -94,9 +98,9 @@ func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start int64) {
 func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rates: x.Rates}} }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *TCPSession) Choose(rnd uint64, now int64) core.Refusal {
+func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Refusal {
 	r := x.choose(rnd, now)
-	if x.awaitsNodes(r) && now-x.began >= int64(pick.HoldFor) {
+	if x.awaitsNodes(r) && now.Sub(x.began) >= pick.HoldFor {
 		pick.Rest(&x.tried) // the connection has rested already
 	}
 	return r
@@ -122,13 +126,13 @@ func (x *TCPSession) Failed() LocalReply { return x.failure() }
 // End ends the attempt. Pass StageDone if the node is connected and the client's bytes so far were
 // written to it; otherwise pass the stage and fault of the failure. cause is logged for operators.
 // End returns StepDone (call StartTunnel), StepRetry (call Choose again) or StepFail.
-func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now int64) core.Step {
+func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now mono.Time) core.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
 		x.reportDialError(fault)
 	}
 	x.fault, x.Record.Fault = fault, fault
-	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: now - x.began, Client: x.Record.Client}
+	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: int64(now.Sub(x.began)), Client: x.Record.Client}
 	if fault == core.NoFault {
 		pick.Accepted(x.Pool, &x.Attempt, &x.tried, now)
 	}
@@ -138,9 +142,9 @@ func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now in
 
 // Finish completes the record of a session that got no node connection. The record's strings point
 // into the client's bytes. The reply is not sent, because the client's protocol is unknown.
-func (x *TCPSession) Finish(why LocalReply, now int64) *core.Record {
+func (x *TCPSession) Finish(why LocalReply, now mono.Time) *core.Record {
 	r := &x.Record
-	r.Reason, r.Aborted, r.Nanos = why.Code, true, now-r.Start
+	r.Reason, r.Aborted, r.Nanos = why.Code, true, int64(now.Sub(r.Start))
 	if why.Status == 0 {
 		r.Reason = "client_gone"
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 )
 
@@ -80,13 +81,13 @@ func (x *Exchange) attemptSpan() *core.AttemptSpan {
 	return &x.Trace.Attempts[min(x.Attempt.Try, core.MaxTries-1)]
 }
 
-func (x *Exchange) beginAttemptSpan(now int64) {
+func (x *Exchange) beginAttemptSpan(now mono.Time) {
 	a, span := &x.Attempt, x.attemptSpan()
 	*span = core.AttemptSpan{Span: span.Span, Node: a.ID, Addr: a.Addr, Why: a.Why, Start: now}
 	x.Trace.Key = a.Key
 }
 
-func (x *Exchange) endAttemptSpan(fault core.Fault, now int64) {
+func (x *Exchange) endAttemptSpan(fault core.Fault, now mono.Time) {
 	span := x.attemptSpan()
 	span.End, span.Status, span.Fault = now, x.status, fault
 	if x.status != 0 { // otherwise ResBody may belong to an earlier attempt

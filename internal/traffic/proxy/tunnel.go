@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Tunnel is the state kept for a connection whose bytes are copied in both directions without
@@ -21,7 +22,7 @@ type Tunnel struct {
 	route         *core.Route
 	packedStrings string // concatenation of key, looked-up value (if different), host, method, target and relaying peer
 	node          core.NodeID
-	start         int64
+	start         mono.Time
 	client        [16]byte // as netip.Addr.As16, which is a third smaller than a netip.Addr
 	hostEnd       uint32   // end of the host in packedStrings
 	nodeTime      micros
@@ -162,7 +163,7 @@ func (r *Tunnel) Redirect(s *core.Snapshot) *core.Redirect {
 
 // Finish removes the tunnel from its node's count and fills in rec. in and out are the byte counts
 // from and to the client. The engine then adds how the tunnel ended.
-func (r *Tunnel) Finish(rec *core.Record, in, out, now int64) {
+func (r *Tunnel) Finish(rec *core.Record, in, out int64, now mono.Time) {
 	var left core.LeftNode
 	if r.flags.has(tunnelRetried) {
 		left = r.cutLeft()
@@ -184,7 +185,7 @@ func (r *Tunnel) Finish(rec *core.Record, in, out, now int64) {
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
 		RequestID: core.RequestID{Given: id}, UserAgent: agent, Referer: referer, User: user,
 		Host: r.packedStrings[r.valueEnd:r.hostEnd], Method: r.packedStrings[r.hostEnd:methodEnd], Target: r.packedStrings[methodEnd:target],
-		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
+		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: int64(now.Sub(r.start)), NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
 	rec.Proto = core.ProtoTCP
 	if upgraded && r.status == 200 {
 		rec.Proto = "HTTP/2.0"

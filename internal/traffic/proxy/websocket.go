@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 	"roost/internal/traffic/wsframe"
@@ -44,7 +45,7 @@ func (x *Exchange) OpensWebSocket() bool {
 }
 
 // AppendSwitch appends this balancer's own 101 response to a WebSocket upgrade, and sets Switched.
-func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
+func (x *Exchange) AppendSwitch(dst []byte, now mono.Time) []byte {
 	x.Switched, x.Close, x.Subprotocol = true, true, x.chooseSubprotocol()
 	var salted [keySize + len(acceptSalt)]byte
 	copy(salted[:], fieldValue(x.head, x.text, keyField))
@@ -57,7 +58,7 @@ func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
 	if x.Subprotocol != "" {
 		dst = h1.AppendField(dst, "Sec-WebSocket-Protocol", x.Subprotocol)
 	}
-	return append(x.editResponse(appendDate(dst, now), start, nil, "", route.AnyCaching), "\r\n"...)
+	return append(x.editResponse(appendDate(dst, x.unixNano(now)), start, nil, "", route.AnyCaching), "\r\n"...)
 }
 
 // chooseSubprotocol returns the first offered subprotocol whose name suggests the format that the
@@ -98,7 +99,7 @@ func (x *Exchange) isRuledOutField(name string) bool {
 // The node is first offered all subprotocols, because browsers put credentials in that list. If the
 // node selects a different subprotocol than we did, the request is repeated once with only ours.
 // Clients can provoke all of these cases, so none counts as a fault of the node.
-func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now int64) Action {
+func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now mono.Time) Action {
 	protocol := fieldValue(h, text, protocolField)
 	upgraded := h.Status == 101 && equalFold(h.Upgrade.In(text), "websocket") && fieldValue(h, text, extensionsField) == ""
 	if upgraded && (protocol == x.Subprotocol || protocol == "" && !x.flags.oneSubprotocol) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // maxSkew is how early a request may take a token. Each event loop caches the time, so without it
@@ -24,7 +25,7 @@ type Limiter struct {
 
 	_         [128]byte // avoids false sharing with the fields that every request reads
 	uncounted atomic.Uint64
-	lastFull  atomic.Int64
+	lastFull  mono.Atomic
 	unshared  atomic.Uint64
 }
 
@@ -60,7 +61,8 @@ func (l *Limiter) Busy() <-chan struct{} { return l.busy }
 // Take counts a request against those limits of the route whose ByKey equals byKey. If one of them
 // refuses the request, Take counts it against none, and returns the time until all would admit it.
 // Otherwise it returns 0.
-func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, now int64) (wait time.Duration) {
+func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, at mono.Time) (wait time.Duration) {
+	now := int64(at)
 	t := l.table.Load()
 	if t == nil {
 		return 0
@@ -77,7 +79,7 @@ func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, now int64) (
 		if b.slot == nil {
 			if b = t.claim(b.id, accountOf(r), now); b.slot == nil {
 				l.uncounted.Add(1)
-				l.lastFull.Store(now)
+				l.lastFull.Store(at)
 				continue
 			}
 		}
@@ -96,7 +98,8 @@ func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, now int64) (
 }
 
 // Wait returns the result that Take would have, without counting a request.
-func (l *Limiter) Wait(rt *core.Route, byKey bool, subject Subject, now int64) time.Duration {
+func (l *Limiter) Wait(rt *core.Route, byKey bool, subject Subject, at mono.Time) time.Duration {
+	now := int64(at)
 	if t := l.table.Load(); t != nil {
 		return time.Duration(t.longestWait(rt.Rates, byKey, subject, now))
 	}
@@ -104,7 +107,8 @@ func (l *Limiter) Wait(rt *core.Route, byKey bool, subject Subject, now int64) t
 }
 
 // Refund undoes a successful call of Take, for a request that another limit has refused.
-func (l *Limiter) Refund(rt *core.Route, byKey bool, subject Subject, now int64) {
+func (l *Limiter) Refund(rt *core.Route, byKey bool, subject Subject, at mono.Time) {
+	now := int64(at)
 	if t := l.table.Load(); t != nil && !l.dry {
 		l.refund(t, rt.Rates, byKey, subject, now)
 	}
@@ -138,15 +142,14 @@ func (t *table) longestWait(rates []core.Rate, byKey bool, subject Subject, now 
 	return wait
 }
 
-// Status returns the limiter's counters, or nil if it is not enabled. start is the time at which the
-// limiter's clock was zero.
-func (l *Limiter) Status(start time.Time) *core.RateStatus {
+// Status returns the limiter's counters, or nil if it is not enabled.
+func (l *Limiter) Status(offset mono.Offset) *core.RateStatus {
 	if !l.Enabled() {
 		return nil
 	}
 	s := &core.RateStatus{Uncounted: l.uncounted.Load(), Unshared: l.unshared.Load()}
 	if s.Uncounted > 0 {
-		s.LastFull = new(start.Add(time.Duration(l.lastFull.Load())))
+		s.LastFull = new(offset.UTC(l.lastFull.Load()).Local())
 	}
 	return s
 }

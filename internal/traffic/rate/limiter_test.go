@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/budgettest"
 )
 
 const (
-	milli  = int64(time.Millisecond)
-	second = int64(time.Second)
+	milli  = time.Millisecond
+	second = time.Second
 )
 
 func perSecond(n int) core.Rate { return core.Rate{Count: n, Per: time.Second, Burst: n} }
@@ -52,7 +53,7 @@ func numbered(i int) Subject {
 }
 
 // admitted sends n requests at once, and returns how many pass.
-func admitted(l *Limiter, rt *core.Route, subject Subject, n int, now int64) (passed int) {
+func admitted(l *Limiter, rt *core.Route, subject Subject, n int, now mono.Time) (passed int) {
 	for range n {
 		if l.Take(rt, false, subject, now) == 0 {
 			passed++
@@ -63,14 +64,14 @@ func admitted(l *Limiter, rt *core.Route, subject Subject, n int, now int64) (pa
 
 func TestBurstPassesAndWaitIsExact(t *testing.T) {
 	l, rt, subject := enabled(1), routeWith(core.Rate{Count: 2, Per: time.Second, Burst: 5}), clientAt("192.0.2.1")
-	if n := admitted(l, rt, subject, 20, second); n != 5 {
+	if n := admitted(l, rt, subject, 20, mono.Time(second)); n != 5 {
 		t.Errorf("%d requests passed, want the burst of 5", n)
 	}
-	wait := int64(l.Take(rt, false, subject, second))
-	if wait != 500*milli-maxSkew || admitted(l, rt, subject, 1, second+wait-1) != 0 || admitted(l, rt, subject, 3, second+wait) != 1 {
-		t.Errorf("Take returned a wait of %v; want %v, with no request admitted before it and exactly one after", time.Duration(wait), time.Duration(500*milli-maxSkew))
+	wait := l.Take(rt, false, subject, mono.Time(second))
+	if wait != 500*milli-time.Duration(maxSkew) || admitted(l, rt, subject, 1, mono.Time(second+wait-1)) != 0 || admitted(l, rt, subject, 3, mono.Time(second+wait)) != 1 {
+		t.Errorf("Take returned a wait of %v; want %v, with no request admitted before it and exactly one after", wait, (500*milli - time.Duration(maxSkew)))
 	}
-	if n := admitted(l, rt, subject, 20, 1000*second); n != 5 {
+	if n := admitted(l, rt, subject, 20, mono.Time(1000*second)); n != 5 {
 		t.Errorf("%d requests passed after a long pause, want 5", n)
 	}
 }
@@ -80,17 +81,17 @@ func TestNoWindowExceedsBurstPlusRate(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		limit := core.Rate{Count: 1 + r.IntN(100), Per: time.Duration(1+r.IntN(5)) * time.Second, Burst: 1 + r.IntN(50)}
 		l, rt, subject := enabled(seed), routeWith(limit), clientAt("192.0.2.1")
-		cost := int64(limit.Per) / int64(limit.Count)
-		var times []int64
-		for now := int64(0); len(times) < 500; now += r.Int64N(cost) * int64(r.IntN(100)/99*30+r.IntN(2)) {
+		cost := limit.Per / time.Duration(limit.Count)
+		var times []mono.Time
+		for now := mono.Time(0); len(times) < 500; now = now.Add(time.Duration(r.Int64N(int64(cost)) * int64(r.IntN(100)/99*30+r.IntN(2)))) {
 			if l.Take(rt, false, subject, now) == 0 {
 				times = append(times, now)
 			}
 		}
 		for i := range times {
 			for j := i; j < len(times); j++ {
-				if most := int64(limit.Burst) + (times[j]-times[i]+maxSkew)/cost; int64(j-i+1) > most {
-					t.Fatalf("seed %d, %s: %d requests passed in %v, want at most %d", seed, Describe(limit), j-i+1, time.Duration(times[j]-times[i]), most)
+				if most := int64(limit.Burst) + int64((times[j].Sub(times[i])+time.Duration(maxSkew))/cost); int64(j-i+1) > most {
+					t.Fatalf("seed %d, %s: %d requests passed in %v, want at most %d", seed, Describe(limit), j-i+1, times[j].Sub(times[i]), most)
 				}
 			}
 		}
@@ -101,7 +102,7 @@ func TestRefusedRequestUsesNoLimit(t *testing.T) {
 	for _, rt := range []*core.Route{routeWith(perSecond(2), perMinute(5)), routeWith(perMinute(5), perSecond(2))} {
 		l, subject := enabled(1), clientAt("192.0.2.1")
 		for i, want := range []int{2, 2, 1, 0} {
-			if n := admitted(l, rt, subject, 100, int64(i)*second); n != want {
+			if n := admitted(l, rt, subject, 100, mono.Time(time.Duration(i)*second)); n != want {
 				t.Errorf("limits %v, second %d: %d requests passed, want %d", rt.Rates, i, n, want)
 			}
 		}
@@ -197,7 +198,7 @@ func TestMillionClientsPassWithoutAllocating(t *testing.T) {
 		allocs = testing.AllocsPerRun(1, func() { // runs twice
 			for range 500_000 {
 				next++
-				refused += 1 - admitted(l, rt, numbered(next), 1, second)
+				refused += 1 - admitted(l, rt, numbered(next), 1, mono.Time(second))
 			}
 		})
 		if allocs == 0 {
@@ -208,13 +209,13 @@ func TestMillionClientsPassWithoutAllocating(t *testing.T) {
 		t.Errorf("a million new clients: %v allocations and %d refused, want 0 and 0", allocs, refused)
 	}
 	start := time.Unix(1000, 0)
-	if s := l.Status(start); s.Uncounted != 1_000_001-firstSlots || !s.LastFull.Equal(start.Add(time.Second)) {
+	if s := l.Status(mono.Offset(start.UnixNano())); s.Uncounted != 1_000_001-firstSlots || !s.LastFull.Equal(start.Add(time.Second)) {
 		t.Errorf("Status of a full table = %+v, want Uncounted = %d and LastFull = %v", s, 1_000_001-firstSlots, start.Add(time.Second))
 	}
-	if admitted(l, rt, heavy, 1, second) != 0 {
+	if admitted(l, rt, heavy, 1, mono.Time(second)) != 0 {
 		t.Error("a client over its limit was admitted after new clients filled the table, want it refused")
 	}
-	if n := admitted(l, rt, clientAt("192.0.2.2"), 3, 62*second); n != 1 {
+	if n := admitted(l, rt, clientAt("192.0.2.2"), 3, mono.Time(62*second)); n != 1 {
 		t.Errorf("after the buckets have refilled, %d requests of a new client passed, want 1", n)
 	}
 }
@@ -228,7 +229,7 @@ func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
 	sender, receiver := NewSharer(l), NewSharer(peer)
 	heapAfter := func(from, to int) int64 {
 		for i := from; i < to; i++ {
-			now := int64(i) * interval / 2000
+			now := mono.Time(time.Duration(i) * time.Duration(interval) / 2000)
 			l.Take(rt, false, numbered(i), now)
 			if i%2000 != 0 {
 				continue
@@ -251,7 +252,7 @@ func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
 	if grown := heapAfter(200_000, 1_200_000) - warm; grown > 1<<20 {
 		t.Errorf("the heap grew by %d bytes for a million more clients, want at most 1 MiB", grown)
 	}
-	if l.Status(time.Time{}).Unshared == 0 {
+	if l.Status(0).Unshared == 0 {
 		t.Error("Status.Unshared = 0, want a count of the buckets that did not fit into the reports")
 	}
 	runtime.KeepAlive([]*Sharer{sender, receiver})
@@ -298,8 +299,8 @@ func TestConcurrentRequestsShareOneBucket(t *testing.T) {
 func TestDisabledLimiterHasNoTable(t *testing.T) {
 	l := New([2]uint64{})
 	s := NewSharer(l)
-	s.Receive(core.Incarnation{1}, Report{second, []Total{{1, second, second}}}, 0)
-	if admitted(l, routeWith(perSecond(1)), clientAt("192.0.2.1"), 5, 0) != 5 || l.Status(time.Time{}) != nil || !s.Idle() || s.Tick(0) != nil {
+	s.Receive(core.Incarnation{1}, Report{int64(second), []Total{{1, int64(second), int64(second)}}}, 0)
+	if admitted(l, routeWith(perSecond(1)), clientAt("192.0.2.1"), 5, 0) != 5 || l.Status(0) != nil || !s.Idle() || s.Tick(0) != nil {
 		t.Error("a limiter that is not enabled must admit all requests, have a nil Status, and leave its sharer idle and without reports")
 	}
 }
@@ -329,13 +330,13 @@ func BenchmarkTake(b *testing.B) {
 		step           int64 // time between requests
 		byKey          bool
 	}{
-		{"one client", 1, 0, 10 * milli, false},
-		{"admitted", 1000, 0, milli, false},
+		{"one client", 1, 0, int64(10 * milli), false},
+		{"admitted", 1000, 0, int64(milli), false},
 		{"refused", 1000, 0, 0, false},
-		{"by key", 1000, 0, milli, true},
-		{"in a cluster", 1000, 2, milli, false},
-		{"busy in a cluster", 1, 2, 10 * milli, false},
-		{"a million clients", 1_000_000, 0, milli / 100, false},
+		{"by key", 1000, 0, int64(milli), true},
+		{"in a cluster", 1000, 2, int64(milli), false},
+		{"busy in a cluster", 1, 2, int64(10 * milli), false},
+		{"a million clients", 1_000_000, 0, int64(milli / 100), false},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			l, rt := enabled(1), routeWith(core.Rate{Count: 100, Per: time.Second, Burst: 100, ByKey: c.byKey})
@@ -347,13 +348,13 @@ func BenchmarkTake(b *testing.B) {
 					keys[i] = keyOf(fmt.Sprint("tenant-", i)).key
 				}
 			}
-			i, now := 0, int64(0)
+			i, now := 0, mono.Time(0)
 			b.ReportAllocs()
 			for b.Loop() {
 				if i++; i == c.clients {
 					i = 0
 				}
-				now += c.step
+				now = now.Add(time.Duration(c.step))
 				if c.byKey {
 					l.Take(rt, true, Key(keys[i]), now)
 				} else {

@@ -5,8 +5,10 @@ import (
 	"encoding/hex"
 	"math"
 	"testing"
+	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 func TestReportFormat(t *testing.T) {
@@ -23,7 +25,7 @@ func TestReportFormat(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(Report{second, []Total{{1, 0, second}, {2, second, 1}}}.Encode())
+	f.Add(Report{int64(second), []Total{{1, 0, int64(second)}, {2, int64(second), 1}}}.Encode())
 	f.Add(Report{math.MaxInt64, []Total{{1, math.MaxInt64, math.MaxInt64}, {1, 0, math.MaxInt64}}}.Encode())
 	l := enabled(1)
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -36,15 +38,15 @@ func FuzzDecode(f *testing.F) {
 		}
 		s := NewSharer(l)
 		for from := range byte(3) {
-			s.Receive(core.Incarnation{from}, r, second)
+			s.Receive(core.Incarnation{from}, r, mono.Time(second))
 		}
 		for _, b := range s.tracked {
-			if used := b.fullAt.Load() - second; used < 0 || used > maxUsed {
+			if used := time.Duration(b.fullAt.Load()) - second; used < 0 || used > time.Duration(maxUsed) {
 				t.Fatalf("bucket %x needs %d ns to refill, want 0 to %d", b.id, used, maxUsed)
 			}
 			b.fullAt.Store(0) // free the slot for the next input
 		}
-		if s.Tick(2*second + keepFor); !s.Idle() {
+		if s.Tick(mono.Time(2*second + time.Duration(keepFor))); !s.Idle() {
 			t.Fatal("Sharer.Idle() = false after keepFor has passed, want true")
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const firstSlots = firstSets * setSlots
@@ -16,7 +17,7 @@ func perDay(n int) core.Rate { return core.Rate{Count: n, Per: 24 * time.Hour, B
 // grow to maxBytes, with a delay.
 func visit(l *Limiter, rt *core.Route, clients, n int, maxBytes int64) (passed int) {
 	for i := range clients {
-		passed += admitted(l, rt, numbered(i), n, second)
+		passed += admitted(l, rt, numbered(i), n, mono.Time(second))
 		if i%2000 == 0 && len(l.Crowded()) > 0 {
 			<-l.Crowded()
 			l.Grow(maxBytes)
@@ -77,9 +78,9 @@ func TestPeerReportFindsRoomInAFullTable(t *testing.T) {
 	l := enabled(1)
 	login := routeWith(perMinute(3))
 	visit(l, routeWith(perDay(10)), 2*firstSlots, 1, 0)
-	total := Total{numbered(1).bucket(&login.Rates[0]), second, 60 * second}
-	NewSharer(l).Receive(core.Incarnation{1}, Report{second, []Total{total}}, second)
-	if n := admitted(l, login, numbered(1), 3, second); n != 0 {
+	total := Total{numbered(1).bucket(&login.Rates[0]), int64(second), int64(60 * second)}
+	NewSharer(l).Receive(core.Incarnation{1}, Report{int64(second), []Total{total}}, mono.Time(second))
+	if n := admitted(l, login, numbered(1), 3, mono.Time(second)); n != 0 {
 		t.Errorf("%d logins passed after the client had used up its limit on a peer", n)
 	}
 }

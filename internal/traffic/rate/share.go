@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Interval is the time between two calls of [Sharer.Tick].
@@ -72,7 +73,8 @@ func (s *Sharer) Idle() bool {
 }
 
 // Tick returns the reports to send to all peers, and forgets the buckets that are no longer busy.
-func (s *Sharer) Tick(now int64) (reports []Report) {
+func (s *Sharer) Tick(at mono.Time) (reports []Report) {
+	now := int64(at)
 	t := s.limiter.table.Load()
 	if t == nil {
 		return nil
@@ -155,7 +157,8 @@ func (s *Sharer) add(b *tracked, cost, now int64) {
 }
 
 // Receive subtracts a peer's totals from the buckets. Reports may be lost, repeated or reordered.
-func (s *Sharer) Receive(from core.Incarnation, r Report, now int64) {
+func (s *Sharer) Receive(from core.Incarnation, r Report, at mono.Time) {
+	now := int64(at)
 	t := s.limiter.table.Load()
 	if t == nil {
 		return

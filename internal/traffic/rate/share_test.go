@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // cluster simulates three balancers in steps of a millisecond. Their clocks and ticks are offset.
@@ -16,7 +17,7 @@ type cluster struct {
 	route    *core.Route
 	subject  Subject
 	members  [3]*member
-	now      int64
+	now      mono.Time
 	inFlight []packet
 	sent     int
 
@@ -33,14 +34,14 @@ type member struct {
 }
 
 type packet struct {
-	at   int64
+	at   mono.Time
 	from core.Incarnation
 	to   int
 	body []byte
 }
 
 func newCluster(t *testing.T, seed uint64, limit core.Rate) *cluster {
-	c := &cluster{t: t, rand: rand.New(rand.NewPCG(seed, 3)), route: routeWith(limit), subject: clientAt("192.0.2.1"), maxDelay: 20 * milli, isolated: -1}
+	c := &cluster{t: t, rand: rand.New(rand.NewPCG(seed, 3)), route: routeWith(limit), subject: clientAt("192.0.2.1"), maxDelay: int64(20 * milli), isolated: -1}
 	for i := range c.members {
 		c.restart(i)
 	}
@@ -48,8 +49,8 @@ func newCluster(t *testing.T, seed uint64, limit core.Rate) *cluster {
 }
 
 func (c *cluster) restart(i int) {
-	m := &member{Sharer: NewSharer(enabled(c.rand.Uint64())), offset: c.rand.Int64N(5000)*milli - c.now}
-	m.id[0], m.id[1] = byte(i), byte(c.now/second)
+	m := &member{Sharer: NewSharer(enabled(c.rand.Uint64())), offset: int64(mono.Time(time.Duration(c.rand.Int64N(5000)) * milli).Sub(c.now))}
+	m.id[0], m.id[1] = byte(i), byte(int64(c.now)/int64(second))
 	m.limiter.SetPeers(len(c.members) - 1)
 	c.members[i] = m
 }
@@ -62,10 +63,10 @@ func (c *cluster) run(d time.Duration, load float64, to ...int) (share float64, 
 	}
 	limit := &c.route.Rates[0]
 	perMilli, due, passed := float64(limit.Count)/float64(limit.Per.Milliseconds()), 0.0, 0
-	for end := c.now + int64(d); c.now < end; c.now += milli {
+	for end := c.now.Add(d); c.now < end; c.now = c.now.Add(milli) {
 		for due += load * perMilli; due >= 1; due-- {
 			m := c.members[to[c.rand.IntN(len(to))]]
-			n := admitted(m.limiter, c.route, c.subject, 1, c.now+m.offset)
+			n := admitted(m.limiter, c.route, c.subject, 1, c.now.Add(time.Duration(m.offset)))
 			m.passed, passed, refused = m.passed+n, passed+n, refused+1-n
 		}
 		c.exchange()
@@ -75,14 +76,14 @@ func (c *cluster) run(d time.Duration, load float64, to ...int) (share float64, 
 
 func (c *cluster) exchange() {
 	for i, m := range c.members {
-		if (c.now+m.offset)%interval != 0 || m.Idle() {
+		if (int64(c.now.Add(time.Duration(m.offset))))%interval != 0 || m.Idle() {
 			continue
 		}
-		for _, r := range m.Tick(c.now + m.offset) {
+		for _, r := range m.Tick(c.now.Add(time.Duration(m.offset))) {
 			c.sent++
 			for to := range c.members {
 				if to != i && to != c.isolated && i != c.isolated && c.rand.Float64() >= c.loss {
-					c.inFlight = append(c.inFlight, packet{c.now + c.rand.Int64N(c.maxDelay), m.id, to, r.Encode()})
+					c.inFlight = append(c.inFlight, packet{c.now.Add(time.Duration(c.rand.Int64N(c.maxDelay))), m.id, to, r.Encode()})
 				}
 			}
 		}
@@ -97,7 +98,7 @@ func (c *cluster) exchange() {
 		}
 		m := c.members[p.to]
 		for range 1 + c.rand.IntN(10)/9 { // some packets arrive twice
-			m.Receive(p.from, r, c.now+m.offset)
+			m.Receive(p.from, r, c.now.Add(time.Duration(m.offset)))
 		}
 		return true
 	})
@@ -108,7 +109,7 @@ func eachNetwork(t *testing.T, limit core.Rate, f func(seed uint64, c *cluster))
 	for seed := range uint64(8) {
 		c := newCluster(t, seed, limit)
 		if seed%2 == 1 {
-			c.loss, c.maxDelay = 0.2, 150*milli
+			c.loss, c.maxDelay = 0.2, int64(150*milli)
 		}
 		f(seed, c)
 	}
@@ -168,9 +169,9 @@ func TestBurstOnOneBalancerEmptiesTheBucketOnOthers(t *testing.T) {
 	c := newCluster(t, 1, perMinute(30))
 	c.run(10*time.Second, 0)
 	a, b := c.members[0], c.members[1]
-	admitted(a.limiter, c.route, c.subject, 30, c.now+a.offset)
+	admitted(a.limiter, c.route, c.subject, 30, c.now.Add(time.Duration(a.offset)))
 	c.run(200*time.Millisecond, 0)
-	if n := admitted(b.limiter, c.route, c.subject, 30, c.now+b.offset); n != 0 {
+	if n := admitted(b.limiter, c.route, c.subject, 30, c.now.Add(time.Duration(b.offset))); n != 0 {
 		t.Errorf("%d requests passed on the second balancer after the first used up the burst, want 0", n)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/compress/workers"
@@ -30,11 +31,11 @@ const gatherFor = 5 * time.Millisecond
 type compression struct {
 	ex *exchange // nil if the exchange has ended while a worker has the piece
 
-	end     []byte // the last chunk and the trailers
-	dueAt   int64  // when the piece is sent even if it is not full; 0 if it is not waiting
-	lent    int    // memory of the buffers that a worker has
-	working bool   // a worker owns the Job
-	cutOff  bool   // the node has failed; the response is aborted after this piece
+	end     []byte    // the last chunk and the trailers
+	dueAt   mono.Time // when the piece is sent even if it is not full; 0 if it is not waiting
+	lent    int       // memory of the buffers that a worker has
+	working bool      // a worker owns the Job
+	cutOff  bool      // the node has failed; the response is aborted after this piece
 
 	workers.Job
 }
@@ -42,7 +43,7 @@ type compression struct {
 // duePiece is an entry of loop.duePieces. It is stale if its time is no longer the compression's dueAt.
 type duePiece struct {
 	client kernel.Token
-	at     int64
+	at     mono.Time
 }
 
 // awaitsWorker reports whether a worker has a piece of the response.
@@ -140,7 +141,7 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 			return l.failAttempt(ex, core.StageBody, core.FaultClientGone, errClientGone)
 		}
 	case c.Piece != nil && c.dueAt == 0:
-		c.dueAt = l.mono + int64(gatherFor)
+		c.dueAt = l.now.Add(gatherFor)
 		l.duePieces = append(l.duePieces, duePiece{ex.client.token(), c.dueAt})
 		l.wakeBy(c.dueAt)
 	}
@@ -184,7 +185,7 @@ func (l *loop) flushOverdue() {
 		if client == nil || client.exchange == nil || client.exchange.compression == nil || client.exchange.compression.dueAt != due.at {
 			continue
 		}
-		if due.at > l.mono {
+		if due.at > l.now {
 			l.wakeBy(due.at)
 			break
 		}
@@ -306,7 +307,7 @@ func (l *loop) endCompression(ex *exchange) {
 
 // shrinkCompression frees the history of a stream that has made no progress for a while.
 func (l *loop) shrinkCompression(ex *exchange) {
-	if c := ex.compression; c != nil && !c.working && l.mono-ex.lastProgress >= int64(sweepEvery) {
+	if c := ex.compression; c != nil && !c.working && l.now.Sub(ex.lastProgress) >= sweepEvery {
 		l.freeBuffer(&c.History)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/proxy"
@@ -38,8 +39,8 @@ type conn struct {
 	// Timer wheel state (loop_wheel.go).
 	inWheel    bool
 	slot       coarse
-	prev, next int32 // 1 + the index of the neighboring connection; 0 if none
-	deadline   int64 // 0 if there is none
+	prev, next int32     // 1 + the index of the neighboring connection; 0 if none
+	deadline   mono.Time // 0 if there is none
 
 	input    *buffer.Buffer // bytes read but not yet consumed
 	output   *buffer.Buffer // unsent output
@@ -54,7 +55,7 @@ type conn struct {
 	clientAddr  address     // from the socket or the PROXY header
 	proxyHeader *proxy.Peer // parsed PROXY header; nil if there was none
 
-	created int64
+	created mono.Time
 
 	// Node connections only.
 	idleConns *idleConns

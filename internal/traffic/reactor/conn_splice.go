@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/proxy"
@@ -34,7 +35,7 @@ const (
 type pipes struct {
 	free    []*kernel.Pipe
 	open    int
-	retryAt int64 // no pipe is created before this time
+	retryAt mono.Time // no pipe is created before this time
 }
 
 // get returns an empty pipe, or nil.
@@ -44,19 +45,19 @@ func (p *pipes) get(l *loop) *kernel.Pipe {
 		p.free = p.free[:n-1]
 		return q
 	}
-	if p.open >= maxPipes || l.mono < p.retryAt || l.engine.descriptors.scarce() {
+	if p.open >= maxPipes || l.now < p.retryAt || l.engine.descriptors.scarce() {
 		return nil
 	}
 	made, errno := l.kernel.Pipe()
 	if errno != 0 {
-		p.retryAt = l.mono + int64(pipePause)
+		p.retryAt = l.now.Add(pipePause)
 		return nil
 	}
 	p.open++
 	l.engine.descriptors.open.Add(2)
 	if made.Size < minPipeSize {
 		p.closePipe(l, &made)
-		p.retryAt = l.mono + int64(pipePause)
+		p.retryAt = l.now.Add(pipePause)
 		return nil
 	}
 	return &made

@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 	. "roost/internal/traffic/enginetest"
 )
@@ -48,7 +49,7 @@ func sendTurn(p *proxy, conversation, body string) *bufio.Reader {
 // fillFirstNode sends a slow turn of another conversation of the first node.
 func fillFirstNode(t *testing.T, p *proxy, pool *core.PoolView) *bufio.Reader {
 	memory, _ := choices.Of(pool)
-	memory.Put(pool.Table.Hash.Sum([]byte("/b")), 0, 0, time.Now().UnixNano())
+	memory.Put(pool.Table.Hash.Sum([]byte("/b")), 0, 0, mono.Now())
 	slow := sendTurn(p, "b", "slow")
 	waittest.For(t, "the first node is full", func() bool { return pool.Nodes[0].Live.InFlight.Load() == 1 })
 	return slow

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	. "roost/internal/traffic/enginetest"
 )
 
@@ -20,7 +21,7 @@ func (p *proxy) Lose(ref int, since time.Time) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
 	nodes[ref].Health, nodes[ref].Weight = core.Unhealthy, 0
-	nodes[ref].Live.Lost.Store(since.UnixNano())
+	nodes[ref].Live.Lost.Store(mono.Of(since))
 	next.Pools[0].Nodes = nodes
 	p.Snap.Store(next)
 }
@@ -131,7 +132,7 @@ func (engine subject) TestAllStreamsToALostNodeEnd(t *testing.T) {
 		ReadUntil(t, br, "hello")
 		streams = append(streams, br)
 	}
-	p.First.Pools[0].Nodes[0].Live.LastData.Store(time.Now().Add(-time.Minute).UnixNano())
+	p.First.Pools[0].Nodes[0].Live.LastData.Store(mono.Now().Add(-time.Minute))
 	p.Lose(0, time.Now())
 	for i, br := range streams {
 		if _, err := io.ReadAll(br); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -162,9 +163,10 @@ func (engine subject) TestSplicedResponseCountsAsNodeActivity(t *testing.T) {
 		if _, err := io.CopyN(io.Discard, res.Body, 500_000); err != nil {
 			t.Fatal(err)
 		}
-		if live.LastData.Swap(0) == 0 {
+		if live.LastData.Load() == 0 {
 			t.Error("spliced bytes did not update the node's LastData")
 		}
+		live.LastData.Store(0)
 		more <- true
 	}
 	more <- true
@@ -190,7 +192,7 @@ func (engine subject) TestSplicedResponseFromLostNodeIsAborted(t *testing.T) {
 	if _, err := io.CopyN(io.Discard, res.Body, size); err != nil {
 		t.Fatal(err)
 	}
-	p.First.Pools[0].Nodes[0].Live.LastData.Store(time.Now().Add(-time.Minute).UnixNano())
+	p.First.Pools[0].Nodes[0].Live.LastData.Store(mono.Now().Add(-time.Minute))
 	p.Lose(0, time.Now())
 	if _, err := io.ReadAll(res.Body); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("reading the response from the lost node ended with %v, want a reset", err)

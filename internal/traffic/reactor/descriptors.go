@@ -84,7 +84,7 @@ func (l *loop) freeDescriptor() bool {
 }
 
 func (l *loop) warnOfDescriptors() {
-	if e := l.engine; e.descriptors.warning.due(l.mono) {
+	if e := l.engine; e.descriptors.warning.due(l.now) {
 		e.opts.Log.Warn("refusing requests for lack of file descriptors; raise the limit (LimitNOFILE, ulimit -n)",
 			"open", e.descriptors.open.Load(), "limit", e.opts.Descriptors)
 	}

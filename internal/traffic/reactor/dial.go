@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 )
 
@@ -46,19 +47,19 @@ type dialing struct {
 
 	addrs    []netip.AddrPort
 	target   kernel.Target // address currently being dialed
-	began    int64
-	deadline int64 // 0 if there is none
-	err      error // error from the first address that failed
+	began    mono.Time
+	deadline mono.Time // 0 if there is none
+	err      error     // error from the first address that failed
 
-	parkedAt int64 // start of the wait for the key's owner; 0 if not waiting
-	id       int32 // identifies this dial, so that late results of earlier dials are ignored
+	parkedAt mono.Time // start of the wait for the key's owner; 0 if not waiting
+	id       int32     // identifies this dial, so that late results of earlier dials are ignored
 	fault    core.Fault
 	http2    bool
 	tried    uint16 // number of addrs tried
 
-	backlog     *backlog // throttle backlog in which the dial is waiting, or nil
-	place       int      // position in the backlog
-	throttledAt int64    // when the dial was first throttled; 0 if never
+	backlog     *backlog  // throttle backlog in which the dial is waiting, or nil
+	place       int       // position in the backlog
+	throttledAt mono.Time // when the dial was first throttled; 0 if never
 }
 
 // minDialTime is the minimum timeout per address when a node has several. The connect timeout is
@@ -86,11 +87,11 @@ func (ex *exchange) ownDial() *dialing {
 }
 
 func (l *loop) startDial(d *dialing) {
-	d.addrs, d.tried, d.began, d.deadline, d.fault, d.err, d.parkedAt = d.addrs[:0], 0, l.mono, 0, core.NoFault, nil, 0
+	d.addrs, d.tried, d.began, d.deadline, d.fault, d.err, d.parkedAt = d.addrs[:0], 0, l.now, 0, core.NoFault, nil, 0
 	if d.settings.ConnectTimeout > 0 {
-		d.deadline = l.mono + int64(d.settings.ConnectTimeout)
+		d.deadline = l.now.Add(d.settings.ConnectTimeout)
 	} else if d.attempt.Via != nil {
-		d.deadline = l.mono + int64(relayTimeout)
+		d.deadline = l.now.Add(relayTimeout)
 	}
 	if a := d.attempt; a.Port != "" && a.Addr == "" {
 		l.dialFailed(d, core.FaultResolve, fmt.Errorf("the node has no port %q", a.Port))
@@ -120,7 +121,7 @@ func (d *dialing) reuses() bool { return d.conns != nil && d.settings.SendProxy 
 func (l *loop) continueDial(d *dialing) {
 	// The node accepts connections, but other requests have filled them. Extend the deadline.
 	if d.http2 && d.deadline != 0 && d.conns.connectedAt > d.began {
-		d.deadline += d.conns.connectedAt - d.began
+		d.deadline = d.deadline.Add(d.conns.connectedAt.Sub(d.began))
 		d.began = d.conns.connectedAt
 	}
 	switch conns := d.conns; {
@@ -129,9 +130,9 @@ func (l *loop) continueDial(d *dialing) {
 		l.sendRequest(d.exchange, l.input(d.client))
 	case d.http2 && d.err != nil && conns.dial != d: // the shared dial that d waited for has failed
 		l.dialFailed(d, d.fault, d.err)
-	case d.deadline != 0 && l.mono >= d.deadline && d.attempt.Via != nil:
+	case d.deadline != 0 && l.now >= d.deadline && d.attempt.Via != nil:
 		l.dialFailed(d, core.FaultRelay, cmp.Or(d.err, errConnectTimeout))
-	case d.deadline != 0 && l.mono >= d.deadline:
+	case d.deadline != 0 && l.now >= d.deadline:
 		l.dialFailed(d, core.FaultConnect, errConnectTimeout)
 	case d.http2 && conns.dial != nil && conns.dial != d:
 		l.wait(d, phaseSharedDial)
@@ -170,7 +171,7 @@ func (l *loop) dialAddress(d *dialing, addr string) {
 func (l *loop) resolve(d *dialing, host, port string) {
 	*d.phase = phaseResolving
 	if d.deadline != 0 {
-		l.arm(d.client, time.Duration(d.deadline-l.mono))
+		l.arm(d.client, d.deadline.Sub(l.now))
 	}
 	c, pending := d.client, pendingDial{d, d.id}
 	l.lookupHost(host, func(l *loop, addrs []netip.Addr, err error) {
@@ -205,7 +206,7 @@ func (l *loop) dialNext(d *dialing) {
 			d.addError(core.FaultForbidden, fmt.Errorf("dial %s: %w", ip, errForbidden))
 			continue
 		}
-		if d.deadline != 0 && l.mono >= d.deadline {
+		if d.deadline != 0 && l.now >= d.deadline {
 			d.addError(core.FaultConnect, errConnectTimeout)
 			break
 		}
@@ -243,7 +244,7 @@ func (l *loop) connect(d *dialing) {
 		return
 	}
 	if d.deadline != 0 {
-		left := time.Duration(d.deadline - l.mono)
+		left := d.deadline.Sub(l.now)
 		if more := len(d.addrs) - int(d.tried); more > 0 {
 			left = min(left, max(left/time.Duration(more+1), minDialTime))
 		}
@@ -256,7 +257,7 @@ func (l *loop) connect(d *dialing) {
 func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	node := l.slab.take()
 	l.engine.descriptors.open.Add(1)
-	node.fd, node.toNode, node.state, node.created = fd, true, connecting, l.mono
+	node.fd, node.toNode, node.state, node.created = fd, true, connecting, l.now
 	node.exchange, node.tunnel, *d.node = d.exchange, d.tunnel, node
 	if b != nil {
 		node.bridged, l.bridges[node.index] = true, b
@@ -345,7 +346,7 @@ func (l *loop) dialFailed(d *dialing, f core.Fault, err error) {
 func (l *loop) endDial(d *dialing) {
 	switch *d.phase {
 	case phaseThrottled:
-		l.throttle.leave(d, l.mono)
+		l.throttle.leave(d, l.now)
 		*d.phase = phaseStarting
 	case phaseParked:
 		l.countParked(d, -1)

@@ -6,13 +6,15 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // dnsEntry is a cached DNS result. It is kept long enough for a burst of dials to share one query,
 // but briefly enough that a changed address is picked up quickly. Errors are not cached.
 type dnsEntry struct {
 	addrs   []netip.Addr
-	until   int64 // expiry time; 0 while the lookup is in progress
+	until   mono.Time // expiry time; 0 while the lookup is in progress
 	waiting []func(*loop, []netip.Addr, error)
 }
 
@@ -28,7 +30,7 @@ const (
 // lookupHost calls done with the addresses of host. If they are cached, it does so synchronously.
 func (l *loop) lookupHost(host string, done func(*loop, []netip.Addr, error)) {
 	entry := l.dnsCache[host]
-	if entry != nil && entry.until > l.mono {
+	if entry != nil && entry.until > l.now {
 		done(l, entry.addrs, nil)
 		return
 	}
@@ -50,12 +52,12 @@ func (l *loop) lookupHost(host string, done func(*loop, []netip.Addr, error)) {
 
 // sweepDNSCache drops expired entries, so that the names of removed nodes do not fill the cache.
 func (l *loop) sweepDNSCache() {
-	maps.DeleteFunc(l.dnsCache, func(_ string, e *dnsEntry) bool { return e.until != 0 && e.until <= l.mono })
+	maps.DeleteFunc(l.dnsCache, func(_ string, e *dnsEntry) bool { return e.until != 0 && e.until <= l.now })
 }
 
 func (l *loop) lookupDone(host string, entry *dnsEntry, addrs []netip.Addr, err error) {
 	waiting := entry.waiting
-	entry.addrs, entry.until, entry.waiting = addrs, l.mono+int64(dnsTTL), nil
+	entry.addrs, entry.until, entry.waiting = addrs, l.now.Add(dnsTTL), nil
 	if err != nil && l.dnsCache[host] == entry {
 		delete(l.dnsCache, host)
 	}

@@ -103,13 +103,13 @@ func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool 
 // parkFor is like park, with a given limit for all the time that d is parked.
 func (l *loop) parkFor(d *dialing, limit time.Duration) bool {
 	if d.parkedAt == 0 {
-		d.parkedAt = l.mono
+		d.parkedAt = l.now
 	}
 	full := l.parked-l.parkedTunnels == maxParked
 	if d.isLong() {
 		full = l.parkedTunnels == maxParkedTunnels
 	}
-	if full || time.Duration(l.mono-d.parkedAt) >= limit {
+	if full || l.now.Sub(d.parkedAt) >= limit {
 		return false
 	}
 	l.countParked(d, 1)

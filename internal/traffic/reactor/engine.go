@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/basicauth"
 	"roost/internal/traffic/compress/workers"
 	"roost/internal/traffic/kernel"
@@ -39,12 +40,12 @@ type Options struct {
 	// Freed, if not nil, is called by a loop that has dropped at least that many bytes of memory. It
 	// must not block.
 	Freed    func(bytes int)
-	Warm     *warm.Tracker    // records where keys are served; may be nil
-	Rates    *rate.Limiter    // enforces rate limits, with times relative to Engine.Started; may be nil
-	Recaller Recaller         // may be nil
-	Log      *slog.Logger     // nil discards the log
-	Now      func() time.Time // nil means time.Now
-	Loops    int              // number of event loops; at least 1
+	Warm     *warm.Tracker // records where keys are served; may be nil
+	Rates    *rate.Limiter // enforces rate limits; may be nil
+	Recaller Recaller      // may be nil
+	Log      *slog.Logger  // nil discards the log
+	Clock    mono.Clock    // nil means mono.Read
+	Loops    int           // number of event loops; at least 1
 	// Passwords verifies the credentials for basic auth. It may be nil if no route has that.
 	Passwords *basicauth.Checker
 	// The capacity of Permits limits how many TLS handshakes may use the CPU at once. Nil means 1.
@@ -74,7 +75,7 @@ type Options struct {
 // Engine serves HTTP and TCP on its loops.
 type Engine struct {
 	opts    Options
-	started time.Time
+	started mono.Time
 	loops   []*loop
 	ended   atomic.Bool
 
@@ -113,19 +114,16 @@ type Engine struct {
 	Panics atomic.Uint64
 }
 
-// Started returns the time at which the engine's monotonic clock was zero.
-func (e *Engine) Started() time.Time { return e.started }
-
 // warning rate-limits a log message that clients can trigger.
-type warning struct{ next atomic.Int64 }
+type warning struct{ next mono.Atomic }
 
 // due reports whether the message should be logged now. It returns true at most once every ten
 // seconds across all loops.
-func (w *warning) due(mono int64) bool { return w.dueEvery(mono, 10*time.Second) }
+func (w *warning) due(now mono.Time) bool { return w.dueEvery(now, 10*time.Second) }
 
-func (w *warning) dueEvery(mono int64, every time.Duration) bool {
+func (w *warning) dueEvery(now mono.Time, every time.Duration) bool {
 	next := w.next.Load()
-	return mono >= next && w.next.CompareAndSwap(next, mono+int64(every))
+	return now >= next && w.next.CompareAndSwap(next, now.Add(every))
 }
 
 // New returns an engine, which is inactive until Run is called.
@@ -139,8 +137,8 @@ func New(opts Options) (*Engine, error) {
 }
 
 func newEngine(opts Options, open func() (kernel.Kernel, error)) (*Engine, error) {
-	if opts.Now == nil {
-		opts.Now = time.Now
+	if opts.Clock == nil {
+		opts.Clock = mono.Read
 	}
 	if opts.Log == nil {
 		opts.Log = slog.New(slog.DiscardHandler)
@@ -160,7 +158,7 @@ func newEngine(opts Options, open func() (kernel.Kernel, error)) (*Engine, error
 	if opts.Record == nil {
 		opts.Record = func(*core.Record) {}
 	}
-	e := &Engine{opts: opts, started: opts.Now(), listeners: map[*listener]struct{}{}, counts: map[core.ListenerID]*listenerCounts{}}
+	e := &Engine{opts: opts, started: opts.Clock.Now(), listeners: map[*listener]struct{}{}, counts: map[core.ListenerID]*listenerCounts{}}
 	e.descriptors.setLimit(opts.Descriptors, opts.Loops)
 	e.nodeTLS.of = map[core.Digest]*tls.Config{}
 	e.initHandshakes()

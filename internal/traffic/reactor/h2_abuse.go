@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h2"
 )
 
@@ -61,10 +62,12 @@ const (
 
 // waste is a leaky bucket measured in time. Each useless frame adds wasteEvery.
 type waste struct {
-	emptyAt int64 // when the bucket will be empty
+	emptyAt mono.Time // when the bucket will be empty
 }
 
-func (w *waste) refundWaste(frames int64) { w.emptyAt -= frames * int64(wasteEvery) }
+func (w *waste) refundWaste(frames int64) {
+	w.emptyAt = w.emptyAt.Add(-time.Duration(frames) * wasteEvery)
+}
 
 // wasted charges a useless frame to the session. It returns an error if the limit is exceeded.
 func (l *loop) wasted(s *session, kind abuse) error { return l.charge(s, kind, wasteEvery) }
@@ -73,8 +76,8 @@ func (l *loop) wasted(s *session, kind abuse) error { return l.charge(s, kind, w
 // Sessions with nodes are exempt.
 func (l *loop) charge(s *session, kind abuse, cost time.Duration) error {
 	w := &s.waste
-	w.emptyAt = max(w.emptyAt, l.mono) + int64(cost)
-	if w.emptyAt-l.mono > int64(maxWaste*wasteEvery) && !s.conn.toNode {
+	w.emptyAt = max(w.emptyAt, l.now).Add(cost)
+	if w.emptyAt.Sub(l.now) > maxWaste*wasteEvery && !s.conn.toNode {
 		return kind.error()
 	}
 	return nil
@@ -84,7 +87,7 @@ func (l *loop) charge(s *session, kind abuse, cost time.Duration) error {
 // are normal, so the stream is charged only as if it had occupied one of the session's stream slots
 // until minStreamLife.
 func (l *loop) cancelCost(st *stream) time.Duration {
-	switch age := time.Duration(l.mono - st.conn.created); {
+	switch age := l.now.Sub(st.conn.created); {
 	case st.conn.toNode || st.sender.Began() || age >= minStreamLife:
 		return 0
 	case age < instantReset:
@@ -104,7 +107,7 @@ func (l *loop) countAbuse(c *conn, why h2.Error) {
 	}
 	l.engine.abuses[kind].Add(1)
 	level := slog.LevelDebug
-	if l.engine.abuseWarnings[kind].due(l.mono) {
+	if l.engine.abuseWarnings[kind].due(l.now) {
 		level = slog.LevelWarn
 	}
 	l.engine.opts.Log.Log(l.engine.ctx, level, "closed an HTTP/2 connection for abuse", "client", c.clientAddr.addr(), "reason", abuses[kind].name, "error", why)

@@ -125,7 +125,7 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 func (l *loop) openSessionWindow(s *session) {
 	const maxSilence, minUpdate = time.Second, 4 << 10
 	used := sessionWindow - s.recvWindow
-	if used > sessionWindow/2 || used >= minUpdate && s.frames == nil && l.mono-s.lastProgress >= int64(maxSilence) {
+	if used > sessionWindow/2 || used >= minUpdate && s.frames == nil && l.now.Sub(s.lastProgress) >= maxSilence {
 		out := l.framesOf(s, controlRoom)
 		out.B, s.recvWindow = h2.AppendWindowUpdate(out.B, 0, int(used)), sessionWindow
 	}
@@ -139,7 +139,7 @@ func (l *loop) onHeaders(s *session, f *h2.Frame) error {
 		limit = headLimit(s.conn.settings(l.engine.opts.Snapshot.Load()))
 	}
 	if f.Type == h2.Headers {
-		s.blockStream, s.blockEnds, s.blockBegan = f.Stream, f.Flags&h2.EndStream != 0, l.mono
+		s.blockStream, s.blockEnds, s.blockBegan = f.Stream, f.Flags&h2.EndStream != 0, l.now
 	}
 	block := f.Payload
 	if complete := f.Flags&h2.EndHeaders != 0; !complete || s.block != nil {
@@ -223,7 +223,7 @@ func (l *loop) sendReset(s *session, id uint32, code h2.Code) {
 func (l *loop) onSettings(s *session, f *h2.Frame) error {
 	if f.Flags&h2.Ack != 0 {
 		if s.roundTrip == 0 {
-			s.roundTrip = max(1, l.mono-s.began)
+			s.roundTrip = max(1, l.now.Sub(s.began))
 		}
 		return l.wasted(s, settingsFrames)
 	}

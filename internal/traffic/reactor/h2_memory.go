@@ -2,9 +2,11 @@ package reactor
 
 import (
 	"errors"
+	"math"
 	"sync/atomic"
 	"time"
 
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h2"
 )
 
@@ -29,7 +31,7 @@ type streamMemory struct {
 	held      atomic.Int64 // bytes held by streams at the last measurement
 	full      bool         // the total of all loops was above 7/8 of the limit
 	checkFrom int64        // value of buffers.Issued that triggers the next measurement
-	checkedAt int64
+	checkedAt mono.Time
 }
 
 const (
@@ -100,7 +102,7 @@ func (e *Engine) heldByStreams() (n int64) {
 func (l *loop) recheckStreamMemory() {
 	m := &l.memory
 	ended := len(m.streams) == 0 && m.held.Load() > 0 // other loops would count this memory while this one sleeps
-	if l.mono-m.checkedAt >= int64(memoryCheckEvery) && (ended || m.full || l.engine.heldByStreams() > l.engine.opts.StreamMemory/2) {
+	if l.now.Sub(m.checkedAt) >= memoryCheckEvery && (ended || m.full || l.engine.heldByStreams() > l.engine.opts.StreamMemory/2) {
 		l.checkStreamMemory()
 	}
 }
@@ -110,7 +112,7 @@ func (l *loop) recheckStreamMemory() {
 func (l *loop) checkStreamMemory() {
 	m, limit, loops := &l.memory, l.engine.opts.StreamMemory, int64(len(l.engine.loops))
 	if limit == 0 {
-		m.checkFrom = never
+		m.checkFrom = math.MaxInt64
 		return
 	}
 	held, most := m.measure()
@@ -120,7 +122,7 @@ func (l *loop) checkStreamMemory() {
 		m.held.Add(-l.shedStreams(min(total-target, held-target/loops), most)) // a loop may keep its share
 		total = l.engine.heldByStreams()
 	}
-	m.full, m.checkedAt = total > limit/8*7, l.mono
+	m.full, m.checkedAt = total > limit/8*7, l.now
 	m.checkFrom = l.buffers.Issued + max((limit/8*7-total)/2, limit/32)/loops
 }
 
@@ -160,7 +162,7 @@ func (l *loop) shedStreams(want, most int64) (freed int64) {
 }
 
 func (l *loop) warnOfStreamMemory(s *session) {
-	if e := l.engine; e.memoryWarning.due(l.mono) {
+	if e := l.engine; e.memoryWarning.due(l.now) {
 		e.opts.Log.Warn("refusing or resetting HTTP/2 streams at their memory limit; give the process more memory",
 			"limit_bytes", e.opts.StreamMemory, "client", s.conn.clientAddr.addr())
 	}

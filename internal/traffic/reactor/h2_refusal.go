@@ -36,7 +36,7 @@ func (l *loop) recordRefusal(s *session, why error) {
 	}
 	l.spareRecord = core.Record{Start: l.now, Listener: s.conn.listener.id, Client: s.conn.clientAddr.addr(), ClientPort: s.conn.clientPort,
 		Proto: "HTTP/2.0", Status: reply.Status, Reason: reply.Code, Cause: reply.Text, Aborted: true}
-	l.engine.opts.Record(&l.spareRecord)
+	l.report(&l.spareRecord)
 }
 
 // explainRefusal corrects the record of a stream that the proxy has reset, which its exchange or

@@ -90,7 +90,7 @@ func (l *loop) refillStream(client *conn) {
 // blockedByOtherStreams reports whether c is a stream that is blocked only by other streams of its
 // session, which has sent data within the last d.
 func (l *loop) blockedByOtherStreams(c *conn, d time.Duration) bool {
-	return c.isStream() && c.stream.sendWindow > 0 && l.mono-c.stream.session.lastData < int64(d)
+	return c.isStream() && c.stream.sendWindow > 0 && l.now.Sub(c.stream.session.lastData) < d
 }
 
 // receivedMeanwhile returns the number of bytes that a client's session has received on other

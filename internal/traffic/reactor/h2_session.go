@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/core/mono"
 	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/h2"
 )
@@ -48,15 +49,15 @@ type session struct {
 
 	needsPreface  bool
 	hasSettings   bool
-	initialWindow int64 // the peer's initial stream window
-	maxStreams    int   // the peer's limit on concurrent streams
-	streamLimit   int32 // our limit on a client's concurrent streams
-	firstWindow   int32 // our initial stream window
-	grown         int32 // total growth of all stream windows beyond firstWindow
-	roundTrip     int64 // time until our settings were acknowledged; 0 if not yet
+	initialWindow int64         // the peer's initial stream window
+	maxStreams    int           // the peer's limit on concurrent streams
+	streamLimit   int32         // our limit on a client's concurrent streams
+	firstWindow   int32         // our initial stream window
+	grown         int32         // total growth of all stream windows beyond firstWindow
+	roundTrip     time.Duration // time until our settings were acknowledged; 0 if not yet
 
-	began, idleSince, lastProgress int64
-	blockBegan, lastData           int64
+	began, idleSince, lastProgress mono.Time
+	blockBegan, lastData           mono.Time
 	idleTimeout, sendTimeout       time.Duration
 
 	waste waste // enforced only for clients
@@ -93,7 +94,7 @@ const (
 )
 
 func (l *loop) newSession(c *conn, settings ...h2.Setting) *session {
-	s := &session{firstWindow: clientWindow, initialWindow: h2.DefaultWindow, maxStreams: math.MaxInt32, lastTaken: h2.MaxStream, began: l.mono, idleSince: l.mono}
+	s := &session{firstWindow: clientWindow, initialWindow: h2.DefaultWindow, maxStreams: math.MaxInt32, lastTaken: h2.MaxStream, began: l.now, idleSince: l.now}
 	s.stream = stream{session: s, conn: c, sendWindow: h2.DefaultWindow, recvWindow: sessionWindow}
 	c.stream, c.state = &s.stream, multiplexing
 	if l.frameBuf == nil {
@@ -190,7 +191,7 @@ func (l *loop) sendFrames(s *session) {
 	}
 	s.frames = nil
 	if !s.conn.writeBlocked() {
-		s.lastProgress = l.mono
+		s.lastProgress = l.now
 	}
 	if _, broken := s.err.(syscall.Errno); len(out.B) > 0 && !broken {
 		if errno := l.writeBatched(s.conn, out.B, nil); errno != 0 {
@@ -243,22 +244,22 @@ func (l *loop) flushSession(s *session) {
 		l.armSession(s) // continues in flushed
 	default:
 		l.endSession(s, errAborted)
-		c.idleSince = coarsely(l.mono) // see discardInput
+		c.idleSince = l.coarseNow() // see discardInput
 		l.startLinger(c)
 	}
 }
 
 // armSession sets the session's next deadline.
 func (l *loop) armSession(s *session) {
-	at := int64(never)
+	at := never
 	if len(s.streams) == 0 && s.idleTimeout > 0 && s.lastTaken == h2.MaxStream {
-		at = s.idleSince + int64(s.idleTimeout)
+		at = s.idleSince.Add(s.idleTimeout)
 	}
 	if len(s.streams) == 0 && cap(s.streams) > keptStreams {
-		at = min(at, s.idleSince+int64(trimAfter))
+		at = min(at, s.idleSince.Add(trimAfter))
 	}
 	if s.conn.writeBlocked() && s.sendTimeout > 0 {
-		at = min(at, s.lastProgress+int64(s.sendTimeout))
+		at = min(at, s.lastProgress.Add(s.sendTimeout))
 	}
 	if !s.conn.toNode {
 		at = min(at, l.clientDeadline(s))
@@ -267,7 +268,7 @@ func (l *loop) armSession(s *session) {
 		l.arm(s.conn, 0)
 		return
 	}
-	l.arm(s.conn, time.Duration(max(1, at-l.mono)))
+	l.arm(s.conn, max(1, at.Sub(l.now)))
 }
 
 func (l *loop) sessionTimeout(s *session) {
@@ -275,10 +276,10 @@ func (l *loop) sessionTimeout(s *session) {
 		s.streams = nil
 	}
 	switch c := s.conn; {
-	case c.writeBlocked() && s.sendTimeout > 0 && l.mono >= s.lastProgress+int64(s.sendTimeout):
+	case c.writeBlocked() && s.sendTimeout > 0 && l.now >= s.lastProgress.Add(s.sendTimeout):
 		l.endSession(s, syscall.ETIMEDOUT)
 		l.abort(c)
-	case len(s.streams) == 0 && s.idleTimeout > 0 && l.mono >= s.idleSince+int64(s.idleTimeout):
+	case len(s.streams) == 0 && s.idleTimeout > 0 && l.now >= s.idleSince.Add(s.idleTimeout):
 		l.stopNewStreams(s)
 	case !c.toNode:
 		l.clientSessionTimeout(s)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/h2"
 )
@@ -34,8 +35,8 @@ const minSessionAge = 250 * time.Millisecond
 
 // leaving tracks the graceful shutdown of a session.
 type leaving struct {
-	from          int64 // earliest time for the first GOAWAY; 0 if not shutting down
-	firstGoAwayAt int64
+	from          mono.Time // earliest time for the first GOAWAY; 0 if not shutting down
+	firstGoAwayAt mono.Time
 	peakStreams   int // peak number of concurrent streams
 }
 
@@ -94,7 +95,7 @@ func (l *loop) onRequest(s *session, id uint32) error {
 		}
 	}
 	s.leave.peakStreams = max(s.leave.peakStreams, len(s.streams))
-	if s.leave.from != 0 && l.mono >= s.leave.from && s.clientIsWaiting() {
+	if s.leave.from != 0 && l.now >= s.leave.from && s.clientIsWaiting() {
 		l.sendFirstGoAway(s)
 	}
 	return nil
@@ -103,7 +104,7 @@ func (l *loop) onRequest(s *session, id uint32) error {
 // refuseRequest refuses a stream that the client should not have opened.
 func (l *loop) refuseRequest(s *session, id uint32) error {
 	// The client has not seen our settings yet.
-	if s.roundTrip == 0 && l.mono-s.began < int64(time.Second) {
+	if s.roundTrip == 0 && l.now.Sub(s.began) < time.Second {
 		l.sendReset(s, id, h2.RefusedStream)
 		return nil
 	}
@@ -114,7 +115,7 @@ func (l *loop) refuseRequest(s *session, id uint32) error {
 // the client sends before it receives the GOAWAY are still served.
 func (l *loop) startGracefulShutdown(s *session) {
 	if s.leave.from == 0 {
-		s.leave.from = max(l.mono, s.began+int64(minSessionAge))
+		s.leave.from = max(l.now, s.began.Add(minSessionAge))
 		l.markDirty(s)
 	}
 }
@@ -122,21 +123,21 @@ func (l *loop) startGracefulShutdown(s *session) {
 func (l *loop) sendFirstGoAway(s *session) {
 	if s.leave.firstGoAwayAt == 0 && s.lastTaken == h2.MaxStream {
 		out := l.framesOf(s, controlRoom)
-		out.B, s.leave.firstGoAwayAt = h2.AppendGoAway(out.B, h2.MaxStream, h2.Error{}), l.mono
+		out.B, s.leave.firstGoAwayAt = h2.AppendGoAway(out.B, h2.MaxStream, h2.Error{}), l.now
 	}
 }
 
 // clientDeadline returns the next time at which clientSessionTimeout must run.
-func (l *loop) clientDeadline(s *session) int64 { return min(l.headDeadline(s), s.leaveDeadline()) }
+func (l *loop) clientDeadline(s *session) mono.Time { return min(l.headDeadline(s), s.leaveDeadline()) }
 
 // headDeadline returns the deadline for the client to complete its preface or the current field
 // block.
-func (l *loop) headDeadline(s *session) int64 {
+func (l *loop) headDeadline(s *session) mono.Time {
 	if s.hasSettings && s.block == nil {
 		return never
 	}
 	if limit := s.conn.settings(l.engine.opts.Snapshot.Load()).HeadTimeout; limit > 0 {
-		return max(s.began, s.blockBegan) + int64(limit)
+		return max(s.began, s.blockBegan).Add(limit)
 	}
 	return never
 }
@@ -146,18 +147,18 @@ func (l *loop) headDeadline(s *session) int64 {
 // Chromium fails a request that it has assigned to the session but not yet sent when a GOAWAY
 // arrives. The first GOAWAY therefore waits until the client is unlikely to have such a request, at
 // most for as long as an HTTP/1.1 connection waits for its next request.
-func (s *session) leaveDeadline() int64 {
+func (s *session) leaveDeadline() mono.Time {
 	if s.leave.from == 0 || s.lastTaken != h2.MaxStream {
 		return never
 	}
 	grace := max(int64(idleGrace), s.conn.listener.grace.Load())
 	switch {
 	case s.leave.firstGoAwayAt != 0:
-		return s.leave.firstGoAwayAt + grace
+		return s.leave.firstGoAwayAt.Add(time.Duration(grace))
 	case s.clientIsWaiting():
 		return s.leave.from
 	}
-	return s.leave.from + grace
+	return s.leave.from.Add(time.Duration(grace))
 }
 
 // clientIsWaiting reports whether the client has as many requests in flight as it ever had. It then
@@ -166,11 +167,11 @@ func (s *session) clientIsWaiting() bool { return len(s.streams) >= max(1, s.lea
 
 func (l *loop) clientSessionTimeout(s *session) {
 	switch {
-	case l.mono >= l.headDeadline(s) && s.needsPreface && s.conn.input == nil: // browsers open spare connections
+	case l.now >= l.headDeadline(s) && s.needsPreface && s.conn.input == nil: // browsers open spare connections
 		l.closeSession(s, syscall.ETIMEDOUT)
-	case l.mono >= l.headDeadline(s):
+	case l.now >= l.headDeadline(s):
 		l.failSession(s, h2.Error{Code: h2.EnhanceYourCalm, Text: "timed out waiting for the preface or a field block"})
-	case l.mono < s.leaveDeadline():
+	case l.now < s.leaveDeadline():
 	case s.leave.firstGoAwayAt == 0:
 		l.sendFirstGoAway(s)
 	default:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h2"
 	"roost/internal/traffic/proxy"
 )
@@ -51,8 +52,8 @@ func (l *loop) getStream(conns *idleConns) *conn {
 			limit = cmp.Or(conns.maxStreams, assumedStreams)
 		}
 		switch {
-		case s.err != nil || s.conn.hup || limit == 0 || s.lastStream > h2.MaxStream/2 || l.mono-s.began > int64(maxConnAge),
-			len(s.streams) == 0 && l.mono >= s.idleSince+int64(s.idleTimeout): // its timer may be late
+		case s.err != nil || s.conn.hup || limit == 0 || s.lastStream > h2.MaxStream/2 || l.now.Sub(s.began) > maxConnAge,
+			len(s.streams) == 0 && l.now >= s.idleSince.Add(s.idleTimeout): // its timer may be late
 			l.stopNewStreams(s) // which removes it from the list
 			i--
 		case len(s.streams) < min(limit, maxNodeStreams) && !l.stalled(s):
@@ -65,7 +66,7 @@ func (l *loop) getStream(conns *idleConns) *conn {
 // stalled reports whether the node has stopped accepting data on a session. With some servers, a
 // single unread body exhausts the connection window.
 func (l *loop) stalled(s *session) bool {
-	return s.conn.unsent() >= maxUnsentReplies || s.hasSettings && s.sendWindow == 0 && l.mono-s.lastData > 2*s.roundTrip+int64(stalledAfter)
+	return s.conn.unsent() >= maxUnsentReplies || s.hasSettings && s.sendWindow == 0 && l.now.Sub(s.lastData) > 2*s.roundTrip+stalledAfter
 }
 
 // startNodeSession starts a session on a new node connection and returns its first stream.
@@ -74,7 +75,7 @@ func (l *loop) startNodeSession(c *conn, settings *core.PoolSettings) *conn {
 	l.arm(c, 0)
 	s := l.newSession(c, h2.Setting{ID: h2.EnablePush, Value: 0})
 	s.idleTimeout = c.idleConns.idleTimeout(settings)
-	c.idleConns.connectedAt = l.mono
+	c.idleConns.connectedAt = l.now
 	first := l.openNodeStream(s)
 	c.idleConns.sessions = append(c.idleConns.sessions, s)
 	if c.idleConns.closed {
@@ -147,7 +148,7 @@ func (l *loop) resendRefused(ex *exchange) bool {
 
 // explainStream returns the real fault behind a stream error that the exchange saw as a broken
 // connection.
-func (ex *exchange) explainStream(st *stream, now int64) (core.Fault, error) {
+func (ex *exchange) explainStream(st *stream, now mono.Time) (core.Fault, error) {
 	_, malformed := st.err.(h2.Malformed)
 	switch reset, isReset := st.err.(peerReset); {
 	case malformed:

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/core/mono"
 	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/h2"
 	"roost/internal/traffic/kernel"
@@ -28,7 +29,7 @@ type stream struct {
 	// Receive state.
 	text     *buffer.Buffer // unread HTTP/1.1 text
 	length   int64          // remaining body length; -1 if unknown
-	openedAt int64          // when the window was last opened
+	openedAt mono.Time      // when the window was last opened
 	// receivedMark is session.dataReceived as of the last call to receivedMeanwhile, plus the bytes
 	// received on this stream since then.
 	receivedMark int64
@@ -77,7 +78,7 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 		st = &stream{}
 	}
 	c := l.slab.take()
-	c.fd, c.stream, c.toNode, c.served, c.created = noSocket, st, s.conn.toNode, true, l.mono
+	c.fd, c.stream, c.toNode, c.served, c.created = noSocket, st, s.conn.toNode, true, l.now
 	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: s.firstWindow, window: s.firstWindow, urgency: h2.DefaultUrgency,
 		resetCode: uint8(h2.InternalError)}
 	s.streams, st.lastTurn, st.receivedMark = append(s.streams, st), s.dataSent, s.dataReceived
@@ -90,7 +91,7 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 func (l *loop) takeHead(st *stream, h *h2.Head) {
 	text := l.textOf(st, len(h.Text))
 	text.B = append(text.B, h.Text...)
-	st.hasHead, st.length, st.chunked, st.ended, st.openedAt = !h.Interim, h.Length, h.Chunked, st.session.blockEnds, l.mono
+	st.hasHead, st.length, st.chunked, st.ended, st.openedAt = !h.Interim, h.Length, h.Chunked, st.session.blockEnds, l.now
 }
 
 // chunkLine is a chunk-size line with enough digits for any window.
@@ -201,11 +202,11 @@ func (l *loop) openWindow(st *stream) {
 		return
 	}
 	// If all received data was read within two round trips, the window is the bottleneck.
-	if st.text == nil && !l.memory.full && l.mono-st.openedAt < 2*max(s.roundTrip, int64(minRoundTrip)) {
+	if st.text == nil && !l.memory.full && l.now.Sub(st.openedAt) < 2*max(s.roundTrip, minRoundTrip) {
 		more := min(st.window, maxStreamWindow-st.window, maxGrown-s.grown)
 		st.window, s.grown, free = st.window+more, s.grown+more, free+more
 	}
-	st.recvWindow, st.openedAt = st.recvWindow+free, l.mono
+	st.recvWindow, st.openedAt = st.recvWindow+free, l.now
 	out := l.framesOf(s, controlRoom)
 	out.B = h2.AppendWindowUpdate(out.B, st.sender.Stream, int(free))
 }
@@ -257,7 +258,7 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 	s.writes++
 	st.lastWrite = s.writes
 	if sent > 0 {
-		s.lastData = l.mono
+		s.lastData = l.now
 	}
 	if sent >= tinyWrite || len(a)+len(b) == 0 {
 		s.waste.refundWaste(wastePerWrite)
@@ -308,7 +309,7 @@ func (l *loop) removeStream(st *stream) {
 	_, i := s.find(st.sender.Stream)
 	s.streams, s.grown = slices.Delete(s.streams, i, i+1), s.grown-(st.window-s.firstWindow)
 	if len(s.streams) == 0 {
-		s.idleSince = l.mono
+		s.idleSince = l.now
 		l.markDirty(s)
 	}
 }

@@ -128,7 +128,7 @@ func benchmarkExchange(b *testing.B, clients int32) {
 	served = 0
 	for due := l.now; served < b.N; {
 		if l.turn(); l.now >= due {
-			due = l.now + int64(e.opts.Warm.Collect(snap.Load(), l.now))
+			due = l.now.Add(e.opts.Warm.Collect(snap.Load(), l.now))
 		}
 	}
 	b.ReportMetric(float64(threadTime(b)-began)/float64(served), "cpu-ns/op")

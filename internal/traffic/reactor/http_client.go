@@ -92,10 +92,10 @@ func (l *loop) readHead(c *conn) {
 		done, err := ex.parser.Parse(b, &ex.req)
 		switch {
 		case err != nil && c.tls == nil && !c.isStream() && sniff.TLSRecord(b):
-			l.rejectRequest(ex, ex.RejectTLS(ex.snapshot, &ex.peer, ex.start))
+			l.rejectRequest(ex, ex.RejectTLS(ex.snapshot, &ex.peer, ex.Record.Start))
 			return
 		case err != nil:
-			l.rejectRequest(ex, ex.RejectHead(ex.snapshot, &ex.peer, &ex.req, err.(h1.Reason), ex.start))
+			l.rejectRequest(ex, ex.RejectHead(ex.snapshot, &ex.peer, &ex.req, err.(h1.Reason), ex.Record.Start))
 			return
 		case done:
 			input := b[ex.req.Size:]
@@ -109,7 +109,7 @@ func (l *loop) readHead(c *conn) {
 			l.close(c)
 			return
 		case errno == errEnd:
-			l.rejectRequest(ex, ex.RejectHead(ex.snapshot, &ex.peer, &ex.req, h1.ErrTruncated, ex.start))
+			l.rejectRequest(ex, ex.RejectHead(ex.snapshot, &ex.peer, &ex.req, h1.ErrTruncated, ex.Record.Start))
 			return
 		}
 		l.saveInput(c, b)
@@ -208,7 +208,7 @@ func (l *loop) discardInput(c *conn) {
 			return
 		}
 		// The client's HTTP/2 session ended gracefully.
-		if c.idleSince != 0 && l.mono-c.idleSince.nanos() < int64(maxSessionLinger) {
+		if c.idleSince != 0 && l.since(c.idleSince) < maxSessionLinger {
 			l.arm(c, lingerFor)
 		}
 	}
@@ -223,7 +223,7 @@ func (l *loop) refuseConn(c *conn) {
 		return
 	}
 	ex := l.newExchange(c)
-	reply := ex.RejectOverLimit(ex.snapshot, &ex.peer, ex.start)
+	reply := ex.RejectOverLimit(ex.snapshot, &ex.peer, ex.Record.Start)
 	// Send no reply, because a handshake would cost more than serving the connection.
 	if c.listener.tlsConfig() != nil {
 		l.keepWriteBuf(ex.AppendReply(l.writeBuf[:0], reply, l.now))

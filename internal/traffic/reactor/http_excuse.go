@@ -36,7 +36,7 @@ func (l *loop) causedByClient(ex *exchange, fault core.Fault, err error) bool {
 	// SETTINGS is hung.
 	case err == errHeadTimeout:
 		return ex.GRPC() && node.isStream() && node.stream.session.hasSettings
-	case fault == core.FaultReset && ex.Sent && !u.complete && !u.stopped && !node.writeBlocked() && l.mono-u.lastProgress >= int64(clientPause):
+	case fault == core.FaultReset && ex.Sent && !u.complete && !u.stopped && !node.writeBlocked() && l.now.Sub(u.lastProgress) >= clientPause:
 		return true
 	}
 	return ex.choseWrongProtocol(fault, err)

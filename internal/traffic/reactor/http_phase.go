@@ -2,7 +2,6 @@ package reactor
 
 import (
 	"errors"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/traffic/proxy"
@@ -96,7 +95,7 @@ func (l *loop) clientTimeout(ex *exchange) {
 
 // transferTimeout handles a client that stopped reading or sending during an attempt.
 func (l *loop) transferTimeout(ex *exchange) {
-	silence := time.Duration(l.mono - ex.lastProgress) // time since the node last made progress
+	silence := l.now.Sub(ex.lastProgress) // time since the node last made progress
 	switch {
 	case ex.client.writeBlocked():
 		l.sendTimeout(ex)

@@ -80,7 +80,7 @@ func phaseCases() map[phase]phaseCase {
 		phaseThrottled: {request: deviceHello, after: maxThrottleWait, reason: "rate_limited", prepare: func(s waitLoop) {
 			s.pool.Settings.Moves = core.MoveSettings{Rate: 1, LimitsNew: true}
 			s.pool.Pace.Rate = 1
-			s.live().NextConn.Store(int64(time.Hour))
+			s.live().NextConn.Store(s.loop.now.Add(time.Hour))
 		}},
 		phaseConnecting: {status: 502, reason: "node_unreachable", fault: core.FaultConnect, prepare: connectTimeout},
 		phaseSharedDial: {status: 502, reason: "node_unreachable", fault: core.FaultConnect, prepare: func(s waitLoop) {

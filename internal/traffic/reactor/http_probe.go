@@ -35,7 +35,7 @@ func (l *loop) probeClient(c *conn) {
 	if !c.hup {
 		return
 	}
-	u.closedAtOnce = u.closedAtOnce || l.mono-u.lastProgress < int64(closeAtOnce)
+	u.closedAtOnce = u.closedAtOnce || l.now.Sub(u.lastProgress) < closeAtOnce
 	gaveUp := readAll && !u.closedAtOnce
 	if !u.sent && !gaveUp || c.writeBlocked() { // unsent output already acts as a probe
 		return
@@ -57,7 +57,7 @@ func (l *loop) readAhead(ex *exchange) (ended bool) {
 		l.saveInput(c, b)
 		if len(b) > before {
 			u.readAhead = true
-			u.lastProgress = l.mono
+			u.lastProgress = l.now
 		}
 	}
 	c.canRead = true // upload continues only while this is set

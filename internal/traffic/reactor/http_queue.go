@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/admit"
 	"roost/internal/traffic/pick"
 )
@@ -47,8 +48,8 @@ type queued struct {
 	loop  *loop
 	queue *poolQueue
 
-	queuedAt         int64 // in Unix nanoseconds
-	since, restUntil int64
+	queuedAt         mono.Time
+	since, restUntil mono.Time
 	refusal          core.Refusal // the latest
 	waitsFor         core.NodeRef
 	ticket           admit.Ticket
@@ -87,11 +88,11 @@ func (l *loop) enqueue(ex *exchange, refusal core.Refusal) bool {
 	timeout, rest := ex.Enqueued(refusal, l.now)
 	ex.phase = phaseQueued
 	ex.queue = pool
-	e := &queued{ex: ex, loop: l, queuedAt: ex.QueuedAt(), since: l.mono}
+	e := &queued{ex: ex, loop: l, queuedAt: ex.QueuedAt(), since: l.now}
 	e.noteRefusal(refusal, rest)
 	l.queues[pool] = append(l.queues[pool], e)
 	l.arm(ex.client, timeout)
-	l.wakeBy(l.mono + int64(queueCheckEvery))
+	l.wakeBy(l.now.Add(queueCheckEvery))
 	l.lockQueues(func() {
 		q, probe := l.engine.queues.of[pool], probeNone
 		if q == nil {
@@ -121,7 +122,7 @@ func (l *loop) lockQueues(f func()) {
 func (e *queued) noteRefusal(refusal core.Refusal, rest time.Duration) {
 	e.refusal = refusal
 	if rest > 0 {
-		e.restUntil = e.loop.mono + int64(rest)
+		e.restUntil = e.loop.now.Add(rest)
 	}
 	e.waitsFor = core.NoNode
 	if p := e.ex.Pool; p.WaitsForNodes() {
@@ -156,7 +157,7 @@ func (l *loop) dequeue(ex *exchange) core.Refusal {
 	e.ex = nil
 	ex.phase = phaseStarting
 	ex.queue = nil
-	ex.Record.Queued += l.mono - e.since
+	ex.Record.Queued += int64(l.now.Sub(e.since))
 	pool.Waiting.Add(-1)
 	l.arm(ex.client, 0)
 	return e.refusal
@@ -175,7 +176,7 @@ func (l *loop) wakeQueue(pool *core.PoolLive) {
 
 // pollQueue looks for new capacity, if this loop has the pool's oldest request.
 func (l *loop) pollQueue(pool *core.PoolLive) {
-	l.wakeBy(l.mono + int64(queueCheckEvery))
+	l.wakeBy(l.now.Add(queueCheckEvery))
 	l.lockQueues(func() {
 		if q := l.engine.queues.of[pool]; q.entries[0].loop == l {
 			q.round++
@@ -222,7 +223,7 @@ func (l *loop) makeOffers(q *poolQueue, from int, probe queueProbe) {
 }
 
 func (l *loop) mayOffer(e *queued) bool {
-	return !e.pending && !e.evicted && e.round != e.queue.round && e.restUntil <= l.mono
+	return !e.pending && !e.evicted && e.round != e.queue.round && e.restUntil <= l.now
 }
 
 func (l *loop) offer(e *queued, slot core.NodeRef, probe queueProbe) {

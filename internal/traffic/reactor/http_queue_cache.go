@@ -3,7 +3,6 @@ package reactor
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/traffic/admit"
@@ -41,7 +40,7 @@ func (l *loop) hasOpenSlot(q *poolQueue, node core.NodeRef) bool {
 // the node free. The scan ends at the first request that is at home, or whose head start would not suffice.
 func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot core.NodeRef) {
 	p := q.pool
-	patience, headStart, newestFirst := int64(admit.Patience(p)), admit.HeadStart(p), admit.NewestFirst(p)
+	patience, headStart, newestFirst := admit.Patience(p), admit.HeadStart(p), admit.NewestFirst(p)
 	var last *queued // the first request of a key that dominates the pool
 	slot = free
 	for i, atHome := 0, false; i < len(q.entries) && !atHome; i++ {
@@ -49,7 +48,7 @@ func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot co
 		if newestFirst {
 			e = q.entries[len(q.entries)-1-i]
 		}
-		if best != nil && time.Duration(e.queuedAt-best.queuedAt).Abs() >= headStart {
+		if best != nil && e.queuedAt.Sub(best.queuedAt).Abs() >= headStart {
 			break
 		}
 		if !l.mayOffer(e) || last != nil && e.key == last.key {
@@ -58,7 +57,7 @@ func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot co
 		homes := e.homes.All()
 		open := slices.IndexFunc(homes, func(home core.NodeRef) bool { return l.hasOpenSlot(q, home) })
 		switch away := open < 0 && len(homes) > 0; {
-		case away && (best != nil || l.now-e.queuedAt < patience):
+		case away && (best != nil || l.now.Sub(e.queuedAt) < patience):
 		case admit.Dominates(p, e.key):
 			last = e
 		default:
@@ -69,7 +68,7 @@ func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot co
 			}
 		}
 	}
-	if best != nil && last != nil && l.now-last.queuedAt > patience+int64(queueCheckEvery) { // or it may only wait for its home
+	if best != nil && last != nil && l.now.Sub(last.queuedAt) > patience+queueCheckEvery { // or it may only wait for its home
 		admit.GaveWay(p, last.key, l.now)
 	}
 	return cmp.Or(best, last), slot

@@ -228,10 +228,10 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 // setResponseTimeouts resets the client's and the node's timeouts after response data was
 // forwarded. more is the node's timeout for sending further data.
 func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
-	ex.lastProgress = l.mono
+	ex.lastProgress = l.now
 	ex.Attempt.Live.NoteData(l.now)
 	if ex.client.writeBlocked() {
-		ex.downloadPace.Wait(l.mono)
+		ex.downloadPace.Wait(l.now)
 		l.arm(ex.node, 0) // the client is slow, not the node
 		l.arm(ex.client, ex.limits.send)
 		return

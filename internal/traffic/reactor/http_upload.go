@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 )
@@ -18,13 +19,13 @@ type upload struct {
 	lentBuf   *[readBufSize]byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
 	replayable   bool
-	complete     bool  // the whole body has been received
-	sent         bool  // the whole body has been written to the node's socket
-	stopped      bool  // the node accepts no more data
-	upgrading    bool  // the node responded 101 before it had the whole request
-	readAhead    bool  // the client's input has bytes that were read while the request waited
-	closedAtOnce bool  // the client's FIN followed its request within closeAtOnce
-	lastProgress int64 // when the request last advanced: data was sent, or was read before that
+	complete     bool      // the whole body has been received
+	sent         bool      // the whole body has been written to the node's socket
+	stopped      bool      // the node accepts no more data
+	upgrading    bool      // the node responded 101 before it had the whole request
+	readAhead    bool      // the client's input has bytes that were read while the request waited
+	closedAtOnce bool      // the client's FIN followed its request within closeAtOnce
+	lastProgress mono.Time // when the request last advanced: data was sent, or was read before that
 }
 
 const (
@@ -211,7 +212,7 @@ func (l *loop) consumeBody(ex *exchange, b []byte, n int, held bool) {
 // attempt and returns true. Once the node has started to respond, the client may pause, because the
 // exchange may be interactive.
 func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
-	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.mono) || ex.phase == phaseResponseBody {
+	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.now) || ex.phase == phaseResponseBody {
 		return false
 	}
 	l.failAttempt(ex, core.StageSend, core.FaultClientSlow, proxy.ErrTooSlow)
@@ -229,10 +230,10 @@ func (l *loop) uploadTimeout(ex *exchange) {
 // sending on its other streams.
 func (l *loop) extendForOtherStreams(ex *exchange) bool {
 	others := ex.client.receivedMeanwhile()
-	if others <= 0 || ex.uploadPace.Moved(others, l.mono) {
+	if others <= 0 || ex.uploadPace.Moved(others, l.now) {
 		return false
 	}
-	ex.uploadPace.Wait(l.mono)
+	ex.uploadPace.Wait(l.now)
 	l.arm(ex.client, ex.limits.body)
 	return true
 }

@@ -40,7 +40,7 @@ func (l *loop) awaitSession(ex *exchange, refusal core.Refusal, input []byte) bo
 		ex.Key.Recall = false
 		l.recall(ex, input)
 		return true
-	case l.now-ex.start >= int64(awaitNodeFor):
+	case l.now.Sub(ex.Record.Start) >= awaitNodeFor:
 		ex.Key.AwaitNode = false
 		return false
 	default:

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 )
 
@@ -54,7 +55,7 @@ type listenerCounts struct {
 	connCount          atomic.Int64 // open connections
 	streamLimitReached atomic.Uint64
 	refused            atomic.Uint64
-	refusedAt          atomic.Int64 // time of the last refusal, in Unix nanoseconds
+	refusedAt          mono.Atomic // time of the last refusal
 
 	handshakes, failedHandshakes atomic.Uint64
 	handshakeError               atomic.Pointer[error] // cause of the last failure
@@ -68,9 +69,9 @@ type listenSocket struct {
 	fd       int32
 	index    int // position in loop.sockets
 	// acceptUntil is nonzero while the socket drains. Queued connections are accepted until then.
-	acceptUntil int64
+	acceptUntil mono.Time
 	// pausedUntil is nonzero while accepting is paused for lack of descriptors or memory.
-	pausedUntil int64
+	pausedUntil mono.Time
 	pause       time.Duration // length of the last pause; grows with each failure
 	// inherits is set once the accept queue has been seen empty. From then on, all connections
 	// inherit the socket options that assignSockets set.
@@ -226,7 +227,7 @@ func (l *loop) addSocket(ln *listener, fd int32) {
 		return
 	}
 	if ln.draining() { // the drain began before this loop got the socket
-		s.acceptUntil = l.mono + int64(acceptGrace)
+		s.acceptUntil = l.now.Add(acceptGrace)
 		l.wakeBy(s.acceptUntil)
 	}
 }
@@ -257,7 +258,7 @@ func (l *loop) accept(i int) bool {
 			if s.pausedUntil == 0 { // otherwise the socket is draining and already unwatched
 				l.kernel.Unwatch(s.fd)
 			}
-			s.pausedUntil = l.mono + int64(s.pause)
+			s.pausedUntil = l.now.Add(s.pause)
 			l.wakeBy(s.pausedUntil)
 			return false
 		}
@@ -308,7 +309,7 @@ func (l *loop) assignLoop() *loop {
 	for {
 		mine := l.clientCount.Load()
 		slack := mine / 8
-		if l.nextSpread > l.mono+int64(len(l.engine.loops))*int64(spreadEvery) {
+		if l.nextSpread > l.now.Add(time.Duration(len(l.engine.loops))*spreadEvery) {
 			slack += maxImbalance
 		}
 		to, count := l, mine
@@ -322,7 +323,7 @@ func (l *loop) assignLoop() *loop {
 			continue
 		}
 		if to != l && mine-count <= maxImbalance+mine/8 {
-			l.nextSpread = max(l.nextSpread, l.mono) + int64(spreadEvery)
+			l.nextSpread = max(l.nextSpread, l.now).Add(spreadEvery)
 		}
 		return to
 	}
@@ -344,7 +345,7 @@ func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool
 		l.refuseConn(c)
 		return
 	}
-	c.created = l.mono
+	c.created = l.now
 	l.setupConn(c)
 }
 
@@ -383,7 +384,7 @@ func (l *loop) drainListener(ln *listener, atOnce bool) {
 		case atOnce:
 			l.closeSocket(s)
 		default:
-			s.acceptUntil = l.mono + int64(acceptGrace)
+			s.acceptUntil = l.now.Add(acceptGrace)
 			l.wakeBy(s.acceptUntil)
 		}
 	}
@@ -402,18 +403,18 @@ func (l *loop) checkListeners() {
 	for i, s := range l.sockets {
 		switch {
 		case s == nil:
-		case s.acceptUntil != 0 && l.mono >= s.acceptUntil:
-			if l.accept(i) && l.mono < s.acceptUntil+int64(maxAcceptGrace) {
-				l.wakeBy(l.mono)
+		case s.acceptUntil != 0 && l.now >= s.acceptUntil:
+			if l.accept(i) && l.now < s.acceptUntil.Add(maxAcceptGrace) {
+				l.wakeBy(l.now)
 			} else {
 				l.closeSocket(s)
 			}
 		case s.acceptUntil != 0:
 			l.wakeBy(s.acceptUntil)
-		case s.pausedUntil != 0 && l.mono >= s.pausedUntil:
+		case s.pausedUntil != 0 && l.now >= s.pausedUntil:
 			s.pausedUntil = 0
 			if errno := l.kernel.Listen(s.fd, kernel.Token{Index: int32(kernel.TokenListen - i)}); errno != 0 {
-				s.pausedUntil = l.mono + int64(maxAcceptPause)
+				s.pausedUntil = l.now.Add(maxAcceptPause)
 				l.wakeBy(s.pausedUntil)
 			}
 		case s.pausedUntil != 0:

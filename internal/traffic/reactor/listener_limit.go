@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -39,15 +40,15 @@ func (l *loop) withinLimit(ln *listener, s *core.ListenerSettings, n int64) bool
 		l.engine.opts.Log.Warn(message, "listener", l.engine.opts.Snapshot.Load().Listener(ln.id).Name, "limit", limit)
 	}
 	switch {
-	case n > limit && ln.atLimit.due(l.mono):
+	case n > limit && ln.atLimit.due(l.now):
 		warn("refusing connections at the listener's limit; raise limits.connections")
-	case n <= limit && n*100 >= limit*nearLimitPercent && ln.nearLimit.dueEvery(l.mono, nearLimitEvery):
+	case n <= limit && n*100 >= limit*nearLimitPercent && ln.nearLimit.dueEvery(l.now, nearLimitEvery):
 		warn("listener has reached 80 % of limits.connections")
 	}
 	return n <= limit
 }
 
-func (c *listenerCounts) countRefusal(now int64) {
+func (c *listenerCounts) countRefusal(now mono.Time) {
 	c.refused.Add(1)
 	c.refusedAt.Store(now)
 }
@@ -67,6 +68,6 @@ func (e *Engine) DescribeListener(id core.ListenerID, s *core.ListenerSettings, 
 		status.HandshakeError = (*err).Error()
 	}
 	if at := counts.refusedAt.Load(); at != 0 {
-		status.LastRefused = new(time.Unix(0, at))
+		status.LastRefused = new(mono.CurrentOffset().UTC(at).Local())
 	}
 }

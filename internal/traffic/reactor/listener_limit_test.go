@@ -30,7 +30,7 @@ func TestLogOfFailedHandshakesIsBounded(t *testing.T) {
 		for range 100 {
 			l.handshakeFailed(&listener{listenerCounts: &listenerCounts{}}, netip.MustParseAddrPort("192.0.2.1:5"), errNotTLS)
 		}
-		l.mono += int64(10 * time.Second)
+		l.now = l.now.Add(10 * time.Second)
 	}
 	if text := log.String(); strings.Count(text, "client=192.0.2.1 port=5") != 2*maxLoggedHandshakes || strings.Count(text, "skipped=90") != 1 {
 		t.Errorf("want %d logged handshakes and one skipped=90; the log is:\n%s", 2*maxLoggedHandshakes, text)

@@ -29,7 +29,7 @@ func (l *loop) setupConn(c *conn) {
 			return
 		case proxy.Reject:
 			tcp := l.newTCPSession(c)
-			tcp.RejectProxyHeader(snapshot, &tcp.peer, c.acceptedAt(l))
+			tcp.RejectProxyHeader(snapshot, &tcp.peer, c.created)
 			l.rejectTCP(c, tcp, reply)
 			return
 		}
@@ -61,7 +61,7 @@ func (l *loop) awaitFirstBytes(c *conn, settings *core.ListenerSettings) {
 	}
 	left := time.Duration(0)
 	if settings.HeadTimeout > 0 {
-		left = max(1, settings.HeadTimeout-time.Duration(l.mono-c.created))
+		left = max(1, settings.HeadTimeout-l.now.Sub(c.created))
 	}
 	if grace := c.listener.grace.Load(); grace != 0 && c.input == nil {
 		left = time.Duration(grace)
@@ -96,11 +96,8 @@ func (l *loop) firstBytesTimeout(c *conn) {
 		return
 	}
 	tcp := l.newTCPSession(c)
-	l.rejectTCP(c, tcp, tcp.RejectLate(snapshot, &tcp.peer, c.acceptedAt(l)))
+	l.rejectTCP(c, tcp, tcp.RejectLate(snapshot, &tcp.peer, c.created))
 }
-
-// acceptedAt returns when the connection was accepted, in Unix nanoseconds.
-func (c *conn) acceptedAt(l *loop) int64 { return l.now - (l.mono - c.created) }
 
 // peer returns the description of the client.
 func (c *conn) peer() (p proxy.Peer) {

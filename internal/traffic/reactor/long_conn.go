@@ -2,6 +2,7 @@ package reactor
 
 import (
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/pick"
 )
@@ -18,7 +19,7 @@ type longList struct {
 	keys []core.KeyHash
 	hash core.Hash // hash function used for keys
 
-	replaced int64 // Live.Replaced, if evictReplaced has seen all of conns
+	replaced mono.Time // Live.Replaced, if evictReplaced has seen all of conns
 }
 
 // trackLong adds a long connection to the list of its node.
@@ -29,7 +30,7 @@ func (l *loop) trackLong(node *conn, pool core.PoolID) {
 		l.longConns[node.live()] = list
 	}
 	l.strays.connsChanged()
-	if node.acceptedAt(l) < list.replaced { // its handshake was in progress
+	if node.created < list.replaced { // its handshake was in progress
 		list.replaced = 0
 	}
 	node.listIndex = int32(len(list.conns))

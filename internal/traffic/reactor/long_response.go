@@ -50,7 +50,7 @@ func (l *loop) followResponse(ex *exchange, head string) {
 	switch ex.FollowStream(&ex.res, head) {
 	case redirect.NoStream:
 	case redirect.GRPC:
-		ex.long = longResponse{phase: undecided, hasDeadline: ex.HasDeadline(), since: coarsely(l.mono)}
+		ex.long = longResponse{phase: undecided, hasDeadline: ex.HasDeadline(), since: l.coarseNow()}
 		l.responsesDue = true
 	default:
 		l.trackResponse(ex)
@@ -74,9 +74,9 @@ func (l *loop) checkResponses() {
 func (l *loop) checkResponse(ex *exchange) {
 	defer l.recoverPanic(ex.client)
 	switch {
-	case ex.long.phase == undecided && ex.isStreamingCall(l.mono):
+	case ex.long.phase == undecided && l.isStreamingCall(ex):
 		l.trackResponse(ex)
-	case ex.ResBody.Stopping && l.mono-ex.long.since.nanos() >= int64(boundaryWait):
+	case ex.ResBody.Stopping && l.since(ex.long.since) >= boundaryWait:
 		l.stopResponse(ex)
 	case ex.long.phase == undecided || ex.ResBody.Stopping:
 		l.responsesDue = true
@@ -86,17 +86,17 @@ func (l *loop) checkResponse(ex *exchange) {
 // isStreamingCall reports whether a gRPC call is streaming rather than unary. The two look the same
 // on the wire until the call ends. A unary response is one message followed immediately by
 // trailers, however long that message takes to transfer.
-func (ex *exchange) isStreamingCall(now int64) bool {
+func (l *loop) isStreamingCall(ex *exchange) bool {
 	messages := ex.ResBody.Stream.Messages
 	switch {
-	case now-ex.long.since.nanos() < int64(streamAge):
+	case l.since(ex.long.since) < streamAge:
 		return false
 	case messages > 1:
 		return true
 	case messages == 0 && ex.long.hasDeadline: // a slow unary call or an upload whose node sent the head early
 		return false
 	}
-	quiet := now-max(ex.lastProgress, ex.upload.lastProgress) >= int64(streamAge)
+	quiet := l.now.Sub(max(ex.lastProgress, ex.upload.lastProgress)) >= streamAge
 	return quiet && ex.BetweenMessages() && !ex.client.writeBlocked() && !ex.node.writeBlocked() && !ex.node.canRead
 }
 
@@ -104,7 +104,7 @@ func (ex *exchange) isStreamingCall(now int64) bool {
 // true. to and cause are recorded in the access log.
 func (l *loop) moveResponse(ex *exchange, to core.NodeID, cause core.MoveCause, urgent bool) {
 	ex.Record.Moved, ex.Record.MovedTo, ex.Record.MoveCause = true, to, cause
-	ex.ResBody.Stopping, ex.long.since = true, coarsely(l.mono)
+	ex.ResBody.Stopping, ex.long.since = true, l.coarseNow()
 	if urgent || ex.BetweenMessages() {
 		l.stopResponse(ex)
 	} else {

@@ -6,9 +6,9 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
@@ -17,7 +17,7 @@ import (
 
 func TestSpareMemoryOfManyLoopsFitsTheLimit(t *testing.T) {
 	const loops, memory = 64, 384 << 20
-	e := &Engine{opts: Options{Loops: loops, Memory: memory, Now: time.Now}, ctx: t.Context()}
+	e := &Engine{opts: Options{Loops: loops, Memory: memory, Clock: mono.Read}, ctx: t.Context()}
 	l := newLoop(e, 0, nil)
 	var held []*buffer.Buffer
 	for range 64 {

@@ -88,10 +88,10 @@ func (l *loop) partialWrite(c *conn) {
 		if p := c.exchange.phase; p.readsKey() || p == phaseKeyLookup {
 			break
 		}
-		c.exchange.downloadPace.Wait(l.mono)
+		c.exchange.downloadPace.Wait(l.now)
 		l.arm(c, c.exchange.limits.send)
 	case multiplexing:
-		c.stream.session.lastProgress, c.stream.session.lastData = l.mono, l.mono
+		c.stream.session.lastProgress, c.stream.session.lastData = l.now, l.now
 		l.markDirty(c.stream.session)
 	case responding:
 		l.arm(c, c.exchange.Settings().BodyTimeout)
@@ -138,7 +138,7 @@ func (l *loop) timedOut(c *conn) {
 		l.idleTimedOut(c)
 	case readingHead:
 		ex := c.exchange
-		l.rejectRequest(ex, ex.RejectLate(ex.snapshot, &ex.peer, ex.start))
+		l.rejectRequest(ex, ex.RejectLate(ex.snapshot, &ex.peer, ex.Record.Start))
 	case exchanging:
 		l.clientTimeout(c.exchange)
 	case connecting:
@@ -158,13 +158,13 @@ func (l *loop) timedOut(c *conn) {
 
 func (l *loop) nodeTimeout(ex *exchange) {
 	u := &ex.upload
-	uploads := !u.complete && l.mono-u.lastProgress < int64(ex.Settings().BodyTimeout)
+	uploads := !u.complete && l.now.Sub(u.lastProgress) < ex.Settings().BodyTimeout
 	switch {
 	case ex.node.writeBlocked():
 		l.stopUpload(ex) // the node may still respond
 	case ex.client.writeBlocked(): // the client is slow, not the node
 		if ex.client.deadline == 0 {
-			ex.downloadPace.Wait(l.mono)
+			ex.downloadPace.Wait(l.now)
 			l.arm(ex.client, ex.limits.send)
 		}
 	case ex.awaitsWorker(): // the node is not being read; pieceEncoded restarts the timeout
@@ -174,7 +174,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errResponseBodyTimeout)
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
-	case l.mono < ex.headDeadline:
+	case l.now < ex.headDeadline:
 		l.retryIfUnacked(ex, false)
 	default:
 		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
@@ -220,10 +220,10 @@ var errAborted = errors.New("aborted by the balancer")
 
 // housekeeping runs periodic tasks, each at its own interval.
 func (l *loop) housekeeping() {
-	if l.mono-l.lastHousekeeping < int64(queueCheckEvery) && l.mono >= l.lastHousekeeping {
+	if l.now.Sub(l.lastHousekeeping) < queueCheckEvery && l.now >= l.lastHousekeeping {
 		return
 	}
-	l.lastHousekeeping = l.mono
+	l.lastHousekeeping = l.now
 	l.recheckStreamMemory()
 	l.runWaiters(true)
 	for pool := range l.queues {
@@ -233,22 +233,22 @@ func (l *loop) housekeeping() {
 	if snapshot == nil {
 		return
 	}
-	if l.mono-l.lastSweep >= int64(sweepEvery) {
-		l.lastSweep = l.mono
+	if l.now.Sub(l.lastSweep) >= sweepEvery {
+		l.lastSweep = l.now
 		l.sweepIdle(snapshot, l.idleConns)
 		l.sweepIdle(snapshot, l.relayedConns)
 		l.trimIdle()
 		l.engine.nodeTLS.sweep(snapshot)
 		l.sweepDNSCache()
 		l.trimFreeLists()
-		l.shrinkExchanges(l.now - int64(sweepEvery))
+		l.shrinkExchanges(l.now.Add(-sweepEvery))
 	}
-	if l.responsesDue && l.mono-l.lastResponseCheck >= int64(checkResponsesEvery) {
-		l.lastResponseCheck = l.mono
+	if l.responsesDue && l.now.Sub(l.lastResponseCheck) >= checkResponsesEvery {
+		l.lastResponseCheck = l.now
 		l.checkResponses()
 	}
-	if l.mono-l.lastEviction >= int64(evictEvery) {
-		l.lastEviction = l.mono
+	if l.now.Sub(l.lastEviction) >= evictEvery {
+		l.lastEviction = l.now
 		l.evict(snapshot)
 		l.retryUnreachable(snapshot)
 	}

@@ -20,7 +20,7 @@ const minTLSState = 4 << 10
 // noteTLSFreed counts the TLS state of a long-lived connection that is being closed. A short-lived
 // one needs no report, because its recent allocation already leads to a collection.
 func (l *loop) noteTLSFreed(c *conn) {
-	if l.mono-c.created > int64(sweepEvery) {
+	if l.now.Sub(c.created) > sweepEvery {
 		l.freedTLS += minTLSState
 	}
 }

@@ -28,7 +28,7 @@ func TestLoopReleasesTheMemoryOfABurst(t *testing.T) {
 	}
 
 	s.kernel.fullWaits = true
-	for until := l.mono + int64(4*sweepEvery); l.mono < until; {
+	for until := l.now.Add(4 * sweepEvery); l.now < until; {
 		l.turn()
 	}
 	kept := l.freeExchanges.Len() + l.freeReadBufs.Len() + len(l.slab.freeList)

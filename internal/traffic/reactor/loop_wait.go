@@ -1,6 +1,10 @@
 package reactor
 
-import "time"
+import (
+	"time"
+
+	"roost/internal/core/mono"
+)
 
 // This file decides for how long a loop waits in the kernel, and how.
 
@@ -21,12 +25,12 @@ const (
 // heat measures a loop's rate of events.
 type heat struct {
 	hot    bool
-	events int   // in the current window
-	since  int64 // start of the current window
+	events int       // in the current window
+	since  mono.Time // start of the current window
 }
 
-func (h *heat) add(events int, now int64) {
-	if now-h.since >= int64(heatWindow) {
+func (h *heat) add(events int, now mono.Time) {
+	if now.Sub(h.since) >= heatWindow {
 		h.hot = h.hot && h.events >= hotEvents/2
 		h.events, h.since = 0, now
 	}
@@ -48,26 +52,26 @@ func (l *loop) waitTime() time.Duration {
 	}
 	l.wakeBy(l.throttle.nextRun())
 	if len(l.waiters)+l.parked > 0 {
-		l.wakeBy(l.lastHousekeeping + int64(queueCheckEvery))
+		l.wakeBy(l.lastHousekeeping.Add(queueCheckEvery))
 	}
 	switch {
 	case l.heat.hot || l.hasPeriodicWork():
-		l.wakeBy(l.mono + int64(maxWait))
+		l.wakeBy(l.now.Add(maxWait))
 	case !l.slab.isEmpty(): // there are deadlines, or memory to release
-		l.wakeBy(max(l.lastSweep+int64(sweepEvery), l.mono+int64(maxWait)))
+		l.wakeBy(max(l.lastSweep.Add(sweepEvery), l.now.Add(maxWait)))
 		l.wakeBy(l.wheel.next(l.wakeAt))
 	default:
-		l.wakeBy(l.mono + int64(maxSleep))
+		l.wakeBy(l.now.Add(maxSleep))
 	}
-	return max(0, time.Duration(l.wakeAt-l.mono))
+	return max(0, l.wakeAt.Sub(l.now))
 }
 
 // noteActivity reports the events of a turn, before they are handled.
 func (l *loop) noteActivity(events int) {
 	if !l.hasPeriodicWork() {
-		l.workSince = l.mono
+		l.workSince = l.now
 	}
-	if l.heat.hot || l.mono-l.workSince >= int64(maxWait) {
+	if l.heat.hot || l.now.Sub(l.workSince) >= maxWait {
 		l.noteActive()
 	} else if events > 0 {
 		l.engine.opts.Traffic(events)
@@ -76,8 +80,8 @@ func (l *loop) noteActivity(events int) {
 
 // noteActive calls Options.Active, at most once in maxWait.
 func (l *loop) noteActive() {
-	if l.mono >= l.nextActive {
-		l.nextActive = l.mono + int64(maxWait)
+	if l.now >= l.nextActive {
+		l.nextActive = l.now.Add(maxWait)
 		l.engine.opts.Active()
 	}
 }

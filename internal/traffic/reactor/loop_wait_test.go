@@ -3,6 +3,8 @@ package reactor
 import (
 	"testing"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
@@ -86,10 +88,10 @@ func TestSleepingLoopClosesIdleConnectionsOnTime(t *testing.T) {
 
 func TestLoopIsHotOnlyWhileEventsAreFrequent(t *testing.T) {
 	var h heat
-	now := int64(0)
+	now := mono.Time(0)
 	hotAt := func(perWindow int) bool {
 		for range 3 * perWindow {
-			now += int64(heatWindow) / int64(perWindow)
+			now = now.Add(heatWindow / time.Duration(perWindow))
 			h.add(1, now)
 		}
 		return h.hot

@@ -1,12 +1,17 @@
 package reactor
 
-import "time"
+import (
+	"time"
+
+	"roost/internal/core/mono"
+)
 
 // wheel is a timer wheel for the deadlines of a loop's connections. Each connection is linked into
 // the slot in which it must next be checked. When a deadline is extended, the connection stays in
 // its slot until that slot expires, so setting a new deadline per request is almost free.
 type wheel struct {
 	slots [wheelSlots]int32 // 1 + the index of each slot's first connection; 0 if empty
+	start mono.Time         // when slot 0 began
 	at    int64             // last slot processed
 	n     int               // number of connections in the wheel
 }
@@ -17,13 +22,22 @@ const (
 	wheelSlots = 512 // 34 s in total; later deadlines go around again
 )
 
-// coarse is a time or duration in wheel slots. It takes half the space of an int64. Durations are
-// rounded up.
+func (w *wheel) slotOf(t mono.Time) int64 { return int64(t.Sub(w.start)) >> slotBits }
+
+func (w *wheel) timeOf(slot int64) mono.Time { return w.start.Add(time.Duration(slot << slotBits)) }
+
+// coarse is a duration, or a time since the wheel's start, rounded up to whole slots. It takes half the
+// space of an int64, and has a range of nine years.
 type coarse uint32
 
-func coarsely(nanos int64) coarse { return coarse((nanos + slotTime - 1) >> slotBits) }
+func coarsely(d time.Duration) coarse { return coarse((d + slotTime - 1) >> slotBits) }
 
-func (t coarse) nanos() int64 { return int64(t) << slotBits }
+func (t coarse) duration() time.Duration { return time.Duration(t) << slotBits }
+
+func (l *loop) coarseNow() coarse { return coarsely(l.now.Sub(l.wheel.start)) }
+
+// since returns the time that has passed since a result of coarseNow.
+func (l *loop) since(t coarse) time.Duration { return l.now.Sub(l.wheel.timeOf(int64(t))) }
 
 // arm schedules a call to timedOut for c after d, replacing any previous deadline. A d of 0 clears
 // the deadline.
@@ -32,8 +46,8 @@ func (l *loop) arm(c *conn, d time.Duration) {
 		c.deadline = 0
 		return
 	}
-	c.deadline = l.mono + int64(d)
-	if slot := c.deadline>>slotBits + 1; !c.inWheel || int64(c.slot) > slot {
+	c.deadline = l.now.Add(d)
+	if slot := l.wheel.slotOf(c.deadline) + 1; !c.inWheel || int64(c.slot) > slot {
 		l.unlink(c)
 		l.link(c, slot)
 	}
@@ -69,10 +83,10 @@ func (l *loop) unlink(c *conn) {
 }
 
 // next returns when the first slot that has a connection expires, or limit if that is earlier.
-func (w *wheel) next(limit int64) int64 {
-	for slot := w.at + 1; slot < w.at+wheelSlots && slot<<slotBits < limit; slot++ {
+func (w *wheel) next(limit mono.Time) mono.Time {
+	for slot := w.at + 1; slot < w.at+wheelSlots && w.timeOf(slot) < limit; slot++ {
 		if w.slots[slot%wheelSlots] != 0 {
-			return slot << slotBits
+			return w.timeOf(slot)
 		}
 	}
 	return limit
@@ -81,7 +95,7 @@ func (w *wheel) next(limit int64) int64 {
 // runTimers calls timedOut for each connection whose deadline has expired.
 func (l *loop) runTimers() {
 	w := &l.wheel
-	now := l.mono >> slotBits
+	now := w.slotOf(l.now)
 	if now-w.at > wheelSlots {
 		w.at = now - wheelSlots // one revolution visits every slot
 	}
@@ -92,11 +106,11 @@ func (l *loop) runTimers() {
 			l.unlink(c)
 			switch {
 			case c.deadline == 0:
-			case c.deadline <= l.mono:
+			case c.deadline <= l.now:
 				c.deadline = 0
 				l.timedOut(c)
 			default:
-				l.link(c, c.deadline>>slotBits+1)
+				l.link(c, w.slotOf(c.deadline)+1)
 			}
 		}
 	}

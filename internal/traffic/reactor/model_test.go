@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 )
 
@@ -133,7 +134,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		log = testLog{t}
 	}
 	var err error
-	w.engine, err = newEngine(Options{Snapshot: &w.snap, Loops: 1 + rnd.IntN(2), Now: func() time.Time { return k.now }, Log: slog.New(slog.NewTextHandler(log, nil)),
+	w.engine, err = newEngine(Options{Snapshot: &w.snap, Loops: 1 + rnd.IntN(2), Clock: clockOf(func() time.Time { return k.now }), Log: slog.New(slog.NewTextHandler(log, nil)),
 		Record: func(r *core.Record) {
 			w.logf("record %s %d %s %q", r.Target, r.Status, r.Reason, r.Cause)
 		}}, func() (kernel.Kernel, error) { return &fakeLoop{fakeKernel: k}, nil })
@@ -248,7 +249,7 @@ func (w *world) reload(s *core.Snapshot) {
 		}
 		n.Live.Lost.Store(0)
 		if n.Health == core.Unhealthy && w.mayCut && !w.noFaults && w.rnd.IntN(2) == 0 {
-			n.Live.Lost.Store(w.kernel.now.UnixNano() + 1)
+			n.Live.Lost.Store(mono.Time(w.kernel.now.UnixNano() + 1))
 			w.logf("%s is lost", n.ID)
 			w.wasCut = true
 		}

@@ -1,37 +1,38 @@
 package reactor
 
 import (
-	"sync/atomic"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // pacer is a lock-free rate limiter shared by all loops.
 type pacer struct {
-	next     *atomic.Int64 // when the next event is due
-	interval int64
-	early    int64 // how early an event may happen, so that a delayed loop can catch up
+	next     *mono.Atomic // when the next event is due
+	interval time.Duration
+	early    time.Duration // how early an event may happen, so that a delayed loop can catch up
 }
 
 // burstPercent is how far the events in one second may exceed the rate. The rest of a 10% tolerance
 // is reserved for delays on the path to the node.
 const burstPercent = 6
 
-func newPacer(next *atomic.Int64, perSecond int) pacer {
+func newPacer(next *mono.Atomic, perSecond int) pacer {
 	rate := int64(perSecond)
-	interval := (int64(time.Second) + rate - 1) / rate
-	return pacer{next, interval, rate * burstPercent / 100 * interval}
+	interval := time.Duration((int64(time.Second) + rate - 1) / rate)
+	return pacer{next, interval, time.Duration(rate*burstPercent/100) * interval}
 }
 
-func (p pacer) readyAt() int64 { return p.next.Load() - p.early }
+func (p pacer) readyAt() mono.Time { return p.next.Load().Add(-p.early) }
 
 // take reports whether an event is allowed now, and if so counts it.
-func (p pacer) take(now int64) bool {
+func (p pacer) take(now mono.Time) bool {
 	for {
 		next := p.next.Load()
-		if now < next-p.early {
+		if now < next.Add(-p.early) {
 			return false
 		}
-		if p.next.CompareAndSwap(next, max(next, now)+p.interval) {
+		if p.next.CompareAndSwap(next, max(next, now).Add(p.interval)) {
 			return true
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/redirect"
 )
 
@@ -63,8 +64,8 @@ func (r *redirector) prepare() {
 // move is the state of a tunnel that is being moved.
 type move struct {
 	phase    movePhase
-	since    int64 // start of the current phase
-	bytes    int64 // the tunnel's byte count at the last tick
+	since    mono.Time // start of the current phase
+	bytes    int64     // the tunnel's byte count at the last tick
 	nodeDead bool
 	to       core.NodeID
 	notice   *redirect.Notice // if nil, the client is sent message and closed
@@ -200,7 +201,7 @@ func (r *redirector) awaitCallback(t *tunnel) bool {
 
 func (r *redirector) continueMove(t *tunnel) {
 	m, f := r.moves[t], r.framingOf(t)
-	waited, blocked := time.Duration(r.host.clock()-m.since), t.client.writeBlocked() || t.node.writeBlocked()
+	waited, blocked := r.host.clock().Sub(m.since), t.client.writeBlocked() || t.node.writeBlocked()
 	quiet := m.bytes == t.bytesIn+t.bytesOut && !blocked
 	m.bytes = t.bytesIn + t.bytesOut
 	r.host.arm(t.client, moveTick)
@@ -237,7 +238,7 @@ func (c *conn) hasUnread() bool { return c.canRead && !c.eof }
 // mustStop reports whether forwarding from this side must stop at the next message boundary.
 func (r *redirector) mustStop(t *tunnel, from *conn) bool {
 	m, f := r.moves[t], r.framingOf(t)
-	waited := time.Duration(r.host.clock() - m.since)
+	waited := r.host.clock().Sub(m.since)
 	if !from.toNode {
 		return m.phase == dismissed && waited >= leaveWait
 	}

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/redirect"
 )
 
 // callbackHost is the part of the loop that a callbackCaller uses.
 type callbackHost interface {
-	clock() int64
+	clock() mono.Time
 	deliver(to kernel.Token, f func(open bool))
 }
 
@@ -27,7 +28,7 @@ type callbackCaller struct {
 	engine     *Engine
 	client     *http.Client
 	calls      int
-	nextWarnAt int64 // failures are not logged before this time
+	nextWarnAt mono.Time // failures are not logged before this time
 }
 
 const (
@@ -111,7 +112,7 @@ func (a *callbackCaller) failure(err error) string {
 		err = withURL.Err
 	}
 	if now := a.host.clock(); now >= a.nextWarnAt {
-		a.nextWarnAt = now + int64(callbackWarnEvery)
+		a.nextWarnAt = now.Add(callbackWarnEvery)
 		a.engine.opts.Log.Warn("redirect_to_node callback failed; clients are not redirected to their nodes", "error", err)
 	}
 	return "redirect callback failed: " + err.Error()

@@ -154,7 +154,7 @@ func (l *loop) sendTCPRedirect(t *tunnel, redirectMsg []byte) {
 	r := tcp.Finish(proxy.LocalReply{}, l.now)
 	r.Reason, r.Moved, r.MovedTo, r.BytesIn, r.BytesOut = "", true, r.Node, int64(len(l.input(c))), int64(len(redirectMsg))
 	r.Aborted = len(redirectMsg) > 0 && l.write(c, redirectMsg, nil) != 0
-	l.engine.opts.Record(r)
+	l.report(r)
 	l.freeTCPSession(tcp)
 	c.tunnel = nil
 	l.startLinger(c)

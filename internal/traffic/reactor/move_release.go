@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 )
 
@@ -27,10 +28,10 @@ const (
 
 // ending is a loop's shutdown state.
 type ending struct {
-	until      int64 // deadline for disconnecting all clients; never if not shutting down
-	admitUntil int64 // when the throttle backlogs are closed
-	atOnce     bool  // start immediately, rather than as late as the rate allows
-	last       int64
+	until      mono.Time // deadline for disconnecting all clients; never if not shutting down
+	admitUntil mono.Time // when the throttle backlogs are closed
+	atOnce     bool      // start immediately, rather than as late as the rate allows
+	last       mono.Time
 	nodes      map[*core.Live]*departures // nodes whose clients have started to leave
 }
 
@@ -49,11 +50,11 @@ func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
 	for _, l := range e.loops {
 		l.post(func(l *loop) {
 			r := &l.ending
-			r.until, r.atOnce, r.last = min(r.until, l.mono+int64(span)), r.atOnce || atOnce, l.mono
+			r.until, r.atOnce, r.last = min(r.until, l.now.Add(span)), r.atOnce || atOnce, l.now
 			l.throttle.reschedule()
 			r.admitUntil = r.until
 			if r.atOnce {
-				r.admitUntil = l.mono // new clients would be disconnected as soon as they connect
+				r.admitUntil = l.now // new clients would be disconnected as soon as they connect
 			}
 		})
 	}
@@ -93,9 +94,9 @@ func (l *loop) releaseSome() {
 	if r.until == never || len(l.longConns) == 0 {
 		return
 	}
-	if passed := l.mono - r.last; passed >= int64(releaseEvery) {
-		share := float64(passed) / float64(max(passed, r.until-r.last))
-		r.last = l.mono
+	if passed := l.now.Sub(r.last); passed >= releaseEvery {
+		share := float64(passed) / float64(max(passed, r.until.Sub(r.last)))
+		r.last = l.now
 		pools := l.engine.opts.Snapshot.Load().Pools
 		for i := range pools {
 			for j := 0; j < len(pools[i].Nodes) && pools[i].Settings.Moves.Rate > 0; j++ {
@@ -104,7 +105,7 @@ func (l *loop) releaseSome() {
 		}
 	}
 	if len(r.nodes) > 0 {
-		l.wakeBy(r.last + int64(releaseEvery))
+		l.wakeBy(r.last.Add(releaseEvery))
 	}
 }
 
@@ -113,7 +114,7 @@ func (l *loop) releaseSome() {
 func (l *loop) releaseOfNode(pool *core.PoolView, live *core.Live, share float64) {
 	r := &l.ending
 	list, going := l.longConns[live], r.nodes[live]
-	if list == nil || going == nil && !r.atOnce && time.Duration(r.until-l.mono) > releaseTime(pool, live)+2*maxWait {
+	if list == nil || going == nil && !r.atOnce && r.until.Sub(l.now) > releaseTime(pool, live)+2*maxWait {
 		return
 	}
 	if going == nil {
@@ -131,7 +132,7 @@ func (l *loop) releaseOfNode(pool *core.PoolView, live *core.Live, share float64
 	going.owed += share * (float64(len(going.conns)) - going.owed)
 	for p := newPacer(&live.NextRelease, releaseRate(pool)); len(going.conns) > 0; going.conns = going.conns[1:] {
 		if c := l.slab.findLong(going.conns[0]); c != nil && !c.leaving() {
-			if !p.take(l.mono) {
+			if !p.take(l.now) {
 				if going.owed < 1 && share < 1 {
 					return
 				}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/pick"
 )
@@ -30,7 +31,7 @@ type strayQueue struct {
 	// next pass and do not block the others.
 	next     int // position in buckets[from]
 	atRate   map[core.NodeRef]bool
-	nextPass int64
+	nextPass mono.Time
 }
 
 type stray struct {
@@ -67,7 +68,7 @@ func (q *strayQueue) add(s stray) {
 
 // moveQueued moves the strays in q and reports whether q is finished. The strays were found with an
 // earlier snapshot, so each is checked again.
-func (s *straySearch) moveQueued(q *strayQueue, snapshot *core.Snapshot, now int64, share *int) bool {
+func (s *straySearch) moveQueued(q *strayQueue, snapshot *core.Snapshot, now mono.Time, share *int) bool {
 	i := slices.IndexFunc(snapshot.Pools, func(p core.PoolView) bool { return p.Live == q.pool })
 	if i < 0 || snapshot.Pools[i].Settings.Moves.Rate == 0 || snapshot.Pools[i].Table.Hash != q.hash {
 		return true
@@ -105,7 +106,7 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *core.Snapshot, now int
 		return true
 	}
 	clear(q.atRate)
-	q.from, q.nextPass = 0, now+int64(passEvery)
+	q.from, q.nextPass = 0, now.Add(passEvery)
 	s.host.wakeBy(q.nextPass)
 	return false
 }
@@ -125,8 +126,8 @@ func (s stray) mustMove(pool *core.PoolView, node *conn) (owner, paced core.Node
 // paces moves, and the burst allowance lets one of its steps through at once. The limit matters for
 // moves that the leader cannot split into steps: a key with many connections, a removed node, or a
 // healed partition.
-func mayMoveTo(node *core.Live, pool *core.PoolView, now int64) bool {
+func mayMoveTo(node *core.Live, pool *core.PoolView, now mono.Time) bool {
 	p := newPacer(&node.NextMove, max(1, pool.Pace.Rate))
-	p.early = p.interval * int64(pool.Settings.Moves.Rate) / 2
+	p.early = p.interval * time.Duration(pool.Settings.Moves.Rate) / 2
 	return p.take(now)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/census"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
@@ -41,7 +42,7 @@ const (
 
 // strayHost is the part of the loop that a straySearch uses.
 type strayHost interface {
-	wakeBy(t int64)
+	wakeBy(t mono.Time)
 	moveStray(node *conn, pool *core.PoolView, owner core.NodeRef) (cost int)
 	endIfNodeClosed(node *conn) bool
 }
@@ -57,7 +58,7 @@ type straySearch struct {
 	pools    []*poolSearch
 	nodes    []nodeSearch // nodes still to be searched
 	conns    int          // number of connections when the search began
-	endedAt  int64
+	endedAt  mono.Time
 	stale    int // searches still needed even if nothing else changes
 
 	rekeyer rekeyer
@@ -96,7 +97,7 @@ func (s *straySearch) pending() bool { return len(s.lists) > 0 || s.stale > 0 ||
 
 // run does one turn's share of the work: it moves queued strays, and continues the search or begins
 // one if that is due.
-func (s *straySearch) run(snapshot *core.Snapshot, now int64) {
+func (s *straySearch) run(snapshot *core.Snapshot, now mono.Time) {
 	if !s.pending() {
 		s.snapshot, s.rekeyer = nil, rekeyer{}
 		return
@@ -107,7 +108,7 @@ func (s *straySearch) run(snapshot *core.Snapshot, now int64) {
 	share := searchShare
 	s.queues = slices.DeleteFunc(s.queues, func(q *strayQueue) bool { return s.moveQueued(q, snapshot, now, &share) })
 	if len(s.nodes) == 0 {
-		rested, rest := time.Duration(now-s.endedAt), searchEvery+time.Duration(s.conns)*searchRest
+		rested, rest := now.Sub(s.endedAt), searchEvery+time.Duration(s.conns)*searchRest
 		if due := s.stale > 0 && rested >= rest || snapshot != s.snapshot && rested >= rest/4; !due {
 			return
 		}
@@ -242,7 +243,7 @@ func (s *straySearch) hashKey(node *conn, n *nodeSearch) core.KeyHash {
 	return key
 }
 
-func (s *straySearch) end(now int64) {
+func (s *straySearch) end(now mono.Time) {
 	s.queues = nil
 	if len(s.pools) == 0 {
 		s.counts.Store(nil)

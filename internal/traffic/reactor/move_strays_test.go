@@ -60,10 +60,10 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 			}
 			var turns []time.Duration
 			for b.Loop() {
-				l.mono += int64(time.Minute)
+				l.now = l.now.Add(time.Minute)
 				l.strays.connsChanged()
 				began := time.Now()
-				l.strays.run(snapshot, l.mono)
+				l.strays.run(snapshot, l.now)
 				turns = append(turns, time.Since(began))
 			}
 			if got := l.strays.lastCount("fleet"); got.Pool != "" && got.Strays != percent*10_000 {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/mqtt"
 	"roost/internal/traffic/proxy"
 )
@@ -38,9 +39,9 @@ type throttleHost interface {
 type throttle struct {
 	host     throttleHost
 	backlogs map[*core.Live]*backlog
-	waiting  int   // total number of dials in backlogs
-	due      int64 // earliest time at which any backlog needs attention
-	lastJoin int64
+	waiting  int       // total number of dials in backlogs
+	due      mono.Time // earliest time at which any backlog needs attention
+	lastJoin mono.Time
 }
 
 func newThrottle(host throttleHost) throttle {
@@ -58,7 +59,7 @@ type backlog struct {
 
 // admit reports whether d may connect to its node now, and if so counts it against the rate. A rate
 // of 0 is unlimited.
-func (th *throttle) admit(d *dialing, rate int, now int64) bool {
+func (th *throttle) admit(d *dialing, rate int, now mono.Time) bool {
 	if rate == 0 {
 		return true
 	}
@@ -75,17 +76,17 @@ func (th *throttle) admit(d *dialing, rate int, now int64) bool {
 
 // byAge adjusts p to admit clients that have waited longer first, which roughly preserves their
 // order across loops.
-func byAge(p pacer, d *dialing, now int64) pacer {
-	left := int64(maxThrottleWait)
+func byAge(p pacer, d *dialing, now mono.Time) pacer {
+	left := maxThrottleWait
 	if d.throttledAt != 0 {
-		left = max(0, left-(now-d.throttledAt))
+		left = max(0, left-now.Sub(d.throttledAt))
 	}
-	p.early -= p.early / 3 * left / int64(maxThrottleWait)
+	p.early -= p.early / 3 * left / maxThrottleWait
 	return p
 }
 
 // join adds d to its node's backlog. It closes the client instead if too many dials are waiting.
-func (th *throttle) join(d *dialing, rate int, now int64) {
+func (th *throttle) join(d *dialing, rate int, now mono.Time) {
 	live := d.attempt.Live
 	if th.waiting == maxParkedTunnels {
 		th.host.closeThrottled(d)
@@ -111,7 +112,7 @@ func (th *throttle) join(d *dialing, rate int, now int64) {
 }
 
 // nextRun returns the time at which run next has work to do.
-func (th *throttle) nextRun() int64 {
+func (th *throttle) nextRun() mono.Time {
 	if th.waiting == 0 {
 		return never
 	}
@@ -123,7 +124,7 @@ func (th *throttle) reschedule() { th.due = 0 }
 
 // run retries the dials that are due, and rejects those that have waited too long or are still
 // waiting at admitUntil.
-func (th *throttle) run(now, admitUntil int64) {
+func (th *throttle) run(now, admitUntil mono.Time) {
 	if th.waiting == 0 || now < th.due {
 		return
 	}
@@ -132,7 +133,7 @@ func (th *throttle) run(now, admitUntil int64) {
 	for _, b := range th.backlogs {
 		for ; len(b.dials) > 0; steps++ {
 			d := b.dials[0]
-			deadline := min(d.throttledAt+int64(maxThrottleWait), admitUntil)
+			deadline := min(d.throttledAt.Add(maxThrottleWait), admitUntil)
 			if due := min(deadline, byAge(b.pacer, d, now).readyAt()); now < due || steps == maxBacklogSteps {
 				th.due = min(th.due, due)
 				break
@@ -147,7 +148,7 @@ func (th *throttle) run(now, admitUntil int64) {
 }
 
 // leave removes d from its backlog and records how long it waited.
-func (th *throttle) leave(d *dialing, now int64) {
+func (th *throttle) leave(d *dialing, now mono.Time) {
 	b := d.backlog
 	if heap.Remove(b, d.place); len(b.dials) == 0 {
 		delete(th.backlogs, b.node)
@@ -155,10 +156,10 @@ func (th *throttle) leave(d *dialing, now int64) {
 	d.backlog = nil
 	th.waiting--
 	b.pool.Throttled.Add(-1)
-	if waited := max(0, now-d.throttledAt); d.tunnel != nil {
-		d.tunnel.session.Record.Queued = waited
+	if waited := max(0, now.Sub(d.throttledAt)); d.tunnel != nil {
+		d.tunnel.session.Record.Queued = int64(waited)
 	} else {
-		d.exchange.Record.Queued = waited
+		d.exchange.Record.Queued = int64(waited)
 	}
 }
 
@@ -186,7 +187,7 @@ func (b *backlog) Pop() any {
 // true if the client must wait or has been closed.
 func (l *loop) throttleTCP(t *tunnel) bool {
 	tcp := t.session
-	if !tcp.settings.Moves.LimitsNew || l.throttle.admit(&tcp.dialing, tcp.Pool.Pace.Rate, l.mono) {
+	if !tcp.settings.Moves.LimitsNew || l.throttle.admit(&tcp.dialing, tcp.Pool.Pace.Rate, l.now) {
 		return false
 	}
 	tcp.Withdraw()
@@ -195,7 +196,7 @@ func (l *loop) throttleTCP(t *tunnel) bool {
 }
 
 func (l *loop) throttleExchange(ex *exchange, input []byte) bool {
-	if !ex.Settings().Moves.LimitsNew || !ex.AsksUpgrade() || l.throttle.admit(ex.ownDial(), ex.Pool.Pace.Rate, l.mono) {
+	if !ex.Settings().Moves.LimitsNew || !ex.AsksUpgrade() || l.throttle.admit(ex.ownDial(), ex.Pool.Pace.Rate, l.now) {
 		return false
 	}
 	l.saveInput(ex.client, input)
@@ -209,7 +210,7 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 		l.closeThrottled(d)
 		return
 	}
-	l.throttle.join(d, rate, l.mono)
+	l.throttle.join(d, rate, l.now)
 }
 
 // dropIfClosed removes a client from its backlog if it has given up, and reports whether it did.

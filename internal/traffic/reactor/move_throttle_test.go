@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const deviceHello = "GET /k HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
@@ -182,12 +183,13 @@ func TestStormLeavesUnresponsiveOwnerOnceUnhealthy(t *testing.T) {
 }
 
 func TestStormSharesOnePaceBetweenLoops(t *testing.T) {
-	var next, taken atomic.Int64
+	var next mono.Atomic
+	var taken atomic.Int64
 	var loops sync.WaitGroup
 	for range 4 {
 		loops.Go(func() {
 			for now := range int64(10_000) {
-				for newPacer(&next, 1000).take(now * 100_000) {
+				for newPacer(&next, 1000).take(mono.Time(int64(now) * 100_000)) {
 					taken.Add(1)
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // When a node is cut or lost (see core.Live), its long connections must be closed, and a loop may
@@ -72,13 +73,13 @@ func (l *loop) evict(snapshot *core.Snapshot) {
 
 // evictReplaced closes up to left upgraded connections that were dialed before a local service's program
 // was replaced, and returns the rest of left. They would delay its stop, and their clients reconnect.
-func (l *loop) evictReplaced(list *longList, replaced int64, left int) int {
+func (l *loop) evictReplaced(list *longList, replaced mono.Time, left int) int {
 	if list.replaced == replaced {
 		return left
 	}
 	for k := len(list.conns) - 1; k >= 0; k-- {
 		c := l.slab.at(list.conns[k])
-		if t := c.tunnel; t != nil && t.Upgraded() && t.endingSince == 0 && c.acceptedAt(l) < replaced {
+		if t := c.tunnel; t != nil && t.Upgraded() && t.endingSince == 0 && c.created < replaced {
 			if left--; left < 0 {
 				return 0
 			}

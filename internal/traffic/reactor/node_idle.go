@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 )
 
@@ -21,7 +22,7 @@ type idleConns struct {
 	list   []*conn
 	closed bool // the node was removed, or is now reached differently
 
-	replaced int64 // Live.Replaced when this pool was created
+	replaced mono.Time // Live.Replaced when this pool was created
 
 	keepAlive keepAlive // HTTP/1.1 only
 	wanted    int64     // the part of live.IdleWanted that this pool has caused or responded to
@@ -30,10 +31,10 @@ type idleConns struct {
 	sessions    []*session // sessions that accept new streams, whether idle or not
 	dial        *dialing   // dial in progress for another session
 	maxStreams  int        // the node's most recently advertised stream limit
-	connectedAt int64      // when the latest session was established
+	connectedAt mono.Time  // when the latest session was established
 
 	// Relayed connections only.
-	lastPut           int64
+	lastPut           mono.Time
 	closeNextReturned bool // close the next returned connection to free capacity on the peer
 }
 
@@ -88,7 +89,7 @@ func (l *loop) getIdle(ex *exchange, conns *idleConns) *conn {
 	for len(conns.list) > 0 {
 		node := conns.list[len(conns.list)-1]
 		switch {
-		case node.canRead || node.deadline != 0 && node.deadline <= l.mono:
+		case node.canRead || node.deadline != 0 && node.deadline <= l.now:
 			l.close(node) // also removes it from the list
 			continue
 		case !ex.Idempotent() && !l.safeToReuse(ex, node):
@@ -108,12 +109,12 @@ func (l *loop) putIdle(node *conn, settings *core.PoolSettings) {
 	// Leftovers of a head that arrived in pieces would be mistaken for the next response.
 	l.freeInput(node)
 	conns := node.idleConns
-	left := min(maxConnAge-time.Duration(l.mono-node.created), conns.idleTimeout(settings))
+	left := min(maxConnAge-l.now.Sub(node.created), conns.idleTimeout(settings))
 	if node.keepAlive > 0 {
 		left = min(left, node.advertisedIdle())
 	}
 	if conns.via != "" {
-		conns.lastPut, l.waitersDue = l.mono, true
+		conns.lastPut, l.waitersDue = l.now, true
 	}
 	if left <= 0 || settings.IdleConns == 0 || conns.closed || conns.closeNextReturned {
 		conns.closeNextReturned = false
@@ -130,7 +131,7 @@ func (l *loop) putIdle(node *conn, settings *core.PoolSettings) {
 		return
 	}
 	node.state = idle
-	node.idleSince = coarsely(l.mono)
+	node.idleSince = l.coarseNow()
 	node.listIndex = int32(len(conns.list))
 	conns.list = append(conns.list, node)
 	l.idleCount++

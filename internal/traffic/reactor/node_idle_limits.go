@@ -26,7 +26,7 @@ func (l *loop) makeIdleRoom(conns *idleConns, limit int) bool {
 	if len(conns.list) < limit { // other loops or ports have the rest
 		conns.wanted++
 		conns.live.IdleWanted.Add(1)
-		if l.engine.idleReclaim.dueEvery(l.mono, reclaimAfter) {
+		if l.engine.idleReclaim.dueEvery(l.now, reclaimAfter) {
 			for _, o := range l.engine.loops {
 				if o.stats.idleNodeConns.Load() > 0 {
 					o.post((*loop).reclaimIdle)

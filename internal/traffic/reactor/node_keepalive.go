@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A request that is not idempotent fails if the node closes the connection while the request is in
@@ -47,13 +48,13 @@ type keepAlive struct {
 
 	probe *conn // idle connection that is set aside to be observed; may be nil
 
-	ignoreAdvertisedUntil int64
-	onlyFreshUntil        int64
+	ignoreAdvertisedUntil mono.Time
+	onlyFreshUntil        mono.Time
 }
 
 // idleTime returns the time since the connection was last returned to the pool.
 func (l *loop) idleTime(node *conn) time.Duration {
-	return time.Duration(l.mono - node.idleSince.nanos())
+	return l.since(node.idleSince)
 }
 
 // advertisedIdle returns how long the connection may be idle according to the node's Keep-Alive
@@ -66,9 +67,9 @@ func (c *conn) advertisedIdle() time.Duration {
 // the connection.
 func (l *loop) safeIdle(node *conn) time.Duration {
 	switch k := &node.idleConns.keepAlive; {
-	case l.mono < k.onlyFreshUntil:
+	case l.now < k.onlyFreshUntil:
 		return freshFor
-	case node.keepAlive > 0 && l.mono >= k.ignoreAdvertisedUntil:
+	case node.keepAlive > 0 && l.now >= k.ignoreAdvertisedUntil:
 		return max(freshFor, node.advertisedIdle())
 	default:
 		return max(freshFor, min(k.survived-idleMargin, k.survived/4*3))
@@ -82,7 +83,7 @@ func (l *loop) safeToReuse(ex *exchange, node *conn) bool {
 		return true
 	}
 	// The node's machine may have restarted during an outage, without closing its connections.
-	sinceOutage := time.Duration(l.now - ex.Attempt.Live.RecoveredAt.Load())
+	sinceOutage := l.now.Sub(ex.Attempt.Live.RecoveredAt.Load())
 	return idle <= l.safeIdle(node) && idle < sinceOutage
 }
 
@@ -98,7 +99,7 @@ func (l *loop) startProbe(conns *idleConns, wanted time.Duration) {
 	conns.keepAlive.probe = node
 	wanted += wanted / 8 // the next interval may be a little longer
 	left := max(wanted+idleMargin, wanted/3*4) - l.idleTime(node)
-	l.arm(node, max(1, min(left, time.Duration(node.deadline-l.mono))))
+	l.arm(node, max(1, min(left, node.deadline.Sub(l.now))))
 }
 
 // idleTimedOut handles the deadline of an idle connection. A probe is half-closed first, and the
@@ -127,13 +128,13 @@ func (l *loop) idleTimedOut(node *conn) {
 func (l *loop) noteIdleEnd(node *conn, errno syscall.Errno) {
 	k, idle := &node.idleConns.keepAlive, l.idleTime(node)
 	if !node.writeClosed && idle < node.advertisedIdle() {
-		k.ignoreAdvertisedUntil = l.mono + int64(ignoreAdvertisedFor)
+		k.ignoreAdvertisedUntil = l.now.Add(ignoreAdvertisedFor)
 	}
 	switch {
 	case errno != 0: // a reset may answer a packet on a connection that was dropped long before
 		k.survived = min(k.survived, idle)
 	case node.writeClosed: // the node may have been slow to answer, so count until the half-close
-		k.survived = max(k.survived, idle-lingerFor+time.Duration(node.deadline-l.mono))
+		k.survived = max(k.survived, idle-lingerFor+node.deadline.Sub(l.now))
 	default:
 		k.survived = idle
 	}
@@ -141,7 +142,7 @@ func (l *loop) noteIdleEnd(node *conn, errno syscall.Errno) {
 
 // idleBefore returns how long the connection had been idle when the exchange began.
 func (l *loop) idleBefore(ex *exchange, node *conn) time.Duration {
-	return l.idleTime(node) - time.Duration(max(0, l.now-ex.start))
+	return l.idleTime(node) - max(0, l.now.Sub(ex.Record.Start))
 }
 
 // noteReused records that a reused connection has carried a complete exchange.
@@ -157,7 +158,7 @@ func (l *loop) noteReuseFailed(ex *exchange, node *conn, fault core.Fault) {
 		return
 	}
 	if fault == core.FaultReset || fault == core.FaultTimeout || l.unacked(node, true) {
-		node.idleConns.keepAlive.onlyFreshUntil = l.mono + int64(onlyFreshFor)
+		node.idleConns.keepAlive.onlyFreshUntil = l.now.Add(onlyFreshFor)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 // idleEnd is the way in which a timedNode ends an idle connection.
@@ -74,7 +76,7 @@ func (n *timedNode) post(pauses ...time.Duration) (failed, dials int) {
 	dials = -len(n.dialled)
 	for _, pause := range pauses {
 		for until := n.kernel.now.Add(pause); n.kernel.now.Before(until); {
-			n.loop.wakeBy(n.loop.mono + int64(min(until.Sub(n.kernel.now), finDelay/5)))
+			n.loop.wakeBy(n.loop.now.Add(min(until.Sub(n.kernel.now), finDelay/5)))
 			n.loop.turn()
 		}
 		n.client.receive([]byte(emptyPost))
@@ -200,7 +202,7 @@ func TestPostAvoidsAConnectionFromBeforeAnOutage(t *testing.T) {
 	n := newTimedNode(t, time.Minute, closesIdle, advertise(time.Minute))
 	n.post(0)
 	n.run(5*time.Second, nil)
-	n.live().RecoveredAt.Store(n.kernel.now.UnixNano())
+	n.live().RecoveredAt.Store(mono.Of(n.kernel.now))
 	if _, dials := n.post(every(2*time.Second, 3)...); dials != 1 {
 		t.Errorf("3 POSTs after the outage dialed %d times, want 1", dials)
 	}

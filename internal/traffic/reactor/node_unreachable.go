@@ -35,10 +35,10 @@ const (
 func (l *loop) awaitHead(ex *exchange) {
 	ex.headDeadline = never
 	if ex.Settings().HeadTimeout > 0 {
-		ex.headDeadline = l.mono + int64(ex.Settings().HeadTimeout)
+		ex.headDeadline = l.now.Add(ex.Settings().HeadTimeout)
 	}
 	if ex.InSubrequest() { // the subrequest's timeout also covers sending it
-		ex.headDeadline = min(ex.headDeadline, l.mono+int64(ex.SubrequestTimeLeft(l.now)))
+		ex.headDeadline = min(ex.headDeadline, l.now.Add(ex.SubrequestTimeLeft(l.now)))
 	} else if ex.node.writeBlocked() { // the body timeout applies until the request is flushed
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 		return
@@ -50,7 +50,7 @@ func (l *loop) awaitHead(ex *exchange) {
 // earlier.
 func (l *loop) armHeadTimeout(ex *exchange, after time.Duration) {
 	// The minimum is 1, because 0 would clear the deadline.
-	l.arm(ex.node, max(1, min(after, time.Duration(ex.headDeadline-l.mono))))
+	l.arm(ex.node, max(1, min(after, ex.headDeadline.Sub(l.now))))
 }
 
 // retryIfUnacked retries a request elsewhere if the node's host has stopped acknowledging data.
@@ -110,11 +110,11 @@ func (l *loop) retryUnreachable(snapshot *core.Snapshot) {
 	l.redialFromDeadOwners(snapshot)
 	if snapshot != l.lastSnapshot {
 		if l.lastSnapshot != nil && newlyUnreachable(l.lastSnapshot, snapshot) {
-			l.retryUntil = l.mono + int64(retryWindow)
+			l.retryUntil = l.now.Add(retryWindow)
 		}
 		l.lastSnapshot = snapshot
 	}
-	if l.mono >= l.retryUntil {
+	if l.now >= l.retryUntil {
 		return
 	}
 	nodes := map[*core.Live]*core.NodeView{}
@@ -142,7 +142,7 @@ func (l *loop) retryOne(ex *exchange, n *core.NodeView) {
 	switch {
 	case ex.node == nil || ex.node.state == connecting:
 		// A younger dial may have just been retried away from an unreachable node.
-		if l.mono-ex.dialing.began >= int64(ackCheckEvery) {
+		if l.now.Sub(ex.dialing.began) >= ackCheckEvery {
 			l.retryElsewhere(ex)
 		}
 	case ex.node.state != responding || !ex.upload.sent || ex.phase == phaseResponseBody || ex.node.writeBlocked() || ex.client.writeBlocked():

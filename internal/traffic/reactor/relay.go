@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
 )
 
@@ -45,10 +46,10 @@ const (
 
 // relayPeer is a loop's state for relaying through one peer.
 type relayPeer struct {
-	dials      int   // dials in progress
-	nextGrowth int64 // earliest time to dial while connections are being reused
-	fullUntil  int64 // the peer counts as full until then, and is probed by single dials
-	nextProbe  int64 // earliest time of the next such probe
+	dials      int       // dials in progress
+	nextGrowth mono.Time // earliest time to dial while connections are being reused
+	fullUntil  mono.Time // the peer counts as full until then, and is probed by single dials
+	nextProbe  mono.Time // earliest time of the next such probe
 
 	ask func(*relayPeer, pendingDial) // startRelayDial
 }
@@ -64,13 +65,13 @@ func (l *loop) dialRelayed(d *dialing) {
 	}
 	loops, reused := len(l.engine.loops), l.recentlyReturned(d)
 	busy := p.dials >= max(1, maxRelayDials/loops)
-	full := l.mono < min(p.fullUntil, p.nextProbe)
-	if busy || full || reused && l.mono < max(p.nextGrowth, d.began+int64(relayRetry)) {
+	full := l.now < min(p.fullUntil, p.nextProbe)
+	if busy || full || reused && l.now < max(p.nextGrowth, d.began.Add(relayRetry)) {
 		l.wait(d, phaseRelayLimit)
 		return
 	}
 	p.dials++
-	p.nextProbe = l.mono + int64(loops)*int64(relayRetry)
+	p.nextProbe = l.now.Add(time.Duration(loops) * relayRetry)
 	if reused {
 		p.nextGrowth = p.nextProbe
 	}
@@ -79,7 +80,7 @@ func (l *loop) dialRelayed(d *dialing) {
 
 // startRelayDial starts a goroutine that connects through the peer and then runs the bridge.
 func (l *loop) startRelayDial(p *relayPeer, pending pendingDial) {
-	way, limit := *pending.dialing.attempt.Via, time.Duration(pending.dialing.deadline-l.mono)
+	way, limit := *pending.dialing.attempt.Via, pending.dialing.deadline.Sub(l.now)
 	way.Port = pending.dialing.attempt.Port
 	l.engine.background.Go(func() {
 		b, err := l.engine.connectRelay(&way, limit)
@@ -110,7 +111,7 @@ func (e *Engine) connectRelay(way *core.RelayPath, limit time.Duration) (*bridge
 // recentlyReturned reports whether a connection that the dial could use was recently returned to
 // the pool.
 func (l *loop) recentlyReturned(d *dialing) bool {
-	return d.reuses() && !d.http2 && !d.attempt.Fresh && !d.exchange.needsOwnConn() && d.conns.lastPut != 0 && l.mono-d.conns.lastPut < int64(relayReuse)
+	return d.reuses() && !d.http2 && !d.attempt.Fresh && !d.exchange.needsOwnConn() && d.conns.lastPut != 0 && l.now.Sub(d.conns.lastPut) < relayReuse
 }
 
 func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error) {
@@ -118,7 +119,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 	l.waitersDue = true
 	full := errors.Is(err, syscall.EAGAIN)
 	if full {
-		p.fullUntil = l.mono + int64(relayTimeout)
+		p.fullUntil = l.now.Add(relayTimeout)
 	} else if err == nil {
 		p.nextProbe = 0 // the peer may have room for more
 	}

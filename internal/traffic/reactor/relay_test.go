@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // relaySite simulates a relaying balancer and ten nodes behind it, in virtual time. It has two processors.
@@ -50,7 +51,7 @@ func newRelaySite(t *testing.T, room int, takes time.Duration) *relaySite {
 		snap.Pools, view.Routes = append(snap.Pools, one.Pools[0]), append(view.Routes, route)
 	}
 	m := &relaySite{testLoop: s, room: room, takes: takes, response: noContent, due: map[time.Duration][]func(){}}
-	s.loop.engine.opts.Now = func() time.Time { return s.loop.engine.started.Add(m.now) }
+	s.loop.engine.opts.Clock = func() (mono.Time, mono.Offset) { return s.loop.engine.started.Add(m.now), 0 }
 	s.loop.relayPeers["lb2"] = &relayPeer{ask: m.connect}
 	s.kernel.onClose = func(f *fakeFD) {
 		if i := slices.Index(m.conns, f); i >= 0 {

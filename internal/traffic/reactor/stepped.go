@@ -17,7 +17,7 @@ type Stepped struct {
 }
 
 // NewStepped returns an engine that accepts from the descriptor 0 of k. The kernel must not block, and
-// opts.Now must be set. The seed determines all random numbers.
+// opts.Clock must be set. The seed determines all random numbers.
 func NewStepped(opts Options, k kernel.Kernel, seed uint64) *Stepped {
 	e, _ := newEngine(opts, func() (kernel.Kernel, error) { return k, nil }) // only opening can fail
 	l := e.loops[0]

@@ -38,7 +38,7 @@ func openOnPoll(t testing.TB, o enginetest.Options) enginetest.Engine {
 func openOn(t testing.TB, o enginetest.Options, loops int, system func() (kernel.Kernel, error)) *testEngine {
 	t.Helper()
 	c := &testEngine{}
-	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loops, Relay: o.Relay, Now: c.clock.now}, func() (kernel.Kernel, error) {
+	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loops, Relay: o.Relay, Clock: clockOf(c.clock.now)}, func() (kernel.Kernel, error) {
 		k, err := system()
 		return &dialHook{k, &c.dials}, err
 	})

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 	"roost/internal/traffic/kernel"
 )
@@ -61,7 +62,7 @@ func newTestLoops(t *testing.T, loops int, change func(*setup), nodes ...string)
 		s.dialled = append(s.dialled, n)
 		return n
 	}
-	e, err := newEngine(Options{Snapshot: &s.snap, Loops: loops, Now: func() time.Time { return s.kernel.now }, Log: slog.New(slog.NewTextHandler(testLog{t}, nil)),
+	e, err := newEngine(Options{Snapshot: &s.snap, Loops: loops, Clock: clockOf(func() time.Time { return s.kernel.now }), Log: slog.New(slog.NewTextHandler(testLog{t}, nil)),
 		Record: func(r *core.Record) {
 			c := *r
 			c.Target, c.Cause, c.Reason = strings.Clone(r.Target), strings.Clone(r.Cause), strings.Clone(r.Reason)
@@ -429,4 +430,9 @@ func TestNodeMayReadBodyLateAfterInterimResponse(t *testing.T) {
 	if body := bytes.Count(got, []byte("b")); body != size || !bytes.Contains(c.out, []byte("200 OK")) {
 		t.Errorf("the node received %d bytes of body, the client %q; want %d and a 200", body, c.out, size)
 	}
+}
+
+// clockOf returns a clock whose time of day is never set.
+func clockOf(now func() time.Time) mono.Clock {
+	return func() (mono.Time, mono.Offset) { return mono.Of(now()), 0 }
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // These tests let timeouts expire on the fake kernel and clock, where a busy machine cannot change
@@ -364,9 +365,9 @@ func TestSlowClientStillGetsResponseOfUnhealthyNode(t *testing.T) {
 	c := s.send(1000, "x")
 	s.node(0).receive(make([]byte, size))
 	s.settle()
-	s.live().LastData.Store(s.kernel.now.Add(-time.Minute).UnixNano())
+	s.live().LastData.Store(mono.Of(s.kernel.now.Add(-time.Minute)))
 	s.changePool(func(p *core.PoolView) { p.Nodes[0].Health = core.Unhealthy })
-	s.live().Lost.Store(s.kernel.now.UnixNano())
+	s.live().Lost.Store(mono.Of(s.kernel.now))
 	if !s.live().IsLost() {
 		t.Fatal("the node does not count as lost")
 	}

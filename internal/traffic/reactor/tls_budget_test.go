@@ -61,7 +61,7 @@ func TestClosedLongLivedTLSConnectionsAreReportedAsFreed(t *testing.T) {
 	freed := 0
 	onLoops(d.e, func(l *loop) {
 		l.slab.all(func(c *conn) {
-			c.created -= int64(time.Minute)
+			c.created = c.created.Add(-time.Minute)
 			l.forceAbort(c)
 		})
 		freed = l.freedTLS

@@ -40,7 +40,7 @@ func (l *loop) handshakeFailed(ln *listener, client netip.AddrPort, err error) {
 	}
 	l.countFailedHandshake(ln, err)
 	log, bound := l.engine.opts.Log, &l.engine.handshakeLog
-	if bound.period.due(l.mono) {
+	if bound.period.due(l.now) {
 		bound.failed.Store(0)
 	}
 	if bound.failed.Add(1) > maxLoggedHandshakes {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/format/pki"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/sniff"
@@ -43,7 +44,7 @@ type handshake struct {
 	client     netip.AddrPort
 	listener   *listener // the client's
 	last       bool      // no more input will come
-	queuedAt   int64
+	queuedAt   mono.Time
 
 	queued *list.Element // nil once started; guarded by the scheduler's mutex
 
@@ -56,10 +57,10 @@ type handshake struct {
 	evictable bool // see shouldEvict
 
 	// Only the loop accesses these fields.
-	waiting  bool  // the coroutine is waiting for input
-	answered bool  // the first step is complete
-	timeLeft int64 // of the head timeout, which pauses in the queue
-	deadline int64 // of a client that has been answered
+	waiting  bool          // the coroutine is waiting for input
+	answered bool          // the first step is complete
+	timeLeft time.Duration // of the head timeout, which pauses in the queue
+	deadline mono.Time     // of a client that has been answered
 }
 
 func (l *loop) startTLS(c *conn) {
@@ -121,7 +122,7 @@ func (l *loop) rejectClearText(c *conn, b []byte) {
 	}
 	l.countFailedHandshake(c.listener, errNotTLS)
 	ex := l.newExchange(c)
-	l.rejectRequest(ex, ex.RejectClearText(ex.snapshot, &ex.peer, unsafeString(b), ex.start))
+	l.rejectRequest(ex, ex.RejectClearText(ex.snapshot, &ex.peer, unsafeString(b), ex.Record.Start))
 }
 
 // queueHandshake queues a handshake with the records in b. If last is true, the input is invalid,
@@ -148,7 +149,7 @@ func (l *loop) queueHandshake(c *conn, b []byte, last bool) {
 	t.socket.input = slices.Clone(b[:n])
 	l.saveInput(c, b[n:])
 	if c.deadline != 0 {
-		h.timeLeft = max(1, c.deadline-l.mono)
+		h.timeLeft = max(1, c.deadline.Sub(l.now))
 		l.arm(c, maxHandshakeWait)
 	}
 	l.stats.handshakesPending.Add(1)
@@ -157,7 +158,7 @@ func (l *loop) queueHandshake(c *conn, b []byte, last bool) {
 
 func (l *loop) newHandshake(c *conn) *handshake {
 	h := &handshake{engine: l.engine, conn: &tlsConn{}, listener: c.listener,
-		client: netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), token: c.token(), queuedAt: l.mono}
+		client: netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), token: c.token(), queuedAt: l.now}
 	h.conn.socket = tlsSocket{loop: l, conn: c, handshake: h}
 	c.state, c.tls = handshaking, h.conn
 	return h
@@ -270,7 +271,7 @@ func (l *loop) handshakeWaits(h *handshake) {
 		return
 	}
 	if !h.answered && h.timeLeft != 0 {
-		h.deadline = l.mono + h.timeLeft
+		h.deadline = l.now.Add(h.timeLeft)
 		l.armHandshake(c, h)
 	}
 	h.answered = true
@@ -278,11 +279,11 @@ func (l *loop) handshakeWaits(h *handshake) {
 }
 
 // age returns the time since the first reply to a client that has a deadline.
-func (h *handshake) age(now int64) int64 { return now - (h.deadline - h.timeLeft) }
+func (h *handshake) age(now mono.Time) time.Duration { return h.timeLeft - h.deadline.Sub(now) }
 
 // armHandshake sets the timer to the deadline, or to the next check for eviction.
 func (l *loop) armHandshake(c *conn, h *handshake) {
-	left := time.Duration(max(1, h.deadline-l.mono))
+	left := max(1, h.deadline.Sub(l.now))
 	if h.evictable {
 		left = min(left, handshakeGrace)
 	}
@@ -353,7 +354,7 @@ func (l *loop) handshakeEnded(h *handshake, err error) {
 	}
 	socket.handshake = nil
 	if h.deadline != 0 {
-		l.arm(c, time.Duration(max(1, h.deadline-l.mono))) // ends the checks for eviction
+		l.arm(c, max(1, h.deadline.Sub(l.now))) // ends the checks for eviction
 	}
 	alert := len(h.output) > 0
 	switch errno := h.sendOutput(l, c); {
@@ -380,7 +381,7 @@ func (l *loop) countHandshake(h *handshake, err error) {
 		return
 	}
 	if h.deadline != 0 {
-		l.engine.handshakes.noteSuccess(h.age(l.mono))
+		l.engine.handshakes.noteSuccess(h.age(l.now))
 	}
 	l.stats.handshakesDone.Add(1)
 	h.listener.handshakes.Add(1)
@@ -425,7 +426,7 @@ func (l *loop) handshakeTimeout(c *conn) {
 		l.refuseHandshake(c, errHandshakeUnfinished)
 		return
 	}
-	if h := c.tls.socket.handshake; h != nil && l.mono < h.deadline && !(h.waiting && l.engine.handshakes.shouldEvict(h.age(l.mono))) {
+	if h := c.tls.socket.handshake; h != nil && l.now < h.deadline && !(h.waiting && l.engine.handshakes.shouldEvict(h.age(l.now))) {
 		l.armHandshake(c, h)
 		l.startHandshakeWorker() // memory may have become free
 		return

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/format/pki"
@@ -26,7 +25,7 @@ var (
 func (l *loop) startNodeTLS(d *dialing) {
 	node, protocol := *d.node, "http/1.1"
 	if d.deadline != 0 {
-		l.arm(node, time.Duration(max(1, d.deadline-l.mono)))
+		l.arm(node, max(1, d.deadline.Sub(l.now)))
 	}
 	var header []byte // the PROXY header precedes the handshake
 	if local := l.localAddr(d.client, d.settings); d.tunnel != nil {

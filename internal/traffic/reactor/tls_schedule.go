@@ -5,6 +5,8 @@ import (
 	"container/list"
 	"sync"
 	"time"
+
+	"roost/internal/core/mono"
 )
 
 const (
@@ -29,7 +31,7 @@ type handshakeScheduler struct {
 	assured                    int // handshakes with clients that may start however full the memory is
 	memory                     int64
 	memoryInUse                func() int64 // may be nil
-	clock                      func() int64
+	clock                      func() mono.Time
 
 	mu      sync.Mutex
 	workers int
@@ -41,7 +43,7 @@ type handshakeScheduler struct {
 	// protected counts the started handshakes that are not evictable. They get half of the assured
 	// places, so that a storm of slow devices makes progress too. With more, eviction might free no place.
 	protected int
-	usualTime int64 // moving average of the time that clients take to complete a handshake
+	usualTime time.Duration // moving average of the time that clients take to complete a handshake
 }
 
 func (e *Engine) initHandshakes() {
@@ -52,7 +54,7 @@ func (e *Engine) initHandshakes() {
 	s.memory = memory
 	s.memoryInUse = e.opts.MemoryInUse
 	s.maxQueuedBytes = int(min(memory/8, 1<<30))
-	s.clock = func() int64 { return int64(e.opts.Now().Sub(e.started)) }
+	s.clock = e.opts.Clock.Now
 }
 
 // capacity returns how many handshakes with clients may be started in all. Beyond the assured number,
@@ -133,7 +135,7 @@ func (s *handshakeScheduler) next() *handshake {
 		return nil
 	}
 	e := s.clients.Front()
-	if s.clock()-e.Value.(*handshake).queuedAt > int64(newestFirstAfter) {
+	if s.clock().Sub(e.Value.(*handshake).queuedAt) > newestFirstAfter {
 		e = s.clients.Back()
 	}
 	h := s.unqueue(e)
@@ -156,7 +158,7 @@ func (s *handshakeScheduler) finish(h *handshake) {
 }
 
 // noteSuccess records the time from a handshake's first reply to its completion.
-func (s *handshakeScheduler) noteSuccess(took int64) {
+func (s *handshakeScheduler) noteSuccess(took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.usualTime += (took - s.usualTime) / 8
@@ -165,7 +167,7 @@ func (s *handshakeScheduler) noteSuccess(took int64) {
 // shouldEvict reports whether a handshake of the given age must yield its memory to a queued client.
 // It must be much slower than those that succeed: if all clients are slow, as on a congested link,
 // replacing them only adds load. The margin below the capacity covers memory that was just released.
-func (s *handshakeScheduler) shouldEvict(age int64) bool {
+func (s *handshakeScheduler) shouldEvict(age time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.started > s.assured && s.memoryInUse != nil && s.memoryInUse() > s.memory/8*7 {

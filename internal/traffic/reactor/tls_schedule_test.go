@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 )
 
@@ -154,7 +155,7 @@ func TestGrowingHandshakeIsClosedWhenMemoryIsOverdrawn(t *testing.T) {
 func TestHandshakeOrder(t *testing.T) {
 	const older, newer, node, resumed = 0, 1, 2, 3
 	for delay, want := range map[time.Duration][]int{0: {resumed, node, older, newer}, 2 * newestFirstAfter: {resumed, node, newer, older}} {
-		s := handshakeScheduler{maxWorkers: 2, assured: 8, maxQueuedBytes: 1 << 20, clock: func() int64 { return int64(delay) }}
+		s := handshakeScheduler{maxWorkers: 2, assured: 8, maxQueuedBytes: 1 << 20, clock: func() mono.Time { return mono.Time(delay) }}
 		all := []*handshake{older: {conn: &tlsConn{}}, newer: {conn: &tlsConn{}},
 			node:    {nodeConfig: func() (*tls.Config, error) { return nil, nil }},
 			resumed: {step: func() (struct{}, bool) { return struct{}{}, false }}}

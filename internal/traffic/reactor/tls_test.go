@@ -100,7 +100,7 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *core.S
 		}
 	}
 	var err error
-	d.e, err = newEngine(Options{Snapshot: snap, Log: log, Loops: d.loops, Permits: d.permits, Record: record, Now: d.clock.now}, func() (kernel.Kernel, error) {
+	d.e, err = newEngine(Options{Snapshot: snap, Log: log, Loops: d.loops, Permits: d.permits, Record: record, Clock: clockOf(d.clock.now)}, func() (kernel.Kernel, error) {
 		s, err := kernel.Open(slog.New(slog.DiscardHandler))
 		if d.wrap == nil || err != nil {
 			return s, err

@@ -81,7 +81,7 @@ func (t *tunnel) other(c *conn) *conn {
 // the node sent after it.
 func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 	client, node, pool, poolID := ex.client, ex.node, ex.Attempt.Pool, ex.Pool.ID
-	t := &tunnel{client: client, node: node, sendTimeout: coarsely(int64(ex.limits.send)), halfClosedTimeout: coarsely(int64(ex.Settings().BodyTimeout)),
+	t := &tunnel{client: client, node: node, sendTimeout: coarsely(ex.limits.send), halfClosedTimeout: coarsely(ex.Settings().BodyTimeout),
 		bytesIn: ex.ReqBody.Bytes, bytesOut: int64(len(input))}
 	l.engine.opts.Warm.Observe(&ex.Attempt, &ex.Record, l.random(), l.now)
 	ex.StartTunnel(&t.Tunnel)
@@ -242,12 +242,12 @@ func (l *loop) setTunnelTimeout(t *tunnel, c *conn) {
 	switch {
 	case t.leaving(): // shutdownTunnel or the move has set the timeout
 	case c.writeBlocked():
-		l.arm(c, time.Duration(t.sendTimeout.nanos()))
+		l.arm(c, t.sendTimeout.duration())
 	case c == t.client && t.endedByNode():
 		l.arm(c, streamCloseGrace)
 	// While other is blocked, c is not being read, so it may not really be idle.
 	case other.eof && !c.eof && !other.writeBlocked():
-		timeout, idle := time.Duration(t.halfClosedTimeout.nanos()), l.tunnelIdleTimeout(c)
+		timeout, idle := t.halfClosedTimeout.duration(), l.tunnelIdleTimeout(c)
 		l.arm(c, min(cmp.Or(timeout, idle), cmp.Or(idle, timeout)))
 	default:
 		l.arm(c, l.tunnelIdleTimeout(c))
@@ -345,7 +345,7 @@ func (l *loop) tunnelTimeout(c *conn) {
 		l.endTunnel(t, true, causeCut, l.abort)
 	case t.is(moving):
 		l.redirects.continueMove(t)
-	case c.writeBlocked() && l.blockedByOtherStreams(c, time.Duration(t.sendTimeout.nanos())):
+	case c.writeBlocked() && l.blockedByOtherStreams(c, t.sendTimeout.duration()):
 		l.setTunnelTimeout(t, c)
 	case c.writeBlocked():
 		l.endTunnel(t, true, causeWriteTimeout, l.abort)
@@ -371,7 +371,7 @@ func (l *loop) shutdownTunnel(t *tunnel) {
 	if t.is(moving) && !l.redirects.dismissNow(t) {
 		return
 	}
-	t.endingSince = coarsely(l.mono)
+	t.endingSince = l.coarseNow()
 	t.closedBy(core.ClosedByRoost)
 	for _, c := range [...]*conn{t.client, t.node} {
 		l.closeWrite(c)
@@ -407,6 +407,6 @@ func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn))
 	l.redirects.unfollow(t)
 	end(t.client)
 	end(t.node)
-	l.engine.opts.Record(&l.spareRecord)
+	l.report(&l.spareRecord)
 	l.spareRecord = core.Record{} // drop the reference to the route
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -18,7 +19,7 @@ const (
 )
 
 type keepWarm struct {
-	dueAt int64
+	dueAt mono.Time
 	nodes []warmNode // nodes still to be visited
 }
 
@@ -32,16 +33,16 @@ type warmNode struct {
 
 func (l *loop) keepTunnelsWarm() {
 	k := &l.keepWarm
-	if l.mono >= k.dueAt {
+	if l.now >= k.dueAt {
 		if len(k.nodes) == 0 {
 			k.nodes = l.nodesWithTunnels()
 		}
 		for share := keepWarmShare; len(k.nodes) > 0 && l.keepNodeWarm(&k.nodes[0], &share); {
 			k.nodes = k.nodes[1:]
 		}
-		k.dueAt = l.mono + int64(keepWarmPause)
+		k.dueAt = l.now.Add(keepWarmPause)
 		if len(k.nodes) == 0 {
-			*k = keepWarm{dueAt: l.mono + int64(keepWarmInterval(l.engine.opts.Snapshot.Load()))}
+			*k = keepWarm{dueAt: l.now.Add(keepWarmInterval(l.engine.opts.Snapshot.Load()))}
 		}
 	}
 	if len(k.nodes) > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 )
 
 func TestOpenWebSocketKeepsItsSessionInUse(t *testing.T) {
@@ -17,12 +18,12 @@ func TestOpenWebSocketKeepsItsSessionInUse(t *testing.T) {
 		s.pool.Remember = remember
 	})
 	pool := &s.snap.Load().Pools[0]
-	choices.Configure(pool.Live, remember, false, s.kernel.now.UnixNano())
+	choices.Configure(pool.Live, remember, false, mono.Of(s.kernel.now))
 	wantSessions := func(when string, want int) {
 		t.Helper()
 		status := core.PoolStatus{Nodes: []core.NodeStatus{{ID: pool.Nodes[0].ID, AdminState: core.AdminDraining.String()}}}
 		m, _ := choices.Of(pool)
-		m.Describe(&status, s.kernel.now.UnixNano())
+		m.Describe(&status, mono.Of(s.kernel.now), 0)
 		if got := status.Nodes[0].Sessions; got != want {
 			t.Errorf("%s: %d sessions are in use, want %d", when, got, want)
 		}

@@ -53,7 +53,8 @@ func (l *loop) freeTCPSession(tcp *tcpSession) {
 
 func (l *loop) routeTCP(c *conn, snapshot *core.Snapshot, settings *core.ListenerSettings) {
 	tcp := l.newTCPSession(c)
-	result, reply := tcp.Accept(snapshot, &tcp.peer, unsafeString(l.input(c)), c.eof, c.acceptedAt(l), l.now)
+	tcp.Record.Offset = l.offset
+	result, reply := tcp.Accept(snapshot, &tcp.peer, unsafeString(l.input(c)), c.eof, c.created, l.now)
 	if rt := tcp.Record.Route; result == proxy.NeedMore && rt != nil && rt.ReadsMessage() {
 		if why, ok := (*proxy.SearchCost)(&c.discarded).Add(len(l.input(c))); !ok {
 			result, reply = proxy.Reject, why
@@ -72,7 +73,7 @@ func (l *loop) routeTCP(c *conn, snapshot *core.Snapshot, settings *core.Listene
 }
 
 func (l *loop) startTCP(c *conn, tcp *tcpSession, sendTimeout time.Duration) {
-	t := &tunnel{client: c, session: tcp, sendTimeout: coarsely(int64(sendTimeout))}
+	t := &tunnel{client: c, session: tcp, sendTimeout: coarsely(sendTimeout)}
 	c.tunnel, c.state = t, tunneling
 	l.arm(c, 0)
 	if tcp.Lookup != nil {
@@ -85,7 +86,7 @@ func (l *loop) startTCP(c *conn, tcp *tcpSession, sendTimeout time.Duration) {
 // rejectTCP resets a connection. reply is logged but not sent, because the client's protocol is
 // unknown.
 func (l *loop) rejectTCP(c *conn, tcp *tcpSession, reply proxy.LocalReply) {
-	l.engine.opts.Record(tcp.Finish(reply, l.now))
+	l.report(tcp.Finish(reply, l.now))
 	l.freeTCPSession(tcp)
 	l.abort(c)
 }
@@ -106,7 +107,7 @@ func (l *loop) connectTCP(t *tunnel) {
 	}
 	tcp.phase = phaseConnecting
 	tcp.settings = tcp.Pool.Settings
-	t.halfClosedTimeout = coarsely(int64(tcp.settings.BodyTimeout))
+	t.halfClosedTimeout = coarsely(tcp.settings.BodyTimeout)
 	if !l.redirectTCP(t) && !l.throttleTCP(t) {
 		l.startDial(d) // continues in tcpConnected or tcpFailed
 	}

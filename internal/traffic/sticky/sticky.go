@@ -8,6 +8,7 @@ package sticky
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -54,6 +55,13 @@ func Node(value []byte) (tag core.CookieTag, ok bool) {
 	}
 	n, ok := parseHex(value[dotAt+1:])
 	return core.CookieTag(n), ok
+}
+
+// SetAge sets the CookieAge of a key that may be one of Roost's cookies.
+func SetAge(k *core.Key, now int64) {
+	if k.Cookie && len(k.Bytes) == Len {
+		k.CookieAge = int32(min(max(Age(k.Bytes, now)/time.Second, 0), math.MaxInt32))
+	}
 }
 
 // Age returns the time since a value that names a node was issued.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // exchange is an entry of the queue. Its strings are constants or belong to a configuration or a
@@ -22,7 +23,9 @@ import (
 type exchange struct {
 	core.Trace
 	id                    core.TraceID
-	start, end, queued    int64
+	start, end            mono.Time
+	offset                mono.Offset
+	queued                int64
 	listener, route, pool string
 	method, proto, reason string
 	status                uint16
@@ -31,12 +34,14 @@ type exchange struct {
 }
 
 func (x *exchange) fill(r *core.Record, t *core.Trace, listener string) {
-	*x = exchange{Trace: *t, id: r.TraceID, start: r.Start, end: r.Start + r.Nanos, queued: r.Queued, listener: listener, pool: string(r.Pool),
+	*x = exchange{Trace: *t, id: r.TraceID, start: r.Start, end: r.End(), offset: r.Offset, queued: r.Queued, listener: listener, pool: string(r.Pool),
 		method: knownMethod(r.Method), proto: r.Proto, reason: r.Reason, status: r.Status, tries: r.Tries, aborted: r.Aborted}
 	if r.Route != nil {
 		x.route = r.Route.Name
 	}
 }
+
+func (x *exchange) unixNano(t mono.Time) uint64 { return uint64(x.offset.UnixNano(t)) }
 
 // knownMethod returns a constant equal to method, or "" if OpenTelemetry's conventions do not list
 // the method.
@@ -83,7 +88,7 @@ func (x *exchange) serverSpan() *tracepb.Span {
 	}
 	call := a.grpc(grpc)
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_SERVER,
-		Name: strings.TrimSpace(cmp.Or(x.method, "HTTP") + " " + x.route), StartTimeUnixNano: uint64(x.start), EndTimeUnixNano: uint64(x.end), Attributes: a}
+		Name: strings.TrimSpace(cmp.Or(x.method, "HTTP") + " " + x.route), StartTimeUnixNano: x.unixNano(x.start), EndTimeUnixNano: x.unixNano(x.end), Attributes: a}
 	if x.Parent != (core.SpanID{}) {
 		span.ParentSpanId = x.Parent[:]
 	}
@@ -118,7 +123,7 @@ func (x *exchange) clientSpan(try int) *tracepb.Span {
 	a.text("roost.why", at.Why.String())
 	call := a.grpc(at.GRPC)
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: at.Span[:], ParentSpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_CLIENT,
-		Name: cmp.Or(x.method, "HTTP"), StartTimeUnixNano: uint64(at.Start), EndTimeUnixNano: uint64(cmp.Or(at.End, x.end)), Attributes: a}
+		Name: cmp.Or(x.method, "HTTP"), StartTimeUnixNano: x.unixNano(at.Start), EndTimeUnixNano: x.unixNano(cmp.Or(at.End, x.end)), Attributes: a}
 	switch {
 	case at.Fault != core.NoFault:
 		setError(span, at.Fault.String())

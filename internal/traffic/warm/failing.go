@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/route"
 )
 
@@ -88,7 +89,7 @@ func (b *breakdown) rotate() bool {
 type failures struct {
 	all   breakdown
 	keys  map[core.KeyHash]*failingKey
-	began int64 // start of the current period
+	began mono.Time // start of the current period
 }
 
 type failingKey struct {
@@ -99,7 +100,7 @@ type failingKey struct {
 // broken reports whether at least half of the key's requests fail.
 func (k *failingKey) broken() bool { return k.failed() >= max(minFailures, k.of(served)) }
 
-func (f *failures) add(m *timing, now int64) {
+func (f *failures) add(m *timing, now mono.Time) {
 	f.age(now)
 	if m.result == inconclusive || m.result == served && len(f.all.nodes) == 0 {
 		return
@@ -121,12 +122,12 @@ func (f *failures) add(m *timing, now int64) {
 }
 
 // age drops the counts that are older than the previous period.
-func (f *failures) age(now int64) {
-	switch elapsed := time.Duration(now - f.began); {
+func (f *failures) age(now mono.Time) {
+	switch elapsed := now.Sub(f.began); {
 	case elapsed < 0 || elapsed >= 2*failurePeriod || len(f.all.nodes) == 0:
 		*f = failures{began: now}
 	case elapsed >= failurePeriod:
-		f.began += int64(failurePeriod)
+		f.began = f.began.Add(failurePeriod)
 		f.all.rotate()
 		drop(&f.keys, func(_ core.KeyHash, k *failingKey) bool { return k.rotate() })
 	}
@@ -152,7 +153,7 @@ type FailingKey struct {
 func (k *FailingKey) Failed() int { return k.Errors + k.Timeouts + k.Abandoned }
 
 // Failing returns a pool's failing keys, most failures first.
-func (t *Tracker) Failing(id core.PoolID, now int64) (keys []FailingKey) {
+func (t *Tracker) Failing(id core.PoolID, now mono.Time) (keys []FailingKey) {
 	p := t.byID[id]
 	if p == nil {
 		return nil

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // keyMove records that one key moved to a new home.
@@ -21,7 +22,7 @@ type move struct {
 	pool        *pool
 	cause       Cause
 	node        core.NodeRef
-	first, last int64
+	first, last mono.Time
 	from, to    []tally // sorted by node
 }
 
@@ -31,7 +32,7 @@ type tally struct {
 }
 
 // move makes the visited node the key's home, and determines the cause of the move.
-func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
+func (p *pool) move(h *history, v *visit, since mono.Time, now second) keyMove {
 	m := keyMove{key: v.key, cause: p.unavailableCause(h.home, since), node: h.home, from: h.home, to: v.node, seen: h.seenHome}
 	back, wasOut := p.returns[v.node]
 	switch ex := p.view.Table.Exception(v.key); {
@@ -56,7 +57,7 @@ func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
 	return m
 }
 
-func (t *Tracker) addMove(p *pool, k keyMove, now int64) {
+func (t *Tracker) addMove(p *pool, k keyMove, now mono.Time) {
 	m := t.moveOf(p, k, now)
 	if m == nil {
 		if m = (&move{pool: p, cause: k.cause, node: k.node, first: now}); len(t.moves) == maxMoves {
@@ -70,12 +71,12 @@ func (t *Tracker) addMove(p *pool, k keyMove, now int64) {
 
 // moveOf returns the move that a key belongs to, or nil. That move is either still in progress or
 // began after the key's last request at its old home.
-func (t *Tracker) moveOf(p *pool, k keyMove, now int64) *move {
+func (t *Tracker) moveOf(p *pool, k keyMove, now mono.Time) *move {
 	for _, m := range slices.Backward(t.moves) {
 		if m.pool != p || m.node != k.node {
 			continue
 		}
-		if m.cause == k.cause && (now-m.last < int64(time.Minute) || k.seen <= secondOf(m.first)) {
+		if m.cause == k.cause && (now.Sub(m.last) < time.Minute || k.seen <= secondOf(m.first)) {
 			return m
 		}
 		if k.node != core.NoNode {

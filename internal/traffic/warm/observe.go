@@ -1,6 +1,9 @@
 package warm
 
-import "roost/internal/core"
+import (
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
 
 // visit records that a node served a key.
 type visit struct {
@@ -33,7 +36,7 @@ type timing struct {
 
 // Observe counts a finished exchange or a new long connection, given its last attempt. It does
 // nothing if t is nil.
-func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now int64) {
+func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now mono.Time) {
 	if t == nil || r.Route == nil || r.Moved {
 		return
 	}
@@ -67,7 +70,7 @@ func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now int64
 
 // Keep records that a connection for the key is still open at the node. It returns false if the
 // queue is full, in which case the caller must try again later.
-func (t *Tracker) Keep(pool core.PoolRef, live *core.PoolLive, key core.KeyHash, node core.NodeRef, now int64) bool {
+func (t *Tracker) Keep(pool core.PoolRef, live *core.PoolLive, key core.KeyHash, node core.NodeRef, now mono.Time) bool {
 	if t.find(pool, live).sample.Load().weightOf(key) == 0 {
 		return true
 	}

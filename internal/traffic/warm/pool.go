@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
-// second is a Unix time in seconds, plus one. Zero means never.
+// second is a time in seconds, plus one. Zero means never.
 type second uint32
 
-func secondOf(nanos int64) second { return second(nanos/1e9) + 1 }
+func secondOf(t mono.Time) second { return second(t/1e9) + 1 }
 
 func (s second) within(d time.Duration, now second) bool {
 	return s != 0 && time.Duration(int32(now-s))*time.Second <= d
@@ -72,7 +73,7 @@ func (p *pool) setLimit(limit uint64) {
 
 // count records a visit that occurred after since. If the visit shows that the key has a new home,
 // count returns the move.
-func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) {
+func (p *pool) count(v *visit, since mono.Time, now second) (m keyMove, moved bool) {
 	weight := p.sample.Load().keysRepresented(v.key)
 	if weight == 0 {
 		return m, false
@@ -118,7 +119,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 }
 
 // isNewHome reports whether the visited node has replaced home as the key's home.
-func (p *pool) isNewHome(v *visit, home core.NodeRef, since int64) bool {
+func (p *pool) isNewHome(v *visit, home core.NodeRef, since mono.Time) bool {
 	if (p.view.Settings.Remember > 0 || p.view.KeepsSessions()) && p.view.Table.Exception(v.key) == nil {
 		return v.byMemory() || p.unavailableCause(home, since) != ""
 	}
@@ -126,7 +127,7 @@ func (p *pool) isNewHome(v *visit, home core.NodeRef, since int64) bool {
 }
 
 // preferredNode returns the node that the visit's key goes to when no node is busy.
-func (p *pool) preferredNode(v *visit, since int64) core.NodeRef {
+func (p *pool) preferredNode(v *visit, since mono.Time) core.NodeRef {
 	for w := p.view.Table.Walk(v.key); ; {
 		switch ref, _ := w.Next(); {
 		case ref == core.NoNode:
@@ -143,7 +144,7 @@ func (p *pool) preferredNode(v *visit, since int64) core.NodeRef {
 }
 
 // unavailableCause returns the reason why a node takes no requests, or "" if it does take them.
-func (p *pool) unavailableCause(ref core.NodeRef, since int64) Cause {
+func (p *pool) unavailableCause(ref core.NodeRef, since mono.Time) Cause {
 	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
 	switch {
 	case listed.Share == 0:

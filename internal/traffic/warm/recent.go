@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Each pair of key and node is queued once per period of 8.6 s.
@@ -18,7 +19,7 @@ type recent [1 << 14][4]atomic.Uint32
 
 // find returns nil if the pair is in the cache. Otherwise it returns a location and the word to
 // store there once the pair has been queued.
-func (r *recent) find(pool core.PoolRef, key core.KeyHash, node core.NodeRef, now int64) (*atomic.Uint32, uint32) {
+func (r *recent) find(pool core.PoolRef, key core.KeyHash, node core.NodeRef, now mono.Time) (*atomic.Uint32, uint32) {
 	h := uint64(key) ^ (uint64(pool)<<16|uint64(node))*0x9e3779b97f4a7c15
 	h = (h ^ h>>32) * 0xbf58476d1ce4e5b9
 	period := uint32((uint64(now) + h&(1<<periodShift-1)) >> periodShift) // periods are staggered by pair

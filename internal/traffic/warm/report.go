@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // Counts holds cumulative counts of a pool's requests, by whether their key was warm.
@@ -64,7 +65,7 @@ const (
 // Move describes keys that changed nodes for the same cause. A key is added on its first request at
 // the new node.
 type Move struct {
-	First, Last int64 // Unix nanoseconds
+	First, Last mono.Time
 	Cause       Cause
 	Node        core.NodeID // the node that failed, was drained or removed, or returned
 	Keys        float64
@@ -103,11 +104,11 @@ func (t *Tracker) Keys(id core.PoolID) iter.Seq2[core.KeyHash, float64] {
 
 // Busiest returns a pool's busiest keys, busiest first.
 func (t *Tracker) Busiest(id core.PoolID) []BusyKey {
-	return cmp.Or(t.byID[id], t.unknown).busiest.report(time.Duration(t.collectedAt - t.rankedAt).Seconds())
+	return cmp.Or(t.byID[id], t.unknown).busiest.report(t.collectedAt.Sub(t.rankedAt).Seconds())
 }
 
 // Report builds a pool's report by scanning all of its tracked keys.
-func (t *Tracker) Report(view *core.PoolView, now int64) Report {
+func (t *Tracker) Report(view *core.PoolView, now mono.Time) Report {
 	r, p := Report{Nodes: make([]NodeKeys, len(view.Nodes))}, t.byID[view.ID]
 	if p == nil || !continues(p.view.Table, view.Table) {
 		return r

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/queue"
 )
 
@@ -38,9 +39,9 @@ type Tracker struct {
 	byLive       map[*core.PoolLive]*pool
 	keys, others int     // totals over all pools
 	moves        []*move // oldest first
-	collectedAt  int64
-	rankedAt     int64
-	expiredAt    int64
+	collectedAt  mono.Time
+	rankedAt     mono.Time
+	expiredAt    mono.Time
 }
 
 // New returns an empty Tracker.
@@ -53,19 +54,19 @@ func New() *Tracker {
 }
 
 // Collect processes the items that the request path has queued, and returns how long to wait before
-// calling it again. now is in Unix nanoseconds.
-func (t *Tracker) Collect(s *core.Snapshot, now int64) (wait time.Duration) {
+// calling it again.
+func (t *Tracker) Collect(s *core.Snapshot, now mono.Time) (wait time.Duration) {
 	if s == nil {
 		return CollectEvery
 	}
 	if t.collectedAt == 0 || now < t.collectedAt { // first call, or the clock was set back
-		t.collectedAt = now - int64(CollectEvery)
+		t.collectedAt = now.Add(-CollectEvery)
 		t.rankedAt, t.expiredAt = t.collectedAt, t.collectedAt
 	}
 	if s != t.snapshot {
 		t.follow(s)
 	}
-	if before := now - int64(CollectEvery); before-t.collectedAt > int64(longestGap) {
+	if before := now.Add(-CollectEvery); before.Sub(t.collectedAt) > longestGap {
 		t.rank(before) // there were no requests until then, so the pause must not age the new ones
 	}
 	known := len(t.byID)
@@ -77,11 +78,11 @@ func (t *Tracker) Collect(s *core.Snapshot, now int64) (wait time.Duration) {
 			}
 		}
 	})
-	if manyTimings || now-t.rankedAt >= int64(time.Second) {
+	if manyTimings || now.Sub(t.rankedAt) >= time.Second {
 		t.rank(now)
 	}
 	manyVisits := t.visits.Drain(func(v *visit) { t.count(v, now) })
-	if now-t.expiredAt >= int64(expireEvery) {
+	if now.Sub(t.expiredAt) >= expireEvery {
 		t.expire(now)
 	}
 	if len(t.byID) != known {
@@ -172,7 +173,7 @@ func (t *Tracker) poolOf(live *core.PoolLive) *pool {
 	return nil
 }
 
-func (t *Tracker) count(v *visit, now int64) {
+func (t *Tracker) count(v *visit, now mono.Time) {
 	p := t.poolOf(v.pool)
 	if p == nil || int(v.node) >= len(p.view.Nodes) {
 		return
@@ -199,7 +200,7 @@ func (t *Tracker) change(p *pool, change func()) {
 
 // narrow shrinks the sample of the largest pool by an eighth, so that small pools stay exact even
 // next to large ones.
-func (t *Tracker) narrow(size func(*pool) int, now int64) {
+func (t *Tracker) narrow(size func(*pool) int, now mono.Time) {
 	var largest *pool
 	for _, p := range t.byID {
 		if largest == nil || size(p) > size(largest) {
@@ -216,9 +217,9 @@ func (t *Tracker) narrow(size func(*pool) int, now int64) {
 }
 
 // expire drops old data, and widens samples if there is room again.
-func (t *Tracker) expire(now int64) {
+func (t *Tracker) expire(now mono.Time) {
 	t.expiredAt = now
-	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return now-m.last > int64(time.Hour) })
+	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return now.Sub(m.last) > time.Hour })
 	for _, p := range t.byID {
 		t.change(p, func() { p.expire(secondOf(now)) })
 		p.failures.age(now)
@@ -234,8 +235,8 @@ func (t *Tracker) expire(now int64) {
 }
 
 // rank updates each pool's busiest keys and adjusts the fraction of its requests that are timed.
-func (t *Tracker) rank(now int64) {
-	seconds, active := max(time.Duration(now-t.rankedAt), collectSoon).Seconds(), 0
+func (t *Tracker) rank(now mono.Time) {
+	seconds, active := max(now.Sub(t.rankedAt), collectSoon).Seconds(), 0
 	t.rankedAt = now
 	for _, p := range t.byID {
 		active += min(len(p.busiest.keys), 1)

@@ -294,7 +294,7 @@ func TestObserveRunsConcurrentlyWithCollect(t *testing.T) {
 	for range loops {
 		all.Go(func() {
 			for i := range keys * rounds {
-				w.tracker.Observe(&attempts[i%keys], &core.Record{Route: &w.route}, 0, w.now+int64(i)*1e8)
+				w.tracker.Observe(&attempts[i%keys], &core.Record{Route: &w.route}, 0, w.now.Add(time.Duration(int64(i)*1e8)))
 			}
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
@@ -22,7 +23,7 @@ type world struct {
 	input    place.Input
 	route    core.Route
 	rnd      *rand.Rand
-	now, due int64
+	now, due mono.Time
 	gap      time.Duration // between two requests
 	takes    time.Duration
 	name     []byte
@@ -90,10 +91,10 @@ func (w *world) addPools(n int) {
 	})
 }
 
-func (w *world) collect() { w.due = w.now + int64(w.tracker.Collect(w.snapshot, w.now)) }
+func (w *world) collect() { w.due = w.now.Add(w.tracker.Collect(w.snapshot, w.now)) }
 
 func (w *world) pass(d time.Duration) {
-	end := w.now + int64(d)
+	end := w.now.Add(d)
 	for w.due <= end {
 		w.now = w.due
 		w.collect()

@@ -16,6 +16,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/mono"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
@@ -51,7 +52,7 @@ type roost struct {
 	manifest *core.Manifest
 	table    *core.Table
 	fetches  catchup.Schedule
-	fetchAt  int64
+	fetchAt  mono.Time
 }
 
 func newRoostCluster(w *world) (*roostCluster, error) {
@@ -77,14 +78,16 @@ func newRoostCluster(w *world) (*roostCluster, error) {
 	return c, c.err
 }
 
-func (c *roostCluster) time() time.Time { return time.Unix(0, c.nanos()) }
+func (c *roostCluster) readClock() (mono.Time, mono.Offset) { return c.nanos(), 0 }
+
+func (c *roostCluster) time() time.Time { return time.Unix(0, int64(c.nanos())) }
 
 func (r *roost) assemble() {
 	log := slog.New(slog.DiscardHandler)
 	if r.timeline != nil && len(r.members) == 0 {
 		log = slog.New(slog.NewTextHandler(logWriter{r.world}, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
 	}
-	r.control = control.New(control.Options{Snapshot: &r.snapshot, Log: log, Now: r.time, Origin: control.Origin{Self: r.self},
+	r.control = control.New(control.Options{Snapshot: &r.snapshot, Log: log, Clock: r.readClock, Origin: control.Origin{Self: r.self},
 		Targets:    r.setTargets,
 		ProbeNow:   func(_ core.PoolID, id core.NodeID) { r.checks[id].hurry() },
 		Keep:       r.keep,
@@ -95,7 +98,7 @@ func (r *roost) assemble() {
 		ReportLoad: func(report loads.Report) {
 			r.toPeers(func(peer *roost) { peer.step(control.LoadReported{From: r.self.Incarnation, Report: report}) })
 		}})
-	r.keys, r.keysTopic = remember.NewStepped(remember.Options{Snapshot: &r.snapshot, Older: new(upgrade.OlderProcesses), ReachesAll: r.control.ReachesAllBalancers, Log: log, Now: r.time}, r)
+	r.keys, r.keysTopic = remember.NewStepped(remember.Options{Snapshot: &r.snapshot, Older: new(upgrade.OlderProcesses), ReachesAll: r.control.ReachesAllBalancers, Log: log, Now: r.nanos}, r)
 }
 
 func (r *roost) start(cfg *core.Config, members []core.Member) {
@@ -108,7 +111,7 @@ func (r *roost) start(cfg *core.Config, members []core.Member) {
 		r.everyInterval(choices.Interval, func() { r.keys.Step() })
 	}
 	r.network = newNetwork(r.world, func() { r.turnAfter(0) })
-	r.engine = reactor.NewStepped(reactor.Options{Snapshot: &r.snapshot, Now: r.time, Recaller: r}, r.network, r.jitter.Uint64())
+	r.engine = reactor.NewStepped(reactor.Options{Snapshot: &r.snapshot, Clock: r.readClock, Recaller: r}, r.network, r.jitter.Uint64())
 	r.everyInterval(loads.TickEvery, r.control.Tick)
 }
 
@@ -218,7 +221,7 @@ func (r *roost) fetchDue() {
 	}
 	if next != catchup.Never && next != r.fetchAt {
 		r.fetchAt = next
-		r.after(float64(next-r.nanos())/1e9+1e-6, r.fetchDue)
+		r.after(float64(next.Sub(r.nanos()))/1e9+1e-6, r.fetchDue)
 	}
 }
 
