@@ -31,7 +31,6 @@ type balancer struct {
 	formerName    core.MemberID // the balancer whose disk it took over
 	hadRequest    bool          // since the last tick
 	backlog       []func()      // work that waits for the paused process
-	clockOffset   int64         // how much its clock is ahead
 	member        core.Member
 	listed        []core.NodeID // nodes that its configuration lists
 	configVersion uint64        // number of configurations so far
@@ -59,9 +58,14 @@ type balancer struct {
 	leaseUntil mono.Time  // when the balancer stops relying on its lease
 	storeEpoch core.Epoch // the store's epoch at the last read
 
+	clockOrigin   time.Duration // how much its monotonic clock is ahead of the simulation's
+	clockError    time.Duration // of its time of day
+	clockWasWrong bool          // until its edits are mended
+	knownOffset   mono.Offset   // as last reported to the world
+
+	edits      *core.Edits            // as last given to the world
+	drains     map[nodeKey]core.Stamp // those that the world has read
 	ledger     *ledger.Ledger
-	editsAhead time.Duration // offset of the clock that stamps its edits
-	needsMend  bool
 	schedule   catchup.Schedule
 	fetchDelay time.Duration
 	fetchAt    mono.Time // when fetchDue runs next
@@ -99,9 +103,6 @@ const (
 	configureAfter = 3 * time.Second        // how long a new process waits for its peers' tables
 )
 
-// clock returns the time as the process reads it.
-func (b *balancer) clock() mono.Time { return b.sim.now.Add(time.Duration(b.clockOffset)) }
-
 // after runs do in this process after d, unless the process has ended. A paused process runs it on resuming.
 func (b *balancer) after(d time.Duration, do func()) {
 	life := b.life
@@ -129,7 +130,8 @@ func (b *balancer) boot() {
 	sim := b.sim
 	b.life++
 	b.up, b.paused, b.backlog, b.ready = true, false, nil, false
-	b.clockOffset = int64(time.Hour) + int64(sim.randomTime(0, 2*time.Hour))
+	b.clockOrigin = time.Hour + sim.randomTime(0, 2*time.Hour)
+	b.knownOffset, b.drains = 0, map[nodeKey]core.Stamp{}
 	b.member = core.Member{ID: b.id, Roles: core.Balancer, Addr: string(b.id) + ":7946"}
 	for i := range b.member.Incarnation {
 		b.member.Incarnation[i] = byte(sim.rnd.Uint32())
@@ -224,11 +226,13 @@ func (b *balancer) configure() {
 	if b.sim.strict {
 		makeStrict(c)
 	}
+	b.sim.check.noteDrains(b)
 	b.step(control.Configured{Config: c})
 }
 
 // step feeds an event to the world, and performs the resulting actions.
 func (b *balancer) step(e control.Event) {
+	b.noticeClockStep()
 	b.sim.check.noteOffer(b, e)
 	actions := b.world.Step(b.clock(), e)
 	for _, a := range actions {

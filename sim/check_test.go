@@ -29,6 +29,7 @@ type checker struct {
 	wrongClocks    int  // balancers whose edits have yet to be mended
 	storeRestored  bool // a balancer may since have acknowledged a change on top of lost ones
 	lackedByLender map[nodeKey]bool
+	misdated       map[core.Stamp]bool // drains that were written or read with a wrong clock
 }
 
 // record is the checker's state for one balancer.
@@ -45,7 +46,7 @@ type record struct {
 
 func newChecker(sim *simulation) checker {
 	return checker{sim: sim, allowed: map[core.PoolID]float64{}, tables: map[core.Epoch]string{}, records: map[core.MemberID]*record{},
-		changes: map[subject][]changeRecord{}, lackedByLender: map[nodeKey]bool{}}
+		changes: map[subject][]changeRecord{}, lackedByLender: map[nodeKey]bool{}, misdated: map[core.Stamp]bool{}}
 }
 
 func (c *checker) fail(format string, args ...any) {
@@ -159,6 +160,7 @@ func (c *checker) checkSnapshot(b *balancer, e control.Event, s *core.Snapshot) 
 				c.fail("%s would send requests to %s, whose address it does not know", b.id, n.ID)
 			}
 		}
+		c.checkDeadlines(b, p)
 		was := r.tables[p.ID]
 		if was != nil && was != p.Table && c.started && !alone && c.sim.fleet == nil { // a fleet counts moves of groups instead
 			r.moved[p.ID] += c.movedShare(was, p.Table)

@@ -15,10 +15,6 @@ import (
 // Operators' changes and peers' edits take the production path through package ledger. Its calls to the
 // store take no time here, but can fail, also after they have taken effect.
 
-// editEpoch is the wall clock for edits at the start of a history. Unlike the clocks of the control loops,
-// those for edits agree unless one is set ahead, because the later change must win.
-const editEpoch = 1_800_000_000 * time.Second
-
 var errStoreDown = errors.New("the store does not respond")
 
 // editStore is a balancer's own store, or its connection to the shared one together with the local copy.
@@ -77,9 +73,11 @@ func (b *balancer) openLedger() {
 	}
 	s := &editStore{balancer: b, opening: true}
 	var err error
-	b.ledger, err = ledger.Open(ledger.Options{Store: s, Shared: b.store != nil, Self: b.id, Now: b.editClock, Log: slog.New(slog.DiscardHandler),
+	b.ledger, err = ledger.Open(ledger.Options{Store: s, Shared: b.store != nil, Self: b.id, Now: b.timeOfDay, Log: slog.New(slog.DiscardHandler),
 		Writable: func() bool { return true },
 		Apply: func(e *core.Edits) error {
+			b.edits = e
+			b.sim.check.noteDrains(b)
 			b.step(control.Edited{Edits: e})
 			return nil
 		}})
@@ -90,12 +88,6 @@ func (b *balancer) openLedger() {
 	if err != nil {
 		b.sim.check.fail("%s cannot load its edits: %v", b.id, err)
 	}
-}
-
-// editClock never returns the same time twice, so that changes in one instant have an order.
-func (b *balancer) editClock() time.Time {
-	b.sim.editTicks++
-	return time.Unix(0, int64(b.sim.now.Add(editEpoch).Add(time.Duration(b.sim.editTicks)).Add(b.editsAhead)))
 }
 
 // change makes an operator's change on this balancer. The change sets or clears a subject.
@@ -117,7 +109,9 @@ func (sim *simulation) drainNode(b *balancer, pool core.PoolID, id core.NodeID, 
 	sim.excuseNode(id, false)
 	var c core.Change = core.LiftHold{Pool: pool, Node: id}
 	if set {
-		c = core.SetHold{Pool: pool, Node: id, Hold: core.Hold{Kind: core.Draining}, Force: true}
+		since := core.Stamp{Wall: uint64(b.timeOfDay().UnixNano())}
+		sim.check.misdated[since] = b.clockError != 0
+		c = core.SetHold{Pool: pool, Node: id, Hold: core.Hold{Kind: core.Draining, Since: since, Deadline: drainDeadline}, Force: true}
 	}
 	b.change(c, subject{"drain", pool, string(id)}, set)
 }
@@ -155,36 +149,17 @@ func (sim *simulation) changeAndRevert() func() {
 // mends them.
 func (sim *simulation) setClockAhead() func() {
 	b := sim.mostlyLeader()
-	if b.store != nil || b.needsMend {
+	if b.store != nil || b.clockWasWrong {
 		return nil
 	}
-	sim.logf("the clock of %s is ahead", b.id)
-	b.editsAhead = time.Hour
-	b.needsMend = true
-	sim.check.wrongClocks++
+	correct := b.stepClock(time.Hour)
 	id := sim.nodes[len(sim.nodes)-1].id
 	for _, pool := range sim.pools() {
 		sim.check.allowMove(pool)
 		sim.check.allowMove(pool) // the table has the node only while this balancer leads
 		sim.addNode(b, pool, id, true)
 	}
-	return func() {
-		b.editsAhead = 0
-		b.mend()
-	}
-}
-
-// mend mends the balancer's edits, and retries until the result is stored.
-func (b *balancer) mend() {
-	if b.up && !b.paused {
-		if _, _, err := b.ledger.Mend(); err == nil {
-			b.sim.logf("the edits of %s are mended", b.id)
-			b.needsMend = false
-			b.sim.check.wrongClocks--
-			return
-		}
-	}
-	b.sim.after(time.Second, b.mend)
+	return correct
 }
 
 func listed(id core.NodeID) core.Node {

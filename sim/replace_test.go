@@ -214,24 +214,31 @@ func (b *balancer) routesStrictKeys() bool {
 
 // shutDown models the end of serve.Balancer.Run: a drain, and then giveUpSeat.
 func (b *balancer) shutDown() {
-	const drainNotice, retireTimeout = 100 * time.Millisecond, time.Second
+	const drainNotice = 100 * time.Millisecond
 	b.sim.logf("%s drains", b.id)
 	b.draining = true
 	b.step(control.Tick{Condition: b.condition()})
-	b.after(drainNotice+b.sim.randomTime(0, 500*time.Millisecond), func() {
-		exitAfter := time.Duration(0)
-		if b.store == nil {
-			b.disk.seat = b.world.FinalSeat()
-			b.hasLent = b.hasLent || b.disk.seat.Delegate != ""
-			if b.disk.seat.Delegate != "" && b.sim.chance(0.5) { // otherwise it is killed before the new list of voters arrives
-				exitAfter = b.sim.randomTime(0, retireTimeout)
-			}
-			b.step(control.Stopping{Seat: b.disk.seat})
+	b.after(drainNotice+b.sim.randomTime(0, 500*time.Millisecond), func() { b.giveUpSeat(control.AdmissionWait) })
+}
+
+func (b *balancer) giveUpSeat(patience time.Duration) {
+	const checkEvery, retireTimeout = 10 * time.Millisecond, time.Second
+	if patience > 0 && !b.stopsAtOnce && b.world.MayBeAdmitted() {
+		b.after(checkEvery, func() { b.giveUpSeat(patience - checkEvery) })
+		return
+	}
+	exitAfter := time.Duration(0)
+	if b.store == nil {
+		b.disk.seat = b.world.FinalSeat(b.clock())
+		b.hasLent = b.hasLent || b.disk.seat.Delegate != ""
+		if b.disk.seat.Delegate != "" && b.sim.chance(0.5) { // otherwise it is killed before the new list of voters arrives
+			exitAfter = b.sim.randomTime(0, retireTimeout)
 		}
-		b.after(exitAfter, func() {
-			b.draining = false
-			b.end(true)
-		})
+		b.step(control.Stopping{Seat: b.disk.seat})
+	}
+	b.after(exitAfter, func() {
+		b.draining = false
+		b.end(true)
 	})
 }
 

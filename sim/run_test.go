@@ -54,7 +54,7 @@ func playHistory(seed uint64, transcript bool, run func(*simulation)) (r Result)
 }
 
 func newSimulation(seed uint64) *simulation {
-	sim := &simulation{rnd: rand.New(rand.NewPCG(seed, 0)), loadRnd: rand.New(rand.NewPCG(seed, 1))}
+	sim := &simulation{rnd: rand.New(rand.NewPCG(seed, 0)), loadRnd: rand.New(rand.NewPCG(seed, 1)), clockRnd: rand.New(rand.NewPCG(seed, 2))}
 	sim.check = newChecker(sim)
 	return sim
 }
@@ -128,6 +128,7 @@ func (sim *simulation) run() {
 
 // runTrouble runs until the settle deadline, and checks the final state.
 func (sim *simulation) runTrouble(begin time.Duration) {
+	sim.planClockSteps(begin)
 	sim.runUntil(begin)
 	sim.check.started = true
 	for _, b := range sim.balancers {

@@ -12,8 +12,9 @@ import (
 
 // simulation is everything that exists in one history: balancers, nodes, stores, clients, the network between them, and the time.
 type simulation struct {
-	editTicks    int64 // see editClock
+	clockReads   int64 // see timeOfDay
 	rnd          *rand.Rand
+	clockRnd     *rand.Rand // for steps of clocks
 	loadRnd      *rand.Rand // for long requests and load reports
 	now          mono.Time  // virtual nanoseconds since the beginning
 	queue        queue

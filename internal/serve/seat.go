@@ -98,7 +98,7 @@ func (b *Balancer) giveUpSeat() {
 	if b.peers.Alone() || b.upgrading.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(b.support.ctx, drainNotice+retireTimeout)
+	ctx, cancel := context.WithTimeout(b.support.ctx, drainNotice+control.AdmissionWait+retireTimeout)
 	defer cancel()
 	// A short drain can end before the next tick.
 	if b.control.Handle(ctx, control.Tick{Condition: b.condition()}) != nil {
@@ -110,6 +110,10 @@ func (b *Balancer) giveUpSeat() {
 	if b.sharesStore || b.startConfig.State == "" {
 		return
 	}
+	waitWhile(ctx, control.AdmissionWait, func() bool {
+		pending, err := b.control.MayBeAdmitted(ctx)
+		return pending && err == nil
+	})
 	seat, err := b.control.FinalSeat(ctx)
 	if err == nil {
 		err = b.seat.write(seat, true)
@@ -119,19 +123,22 @@ func (b *Balancer) giveUpSeat() {
 		return
 	}
 	if b.control.Handle(ctx, control.Stopping{Seat: seat}) == nil && slices.Contains(b.peers.Balancers(), seat.Delegate) {
-		b.awaitRetirement(ctx)
+		waitWhile(ctx, retireTimeout, b.isVoter)
 	}
 }
 
-// awaitRetirement waits until this balancer is no longer a voter, or ctx is done.
-func (b *Balancer) awaitRetirement(ctx context.Context) {
-	votes := func() bool {
-		s := b.control.Status().Members
-		return slices.ContainsFunc(s.Members, func(m core.MemberStatus) bool { return m.ID == s.Self && m.Voter })
-	}
+func (b *Balancer) isVoter() bool {
+	s := b.control.Status().Members
+	return slices.ContainsFunc(s.Members, func(m core.MemberStatus) bool { return m.ID == s.Self && m.Voter })
+}
+
+// waitWhile waits until pending returns false, limit has passed, or ctx is done.
+func waitWhile(ctx context.Context, limit time.Duration, pending func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	tick := time.NewTicker(retireCheckEvery)
 	defer tick.Stop()
-	for votes() {
+	for pending() {
 		select {
 		case <-ctx.Done():
 			return

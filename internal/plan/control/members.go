@@ -234,7 +234,9 @@ func (w *World) updateState(now mono.Time, p *peer, s State) {
 		w.recheckNodes(now, c.isSuspect) // some suspects may be relayed through this peer
 	}
 	synced := s.Edits != prev.Edits && now.Sub(p.since) < syncTimeout
-	if synced || s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName || !confirmed && c.majorityConfirmed() {
+	roleChanged := s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName
+	mayChangeVoters := !confirmed && c.majorityConfirmed() || s.Epoch.Term != prev.Epoch.Term && c.hasApplicants()
+	if synced || roleChanged || mayChangeVoters {
 		w.rebuildWithSameInputs(now)
 	}
 }

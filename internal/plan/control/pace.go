@@ -86,7 +86,7 @@ func (w *World) inMinority(now mono.Time, p *pool) bool {
 	}
 	// No reachable balancer holds the lease. If all voters are reachable, the store is unavailable
 	// and there is no partition.
-	return c.missesVoter() || c.missesRetired(now)
+	return c.missesVoter() || c.missesNonVoter(now)
 }
 
 // lacksFirstTables reports whether this balancer has a pool with strict owners and started without

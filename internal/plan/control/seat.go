@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -105,13 +106,32 @@ func (c *clusterState) castBy(voter core.MemberID) core.MemberID {
 	return id
 }
 
+// AdmissionWait is how long a balancer that shuts down waits while [World.MayBeAdmitted] is true.
+const AdmissionWait = 2 * time.Second
+
+// MayBeAdmitted reports whether the leader may be making this balancer a voter, or has a list of voters that
+// has not arrived yet. FinalSeat would then lend nothing, although the others might need the vote.
+func (w *World) MayBeAdmitted() bool {
+	c := &w.cluster
+	if c.hasStore() || len(c.balancers) == 1 || c.seat.Delegate != "" {
+		return false
+	}
+	return !c.isVoter(c.self.ID) || slices.ContainsFunc(c.balancers, func(id core.MemberID) bool { return !c.isPresent(id) })
+}
+
+// MayBeAdmitted calls [World.MayBeAdmitted] on the loop's goroutine.
+func (l *Loop) MayBeAdmitted(ctx context.Context) (bool, error) {
+	return read(ctx, l, (*World).MayBeAdmitted)
+}
+
 // FinalSeat returns the Seat to save at the end of a shutdown. A Tick must have reported Draining, and the
 // peers must have had time to receive that. Of two that stop together, at least one then knows about the other.
-func (w *World) FinalSeat() Seat {
+func (w *World) FinalSeat(now mono.Time) Seat {
 	c := &w.cluster
 	seat := c.seat
 	seat.Stopped = true
-	if c.hasStore() || seat.Delegate != "" || !c.isVoter(c.self.ID) || !c.hasMajority() || c.mostVoters(c.stays) {
+	canLend := !c.hasStore() && seat.Delegate == "" && c.isVoter(c.self.ID) && c.hasMajority()
+	if !canLend || c.othersKeepMajority(now) {
 		return seat
 	}
 	for _, id := range c.manifest.Voters {
@@ -123,8 +143,24 @@ func (w *World) FinalSeat() Seat {
 	return seat
 }
 
+// othersKeepMajority reports whether the voters that stay are a majority, even if the leader changes the list
+// before it learns of this shutdown. It may retire those that have lent their vote, and admit balancers
+// that have just started, or have just gone again.
+func (c *clusterState) othersKeepMajority(now mono.Time) bool {
+	voters := slices.DeleteFunc(slices.Clone(c.manifest.Voters), c.willNotReturn)
+	for id, p := range c.peers {
+		recent := p.reachable || now.Sub(p.since) < syncTimeout
+		if recent && p.member.Roles&core.Balancer != 0 && !c.isVoter(id) {
+			voters = append(voters, id)
+		}
+	}
+	return c.mostVoters(c.stays) && isMajority(voters, func(id core.MemberID) bool { return c.isVoter(id) && c.stays(c.currentName(id)) })
+}
+
 // FinalSeat calls [World.FinalSeat] on the loop's goroutine.
-func (l *Loop) FinalSeat(ctx context.Context) (Seat, error) { return read(ctx, l, (*World).FinalSeat) }
+func (l *Loop) FinalSeat(ctx context.Context) (Seat, error) {
+	return read(ctx, l, func(w *World) Seat { return w.FinalSeat(l.opts.Clock.Now()) })
+}
 
 // stop publishes the final Seat of this process.
 func (w *World) stop(now mono.Time, seat Seat) {

@@ -18,6 +18,8 @@ const (
 	// voterSilence is how long a voter may be unreachable before it is removed. Rebooting or
 	// upgrading a machine takes less.
 	voterSilence = 10 * time.Minute
+	// lastStateDelay is how long after a balancer has left its last State may arrive.
+	lastStateDelay = time.Second
 	// minVoters is the size of the smallest list that tolerates the failure of any voter.
 	minVoters = 3
 )
@@ -154,12 +156,17 @@ func (c *clusterState) missesVoter() bool {
 	return c.manifest != nil && slices.ContainsFunc(c.manifest.Voters, missing)
 }
 
-// missesRetired reports whether a retired balancer is unreachable, and may have restarted. With a shared
-// store it could then hold the lease on the other side of a partition.
-func (c *clusterState) missesRetired(now mono.Time) bool {
-	return c.manifest != nil && slices.ContainsFunc(c.manifest.Unreachable, func(id core.MemberID) bool {
-		return c.isRetired(id) && !c.isReachable(id) && !c.hasExpired(now, id)
-	})
+// missesNonVoter reports whether a balancer that was retired, or stopped before its admission, is unreachable
+// and may have restarted. With a shared store it could then hold the lease on the other side of a partition.
+func (c *clusterState) missesNonVoter(now mono.Time) bool {
+	missing := false
+	for id, p := range c.peers {
+		neverAdmitted := p.member.Roles&core.Balancer != 0 && id == id.Name() && !c.isVoter(id) && p.state.Draining
+		if (c.isRetired(id) || neverAdmitted) && !p.reachable && !c.hasExpired(now, id) {
+			missing = true // the loop goes on, because hasExpired sets timers
+		}
+	}
+	return missing
 }
 
 // hasExpired reports whether an unreachable balancer is no longer awaited. If it still is,
@@ -180,13 +187,8 @@ func (c *clusterState) hasExpired(now mono.Time, id core.MemberID) bool {
 func (c *clusterState) nextVoters(now mono.Time, prev *core.Manifest) (voters, unreachable []core.MemberID) {
 	awaited := slices.DeleteFunc(votersAndRetired(prev), func(id core.MemberID) bool { return !c.isReachable(id) && c.hasExpired(now, id) })
 	voters = slices.DeleteFunc(slices.Clone(prev.Voters), func(id core.MemberID) bool { return !slices.Contains(awaited, id) })
-	for _, id := range c.balancers {
-		if c.mayJoin(id) && !slices.Contains(voters, id) {
-			voters = append(voters, id)
-		}
-	}
-	// While most votes are with draining balancers, they may still lend them, or all may be stopping.
-	if c.hasStore() || c.mostVoters(c.stays) {
+	voters = c.admit(now, voters)
+	if c.mayRetire() {
 		voters = c.retire(voters)
 	}
 	if len(voters) == 0 { // an empty list would give every side a majority
@@ -198,6 +200,73 @@ func (c *clusterState) nextVoters(now mono.Time, prev *core.Manifest) (voters, u
 	})
 	slices.Sort(unreachable)
 	return voters, unreachable
+}
+
+// admit adds the balancers that may join to voters.
+//
+// A newcomer may shut down before it receives the new list, and would then not lend its vote. The voters
+// that know of their vote must therefore remain a majority. Those that shut down make room for that, and
+// further newcomers wait until the earlier ones have the list.
+func (c *clusterState) admit(now mono.Time, voters []core.MemberID) []core.MemberID {
+	undecided := func(id core.MemberID) bool { return c.isUndecided(now, id) }
+	for _, id := range c.balancers {
+		if !c.mayJoin(id) || slices.Contains(voters, id) {
+			continue
+		}
+		next := append(slices.Clone(voters), id)
+		if c.manifest != nil && !c.hasStore() {
+			next = c.makeRoom(next)
+			// If only crashed voters are missing, waiting would not help.
+			if !isMajority(next, c.knowsItsVote) && slices.ContainsFunc(voters, undecided) {
+				continue
+			}
+		}
+		voters = next
+	}
+	return voters
+}
+
+// makeRoom removes voters that shut down, until those that know of their vote are a majority.
+func (c *clusterState) makeRoom(voters []core.MemberID) []core.MemberID {
+	for c.mayRetire() && !isMajority(voters, c.knowsItsVote) {
+		i := slices.IndexFunc(voters, c.isDraining)
+		if i < 0 {
+			break
+		}
+		voters = slices.Delete(voters, i, i+1)
+	}
+	return voters
+}
+
+// mayRetire reports whether voters that shut down may be removed. While they have most votes, they may
+// still lend them, or all may be stopping.
+func (c *clusterState) mayRetire() bool { return c.hasStore() || c.mostVoters(c.stays) }
+
+// knowsItsVote reports whether a balancer stays, and has a list of voters that names it. Each change of the
+// list raises the term.
+func (c *clusterState) knowsItsVote(id core.MemberID) bool {
+	return id == c.self.ID || c.stays(id) && c.isVoter(id) && c.peers[id].state.Epoch.Term == c.epoch().Term
+}
+
+// isUndecided reports whether a voter is about to receive the current list, or has gone so recently that the
+// news of its shutdown may still arrive.
+func (c *clusterState) isUndecided(now mono.Time, id core.MemberID) bool {
+	p := c.peers[id]
+	switch {
+	case p == nil || c.knowsItsVote(id) || c.isDraining(id):
+		return false
+	case p.reachable:
+		return p.state.Store == c.store
+	case now.Sub(p.since) < lastStateDelay:
+		c.setTimer(p.since.Add(lastStateDelay))
+		return true
+	}
+	return false
+}
+
+// hasApplicants reports whether a balancer is waiting to become a voter.
+func (c *clusterState) hasApplicants() bool {
+	return slices.ContainsFunc(c.balancers, func(id core.MemberID) bool { return c.mayJoin(id) && !c.isVoter(id) })
 }
 
 // mayJoin reports whether a reachable balancer may become a voter. A standalone balancer has no name,

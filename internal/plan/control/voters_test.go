@@ -63,7 +63,7 @@ func (c *testCluster) drain(ids ...core.MemberID) {
 
 func (c *testCluster) shutDown(id core.MemberID) Origin {
 	c.drain(id)
-	c.step(id, Stopping{c.balancers[id].w.FinalSeat()})
+	c.step(id, Stopping{c.balancers[id].w.FinalSeat(c.now)})
 	return c.crash(id)
 }
 
