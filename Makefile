@@ -107,8 +107,8 @@ qualify: ## trial releases for all platforms, the renamed module, all earlier re
 	$(MAKE) scenes BASE=release SCENES=0:2000 ARGS='-most 40'
 
 .PHONY: sim
-sim: ## 10,000 simulated histories each of clusters, replacements and devices: about 10 minutes on two cores; SEEDS=n sets the number
-	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups|Replacements)$$' ./sim -args -seeds $(SEEDS)
+sim: ## 10,000 simulated histories each of clusters, replacements, short lives and devices: about 30 minutes on two cores; SEEDS=n sets the number
+	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups|Replacements|ShortLives)$$' ./sim -args -seeds $(SEEDS)
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
 
 .PHONY: scenes
@@ -125,6 +125,10 @@ faults: ## three real balancers under random faults, with each store: about 5 mi
 	@mkdir -p $(BIN)/faults
 	$(GO) test ./e2e -v -count=1 -timeout 0 -parallel 3 -artifacts -outputdir '$(abspath $(BIN))/faults' -run '^TestClusterKeepsItsPromisesUnderFaults$$' \
 	  -faults.seed $(SEED) -faults.stores '$(STORES)' -faults.rounds $(ROUNDS) -faults.only '$(FAULTS)'
+
+.PHONY: soak
+soak: ## months of reloads, deployments, upgrades, and fresh nodes and keys; fails if anything keeps growing: about 10 minutes; needs root and node
+	$(GO) test ./e2e -v -count=1 -timeout 15m -run '^TestSoak$$' -soak.rounds 240
 
 .PHONY: fault-times
 fault-times: ## check the times in the failure table of docs/guide/clusters.md; needs root and an idle machine
