@@ -75,6 +75,8 @@ type Case struct {
 	// Pools is the number of pools of two nodes, each with its host. A Resting case with Pools also
 	// measures the start and a reload.
 	Pools int `json:"pools,omitempty"`
+	// Keeps is the setting of that name for those pools, if it is not the default.
+	Keeps string `json:"keeps,omitempty"`
 	// Smaller names the same case at a smaller size. Roost's figures may be at most maxGrowth times
 	// as large as in that case.
 	Smaller string `json:"smaller,omitempty"`
@@ -287,7 +289,13 @@ var cases = append([]Case{
 	{Name: "rest-cluster", About: "no clients and no health checks, per balancer of a gossip cluster of three", Kind: Resting, Threads: 2,
 		Members: 3, Goal: Goal{IdleCPU, 1.5, 1.5}},
 	{Name: "pools-3k", About: "3,000 pools of two nodes, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 3000,
-		Goal: Goal{Private, 80, 80}, MoreGoals: []Goal{{Start, 1.5, 1.5}, {Reload, 0.3, 0.3}, {IdleCPU, 5, 5}}},
+		Goal: Goal{Private, 80, 80}, MoreGoals: []Goal{{Start, 1.5, 1.5}, {Reload, 0.3, 0.3}, {IdleCPU, 2, 2}}},
+	{Name: "pools-3k-sessions", About: "3,000 pools that keep sessions, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 3000,
+		Keeps: "sessions", Goal: Goal{IdleCPU, 2, 2}},
+	{Name: "pools-3k-conversations", About: "3,000 pools that keep conversations, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 3000,
+		Keeps: "conversations", Goal: Goal{IdleCPU, 2, 2}},
+	{Name: "pools-3k-rooms", About: "3,000 pools that keep rooms, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 3000,
+		Keeps: "rooms", Goal: Goal{IdleCPU, 2, 2}},
 	{Name: "pools-10k", About: "10,000 pools of two nodes, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 10_000,
 		Smaller: "pools-3k", Goal: Goal{Of: Private}, MoreGoals: []Goal{{Of: Start}, {Of: Reload}, {Of: IdleCPU}}},
 

@@ -84,8 +84,12 @@ func roost(s setup) ([]string, map[string]string, []string) {
 func roostPools(b *strings.Builder, s setup) {
 	b.WriteString("pools:\n")
 	if s.c.Pools > 0 {
+		keeps := ""
+		if s.c.Keeps != "" {
+			keeps = "keeps: " + s.c.Keeps + ", "
+		}
 		for i, p := range s.pools() {
-			fmt.Fprintf(b, "  app%d: { health: { probe: none }, nodes: [ %q, %q ] }\n", i, p.nodes[0], p.nodes[1])
+			fmt.Fprintf(b, "  app%d: { %shealth: { probe: none }, nodes: [ %q, %q ] }\n", i, keeps, p.nodes[0], p.nodes[1])
 		}
 		return
 	}

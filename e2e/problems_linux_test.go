@@ -74,6 +74,9 @@ func problemScenarios() map[string]problemScenario {
 		"duplicate IDs": {issueDuplicateIDs, []wantedProblem{
 			{"duplicate_id", "warn", "pool app", "Two nodes of pool app have issued the same ID, so its requests reach only one of them."},
 		}},
+		"old drain": {returnDrainedNode, []wantedProblem{
+			{"old_drain", "info", "pool app n2", "Node n2 of pool app gets no new traffic, because a drain from before it joined still applies."},
+		}},
 		"rates": {fillRateTable, []wantedProblem{
 			{"rate_table_full", "warn", "balancer", "The table for rate limits is full, so some clients are not limited; ... passed uncounted."},
 		}},

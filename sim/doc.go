@@ -1,6 +1,6 @@
 // Package sim simulates whole clusters in virtual time: balancers, nodes, stores, clients and
 // operators. During a run, processes crash and pause, networks partition and drop packets, clocks
-// are skewed, and backups are restored.
+// jump, and backups are restored.
 //
 // Production code makes all decisions: control.World.Step, the stores' logic for leases and
 // publications, and packages pick and census. Gossip, connections, the database, health checks and
@@ -14,14 +14,16 @@
 //
 //   - A balancer's epoch never decreases, and no two manifests have the same epoch.
 //   - A minority never raises the term, and the store accepts writes only under its latest lease.
-//   - No acknowledged change is lost, unless its disk is, a backup is restored, or a clock is ahead.
+//   - No acknowledged change is lost, unless its disk is, a backup is restored, or a clock is wrong.
 //   - A balancer installs a table only with the addresses of its nodes, unless its wait for them timed out.
 //   - A node failure moves only that node's keys, and other keys move only for a requested change.
 //   - A balancer is wrong about a node's failure only for a bounded time.
+//   - A step of the clock does not end a drain.
 //   - Once the faults have ended, all balancers agree, and then nothing is published or written.
 //
 // TestReplacements replaces, renames and removes machines. All running balancers must then vote, and
-// only one side of a partition may route strict keys.
+// only one side of a partition may route strict keys. TestShortLives checks the same when balancers
+// stop just after their start.
 //
 // TestGroups adds groups of long connections. A group may move only for a cause, a move may split it
 // only briefly, and each group must end on its owner.

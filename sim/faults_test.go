@@ -12,7 +12,7 @@ import (
 
 // TestPlantedFaultsAreCaught runs the default seeds once for each planted fault. If a fault's file names a seed,
 // that seed runs first, and the others only if it passes. TestGroups must catch the faults in the folder
-// "groups", and TestReplacements those in "replacements".
+// "groups", TestReplacements those in "replacements", and TestShortLives those in "short-lives".
 func TestPlantedFaultsAreCaught(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
@@ -28,6 +28,9 @@ func TestPlantedFaultsAreCaught(t *testing.T) {
 			}
 			if strings.HasPrefix(f.name, "replacements/") {
 				test = "TestReplacements"
+			}
+			if strings.HasPrefix(f.name, "short-lives/") {
+				test = "TestShortLives"
 			}
 			if f.seed != 0 {
 				if failure := firstFailure(t, binary, "", test, f.seed, 1); failure != "" {

@@ -17,6 +17,7 @@ const (
 type KeyRangeSet struct {
 	first  [firstRangeWords]atomic.Uint32
 	newest atomic.Pointer[rangeLevel]
+	added  atomic.Bool // since the last Take began
 }
 
 // rangeLevel links to the level that it replaced, because a concurrent Add may still write there.
@@ -37,14 +38,23 @@ func (s *KeyRangeSet) Add(r KeyRange) {
 			words = level.words
 		}
 		if words.add(uint32(r)) {
-			return
+			break
 		}
 		s.newest.CompareAndSwap(level, &rangeLevel{make(rangeWords, 4*len(words)), level})
 	}
+	if !s.added.Load() {
+		s.added.Store(true)
+	}
 }
+
+// IsEmpty reports whether nothing was added since the last Take.
+func (s *KeyRangeSet) IsEmpty() bool { return !s.added.Load() }
 
 // Take empties the set and returns its contents.
 func (s *KeyRangeSet) Take() KeyRanges {
+	if !s.added.Swap(false) {
+		return nil
+	}
 	taken := rangeWords(s.first[:]).take()
 	return taken.Union(s.newest.Load().take())
 }

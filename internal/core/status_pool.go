@@ -58,6 +58,8 @@ type Held struct {
 	Cause    string     `json:"cause"`
 	Since    time.Time  `json:"since"`
 	Deadline *time.Time `json:"deadline,omitempty"` // when remaining connections are closed
+	// Returned is set if the node has left the pool since, and has been listed again.
+	Returned bool `json:"returned,omitempty"`
 }
 
 // NotReadyState is the AdminState of the entries of PoolStatus.NotReady.

@@ -42,6 +42,9 @@ func Catalog() []Description {
 			"Every node that is not drained has failed.",
 			"Start the nodes, or check their addresses in `roost nodes`. If every check gets a 404, correct `health.probe`. If every check times " +
 				"out, raise `health.timeout` and `health.interval`."},
+		{"old_drain", "warn for a pod without a name; otherwise info",
+			"A node has joined its pool under a name or address that was drained earlier.",
+			"Run `roost nodes undrain NODE` when it should serve."},
 		{"all_nodes_drained", "error",
 			"Every node is drained, down or removed.",
 			"Run `roost nodes undrain NODE`, or add a node."},

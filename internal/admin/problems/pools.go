@@ -2,12 +2,14 @@ package problems
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/core/sourcekind"
 	"roost/internal/format/human"
 )
 
@@ -129,6 +131,7 @@ func (f *finder) pools() {
 		f.groups(p)
 		f.memory(p)
 		f.duplicateID(p)
+		f.oldDrains(p)
 		for _, note := range p.Notes {
 			f.warnf("edit_ignored", poolSubject(p.ID, ""), "In pool %s, %s", p.ID, note).fix("Remove or correct that entry.")
 		}
@@ -186,6 +189,23 @@ func (f *finder) minority(p *core.PoolStatus) {
 	}
 	f.errorf("strict_minority", poolSubject(p.ID, ""), "This balancer refuses clients of pool %s that have a key: owner is strict, and %s", p.ID, why).
 		fix("Run 'roost members', and restore the network or the other balancers.")
+}
+
+// oldDrains reports the nodes that were drained before they last joined the pool.
+func (f *finder) oldDrains(p *core.PoolStatus) {
+	for i := range p.Nodes {
+		n := &p.Nodes[i]
+		if n.Held == nil || !n.Held.Returned {
+			continue
+		}
+		level := api.LevelInfo // as after maintenance
+		if string(n.ID) == n.Address && slices.ContainsFunc(n.Sources, sourcekind.ReusesAddresses) {
+			level = api.LevelWarn
+		}
+		text := fmt.Sprintf("Node %s of pool %s gets no new traffic, because a drain from before it joined still applies", n.ID, p.ID)
+		f.add(level, "old_drain", poolSubject(p.ID, n.ID), text).
+			fix("Run 'roost nodes undrain%s %s' when it should serve.", PoolFlag(f.status, p.ID), n.ID)
+	}
 }
 
 // duplicateID reports a pool whose nodes issue the same keys.

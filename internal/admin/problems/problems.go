@@ -155,6 +155,9 @@ type identity struct {
 	subject core.Subject
 }
 
+// Any reports whether a problem is remembered.
+func (o *Onsets) Any() bool { return len(o.first) > 0 }
+
 // Date sets Since where it is zero, and forgets the problems that have ended.
 func (o *Onsets) Date(current []core.Problem, now time.Time) {
 	first := map[identity]time.Time{}

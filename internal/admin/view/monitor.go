@@ -3,7 +3,8 @@
 //
 // Counters are sampled even without viewers, so that the first view already has rates, and problems
 // are looked for every five seconds, so that they have a start time. All other work is done only
-// while there are viewers. With little or no traffic, both happen less often; see package [idle].
+// while there are viewers. With little or no traffic, both happen less often; see package [idle]. An idle
+// balancer looks for problems only after an event.
 package view
 
 import (
@@ -66,12 +67,15 @@ type Monitor struct {
 	traffic  trafficMeter
 	refusals refusalMeter
 	onsets   problems.Onsets
+
+	searchedAt time.Time // of the last search for problems without a viewer
+	lastEvent  uint64    // the ID of the newest event at that time
 }
 
 // New returns a Monitor. The caller must then call Run.
 func New(o Options) *Monitor {
 	now := time.Now()
-	return &Monitor{opts: o, clock: newClock(now), pools: map[*core.PoolLive]*poolMeter{}, feeds: map[api.Screen]*feed{}, traffic: trafficMeter{{at: now}}}
+	return &Monitor{opts: o, searchedAt: now, clock: newClock(now), pools: map[*core.PoolLive]*poolMeter{}, feeds: map[api.Screen]*feed{}, traffic: trafficMeter{{at: now}}}
 }
 
 // Run collects keys, samples counters and publishes to viewers until ctx is done.
@@ -132,6 +136,9 @@ func (m *Monitor) tick(now time.Time) {
 	if len(watched) == 0 && !slow {
 		return
 	}
+	if len(watched) == 0 && m.skipsStatus(now) {
+		return
+	}
 	f := m.gather(watched...) // also dates new problems
 	if slow {
 		m.mu.Lock()
@@ -139,6 +146,28 @@ func (m *Monitor) tick(now time.Time) {
 		m.mu.Unlock()
 	}
 	m.publish(f, watched)
+}
+
+// problemsFade is the time after the last request within which the problems of traffic have ended.
+const problemsFade = 2 * time.Minute
+
+// skipsStatus reports whether no problem can have begun or ended since the last search: there was neither
+// activity nor an event. If so, it records that the counters are unchanged.
+func (m *Monitor) skipsStatus(now time.Time) bool {
+	var event uint64
+	if newest := m.opts.Events(1); len(newest) > 0 {
+		event = newest[0].ID
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	// The engine notes a request when it arrives, and counts it a moment later.
+	changed := event != m.lastEvent || m.opts.Activity.NotedWithin(now.Sub(m.searchedAt)+time.Second)
+	if changed || m.onsets.Any() && m.opts.Activity.NotedWithin(problemsFade) {
+		m.searchedAt, m.lastEvent = now, event
+		return false
+	}
+	m.traffic.note(reading{at: now, totals: m.traffic[len(m.traffic)-1].totals})
+	return true
 }
 
 // sample records the pools' counters. It returns the screens that have viewers, and whether the
@@ -149,14 +178,19 @@ func (m *Monitor) sample(now time.Time) (watched []api.Screen, slow bool) {
 	slow = m.clock.level == idle.Idle
 	m.refusals.advance(m.opts.Refusals)
 	s := m.snapshot()
+	var used []*core.PoolView
+	for i := range s.Pools {
+		if m.read(&s.Pools[i]) != nil {
+			used = append(used, &s.Pools[i])
+		}
+	}
 	for range m.clock.due(now) {
 		m.clock.advance(now)
 		slow = slow || m.clock.tick%trafficEvery == 0
-		for i := range s.Pools {
-			if p := m.read(&s.Pools[i]); p != nil {
-				p.note(&m.clock, now)
-				p.noteIdle(&s.Pools[i])
-			}
+		for _, pool := range used {
+			p := m.read(pool)
+			p.note(&m.clock, now)
+			p.noteIdle(pool)
 		}
 	}
 	maps.DeleteFunc(m.pools, func(_ *core.PoolLive, p *poolMeter) bool { return p.noted != m.clock.tick })

@@ -106,11 +106,24 @@ func (m *Meter) Sample(c *Counters, load Pool) {
 // Empty reports whether no key has a recent load.
 func (m *Meter) Empty() bool { return m.used == 0 }
 
-// Skip accounts for samples that were left out because the pool had no load.
+// Skip accounts for samples that were left out because the pool had no load. The next sample updates the
+// homes of keys.
 func (m *Meter) Skip(c *Counters, samples int) {
-	m.nodeMean *= math.Exp(-float64(samples) / float64(meanTime))
-	if m.unusedFor += samples; m.unusedFor >= keepMore && m.Empty() {
-		m.Reset(c)
+	fade := math.Exp(-float64(samples) / float64(meanTime))
+	m.nodeMean *= fade
+	m.unusedFor += samples
+	if m.Empty() {
+		if m.unusedFor >= keepMore {
+			m.Reset(c)
+		}
+		return
+	}
+	for _, histories := range [...][]history{m.histories[:], m.moreHistories} {
+		for i := range histories {
+			h := &histories[i]
+			h.mean *= float32(fade)
+			h.hold = int16(max(int(h.hold)-samples, 0))
+		}
 	}
 }
 

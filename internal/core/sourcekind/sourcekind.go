@@ -26,6 +26,8 @@ type Kind struct {
 	Registry bool
 	// Central is true for registries that list the nodes of all machines.
 	Central bool
+	// ReusesAddresses is true if a node's address soon passes to an unrelated one.
+	ReusesAddresses bool
 }
 
 // kinds is read-only. Error messages list the schemes in this order.
@@ -34,7 +36,7 @@ var kinds = [...]Kind{
 	{Scheme: "srv", Example: "srv:_http._tcp.api.internal", QueryKeys: []string{"server"}},
 	{Scheme: "docker", Example: "docker:app=api", Synonyms: []string{"podman"}, Registry: true},
 	{Scheme: "consul", Example: "consul:api", QueryKeys: []string{"dc", "tag", "ns", "partition"}, Registry: true, Central: true},
-	{Scheme: "kubernetes", Example: "kubernetes:default/api:http", Synonyms: []string{"k8s", "kube"}, Registry: true, Central: true},
+	{Scheme: "kubernetes", Example: "kubernetes:default/api:http", Synonyms: []string{"k8s", "kube"}, Registry: true, Central: true, ReusesAddresses: true},
 }
 
 // All returns every kind.
@@ -45,6 +47,13 @@ func IsCentral(source string) bool {
 	scheme, _, _ := strings.Cut(source, ":")
 	k, _ := Lookup(scheme)
 	return k.Central
+}
+
+// ReusesAddresses reports whether a source, such as kubernetes:api, is of a kind that reuses addresses.
+func ReusesAddresses(source string) bool {
+	scheme, _, _ := strings.Cut(source, ":")
+	k, _ := Lookup(scheme)
+	return k.ReusesAddresses
 }
 
 // Lookup returns the kind with exactly this scheme.

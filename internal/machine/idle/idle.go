@@ -96,6 +96,15 @@ func (a *Activity) note(level Level, now time.Duration) {
 	}
 }
 
+// NotedWithin reports whether anything was noted in the last d.
+func (a *Activity) NotedWithin(d time.Duration) bool {
+	if a == nil {
+		return true
+	}
+	noted := time.Duration(max(a.until[Light].Load(), a.until[Active].Load())) - After
+	return time.Since(a.start)-noted <= d
+}
+
 func (a *Activity) level() Level {
 	level := Active
 	for now := int64(time.Since(a.start)); level > Idle && now >= a.until[level].Load(); {

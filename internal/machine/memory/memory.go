@@ -29,6 +29,7 @@ type collector struct {
 	seen      uint64 // total bytes allocated at the last check
 	collected uint64 // total bytes allocated at the last collection
 	freed     uint64 // total bytes reported as freed at the last collection
+	postponed bool   // a collection waits for allocation to pause
 }
 
 const (
@@ -54,6 +55,7 @@ func (c *collector) due(allocated, freed, live uint64) bool {
 	quiet := allocated-c.seen < quietBytes
 	c.seen = allocated
 	worthwhile := allocated-c.collected >= max(minGarbage, live/8) || freed-c.freed >= max(minFreed, live/64)
+	c.postponed = worthwhile && !quiet
 	if !quiet || !worthwhile {
 		return false
 	}
@@ -64,19 +66,25 @@ func (c *collector) due(allocated, freed, live uint64) bool {
 
 // Releaser returns free memory to the operating system. It is safe for concurrent use.
 type Releaser struct {
-	activity *idle.Activity
-	freed    atomic.Uint64
+	activity  *idle.Activity
+	freed     atomic.Uint64
+	muchFreed chan struct{}
 }
 
 // NewReleaser returns a Releaser that checks less often while the process is idle.
-func NewReleaser(activity *idle.Activity) *Releaser { return &Releaser{activity: activity} }
+func NewReleaser(activity *idle.Activity) *Releaser {
+	return &Releaser{activity: activity, muchFreed: make(chan struct{}, 1)}
+}
 
 // NoteFreed reports that long-lived memory has become garbage. Go would not notice that before the
 // next collection, and a process that allocates nothing rarely collects.
 func (r *Releaser) NoteFreed(bytes int) {
 	r.freed.Add(uint64(bytes))
 	if bytes >= minFreed/4 { // each event loop reports only its own share
-		r.activity.Note()
+		select {
+		case r.muchFreed <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -84,10 +92,20 @@ func (r *Releaser) NoteFreed(bytes int) {
 func (r *Releaser) Run(ctx context.Context) {
 	heap := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	var c collector
-	r.activity.Every(ctx, quietFor, func() {
-		metrics.Read(heap)
-		if c.due(heap[0].Value.Uint64(), r.freed.Load(), heap[1].Value.Uint64()) {
-			debug.FreeOSMemory()
+	tick := r.activity.NewTimer(quietFor)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.muchFreed:
+			tick.Wake()
+		case <-tick.C:
+			metrics.Read(heap)
+			if c.due(heap[0].Value.Uint64(), r.freed.Load(), heap[1].Value.Uint64()) {
+				debug.FreeOSMemory()
+			}
+			tick.Next(c.postponed)
 		}
-	})
+	}
 }

@@ -56,7 +56,8 @@ const (
 // sendGroups sends this balancer's Groups if they have changed.
 func (w *World) sendGroups(now mono.Time) {
 	c := &w.cluster
-	if c.self.ID == "" || now < w.nextGroups {
+	w.groupsPending = c.self.ID != "" && now < w.nextGroups
+	if c.self.ID == "" || w.groupsPending {
 		return
 	}
 	own := c.peers[c.self.ID]
@@ -118,6 +119,7 @@ func (w *World) setCensus(pools []core.Census) {
 	for i, c := range pools {
 		if p := w.poolOf(c.Pool); p != nil && p.mover != nil {
 			w.census[i].Ranges = p.mover.Reduce(c.Ranges)
+			w.activity.add(p)
 		}
 	}
 }

@@ -38,10 +38,10 @@ func (w *World) Histories(now mono.Time) (all []moves.History) {
 		if p.mover == nil {
 			continue
 		}
-		if !w.skipsObservation(now, p) {
+		if rests := p.mover.rests && p.live.Used.Load().IsEmpty(); !rests && !w.skipsObservation(now, p) {
 			w.observeGroups(now, p, p.table)
 		}
-		if h, found := p.mover.History(); found {
+		if h, found := p.mover.History(now); found {
 			all = append(all, h)
 		}
 	}

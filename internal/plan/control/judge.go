@@ -36,6 +36,9 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 	}
 	p.noteListenersByCheck(n, r)
 	n.unproven = n.unproven && n.health.State == core.Unhealthy
+	if p.mover != nil && n.memory != r.Memory {
+		w.activity.add(p)
+	}
 	n.memory = r.Memory
 	n.trackSilence(r, now)
 	n.fault.noteProbe(now, r, before.State)

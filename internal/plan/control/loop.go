@@ -128,6 +128,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			}
 		case <-tick.C:
 			l.Tick()
+			tick.Prompt = l.world.hasGroups // the leader must soon learn that a single request has opened a room
 			tick.Next(l.needsTicks())
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // changing the table in small steps.
 //
 //	keepDraining, keepGroups  a new table leaves groups in place (tables.go)
-//	moveGroups                twice a second, for each pool:
+//	moveGroups                twice a second, for each pool that is not quiet:
 //	  observeGroups           sum the balancers' connection counts (groups.go)
 //	  followRebalance         adopt a peer's rebalance state, or start a rebalance
 //	  takeStep                the leader builds the next table
@@ -39,6 +39,7 @@ type mover struct {
 	recent    recentUse
 	reported  bool // status reflects the last observation and all received histories
 	planned   bool // a step without restrictions was planned since the last observation, and changed nothing
+	rests     bool // moveGroups found the pool unused and unchanged, and nothing has happened since
 }
 
 func (w *World) moveGroups(now mono.Time) {
@@ -47,19 +48,22 @@ func (w *World) moveGroups(now mono.Time) {
 	}
 	w.nextStep = now.Add(moves.StepEvery - tickEvery/2) // allow for tick jitter
 	changed := false
-	for _, p := range w.pools {
-		if p.mover != nil && !p.mover.Rests(p.mover.visitedAt, now, p.table) {
-			p.mover.visitedAt = now
-			if w.skipsGroups(now, p) {
-				continue
-			}
-			census := w.observeGroups(now, p, p.table)
-			w.logLargeMoves(p)
-			w.followRebalance(now, p)
-			changed = w.takeStep(now, p) || changed
-			w.updateGroupStatus(p, &census)
-			p.mover.reported = true
+	for _, p := range w.busyPools() {
+		m := p.mover
+		if m == nil || m.Pauses(m.visitedAt, now, p.table) {
+			continue
 		}
+		m.visitedAt = now
+		if w.skipsGroups(now, p) {
+			m.rests = now < m.RestsUntil()
+			continue
+		}
+		census := w.observeGroups(now, p, p.table)
+		w.logLargeMoves(p)
+		w.followRebalance(now, p)
+		changed = w.takeStep(now, p) || changed
+		w.updateGroupStatus(p, &census)
+		m.reported = true
 	}
 	if changed {
 		w.rebuildWithSameInputs(now)
@@ -99,6 +103,7 @@ func (w *World) observeGroups(now mono.Time, p *pool, t *core.Table) core.Census
 	p.mover.Observe(now, in)
 	p.mover.reported = false
 	p.mover.planned = false
+	w.activity.add(p)
 	w.restoreHistories(p.conf.ID, p.mover)
 	w.dropHistories(p.conf.ID)
 	return in.Census

@@ -286,6 +286,9 @@ func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (start
 		heldSince = n.hold.Since
 	}
 	n.hold = w.decidingHold(now, c.Holds, heldSince)
+	if n.hold != nil {
+		n.hold.Returned = w.absences[nodeKey{p.conf.ID, c.ID}].returned
+	}
 	if starts {
 		p.start(now, n)
 	}

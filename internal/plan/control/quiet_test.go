@@ -97,3 +97,30 @@ func TestWorldIsNotQuietBeyondADrainDeadline(t *testing.T) {
 		t.Errorf("QuietUntil = %v, want the drain deadline %v", time.Duration(got), time.Duration(deadline))
 	}
 }
+
+func TestPoolOfRoomsRestsUntilItIsUsedOrAGroupExpires(t *testing.T) {
+	cfg := fleetConfig(core.Available, "ab")
+	cfg.Pools[0].Settings.Moves.Remember = time.Hour
+	c := newTestCluster(t, "lb1", "lb2")
+	c.gossip()
+	c.all(Configured{cfg})
+	check := func(when string, histories int) {
+		t.Helper()
+		c.run(200)
+		for id, b := range c.balancers {
+			if got := len(b.w.Histories(c.now)); got != histories {
+				t.Errorf("%s: %s has %d pools with groups, want %d", when, id, got, histories)
+			}
+			if b.w.QuietUntil() < c.now.Add(time.Minute) {
+				t.Errorf("%s: %s is not quiet", when, id)
+			}
+		}
+	}
+	check("before any client", 0)
+	c.balancers["lb2"].w.pools[0].live.Used.Load().Add(core.FineRange(1 << 60))
+	check("after one request", 1)
+	c.now = c.now.Add(58 * time.Minute)
+	check("before the group expires", 1)
+	c.now = c.now.Add(2 * time.Minute)
+	check("after the group has expired", 0)
+}

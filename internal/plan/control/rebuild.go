@@ -178,6 +178,7 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	w.updateAgentNodes()
 	w.cfg, w.edits, w.listings = cfg, e, listings
 	w.trackDrains(now, merged)
+	w.trackAbsences(now, merged)
 	w.overridden, w.unknownPools = intent.FindOverridden(all, e, sources), w.cluster.unknownPools(all)
 	w.installOrPropose(now, plans)
 	w.assignPools(now, merged[:len(cfg.Pools)])

@@ -41,6 +41,7 @@ type World struct {
 	unknownPools   map[core.MemberID][]core.PoolID
 	announcers     []core.Announcer // as last reported
 	drainEnds      drainEnds
+	absences       map[nodeKey]absence
 	nextDrainEnd   mono.Time
 	listeners      []core.ListenerView
 	pools          []*pool // in the order of cfg.Pools, so indexed by PoolRef
@@ -59,6 +60,7 @@ type World struct {
 	censusBy       mono.Time     // when the startup wait for the census ends
 	nextStep       mono.Time     // time of the next step of group moves
 	nextGroups     mono.Time     // earliest time for the next Groups message
+	groupsPending  bool          // that message may be due
 	groupsGap      time.Duration // current interval between Groups messages
 	missingState   missingState
 	hasGroups      bool      // a pool has a mover
@@ -160,7 +162,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 			w.cluster.condition, w.facts = e.Condition, nil
 			w.rebuildWithSameInputs(now)
 		}
-		w.findBusyPools()
+		w.findBusyPools(now)
 		w.judgeNodes(now)
 		w.measureLoads(now)
 		w.endDrains(now)

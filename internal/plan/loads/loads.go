@@ -63,11 +63,12 @@ func (t *Tracker) Tick(now mono.Time, send bool) (reports []Report) {
 	second := t.ticks%ticksPerSecond == 0
 	t.resting = true
 	for _, p := range t.pools {
-		if p.rests && !p.changed && !second && p.live.InFlight.Load() == 0 {
+		unused := p.idle && p.keys.Empty() && p.live.InFlight.Load() == 0
+		if unused && !p.changed && !second {
 			continue
 		}
 		p.sample(now)
-		t.resting = t.resting && p.rests
+		t.resting = t.resting && p.idle
 		if !second {
 			continue
 		}
@@ -78,6 +79,6 @@ func (t *Tracker) Tick(now mono.Time, send bool) (reports []Report) {
 	return reports
 }
 
-// Resting reports whether all loads are zero. Ticks may then be left out until the next request,
+// Resting reports whether the loads of all nodes are zero. Ticks may then be left out until the next request,
 // report or snapshot.
 func (t *Tracker) Resting() bool { return t.resting }

@@ -24,7 +24,7 @@ const (
 // pool is the load of one pool.
 type pool struct {
 	live      *core.PoolLive
-	rests     bool // without requests, further samples would change nothing that keys.Skip does not
+	idle      bool // without requests, further samples would change nothing that keys.Skip does not
 	changed   bool // there is a new view or report since the last sample
 	sampledAt mono.Time
 
@@ -99,7 +99,7 @@ func reordered[T any](values []T, places map[core.NodeID]int, nodes []core.NodeV
 
 // sample advances the smoothed loads by one tick.
 func (p *pool) sample(now mono.Time) {
-	if skipped := int(now.Sub(p.sampledAt)/TickEvery) - 1; p.rests && skipped > 0 {
+	if skipped := int(now.Sub(p.sampledAt)/TickEvery) - 1; p.idle && skipped > 0 {
 		p.keys.Skip(&p.live.Keys, skipped)
 	}
 	if p.live.InFlight.Load() > 0 {
@@ -130,7 +130,7 @@ func (p *pool) sample(now mono.Time) {
 		load.Durations = &p.live.Durations
 	}
 	p.keys.Sample(&p.view.Live.Keys, load)
-	p.rests, p.changed, p.sampledAt = !p.published && p.keys.Empty(), false, now
+	p.idle, p.changed, p.sampledAt = !p.published, false, now
 }
 
 func smooth(mean, sample float64) float64 {

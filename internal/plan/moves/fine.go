@@ -73,9 +73,9 @@ func (p *Planner) stepEvery() time.Duration {
 	return StepEvery * time.Duration(max(1, min(len(p.slots), 1<<maxSlotBits)>>core.CoarseRangeBits))
 }
 
-// Rests reports whether a routine call of Observe with table t can be skipped, given the time of the
+// Pauses reports whether a routine call of Observe with table t can be skipped, given the time of the
 // last one. To save CPU time, a large table that has not changed is observed only twice per step.
-func (p *Planner) Rests(last, now mono.Time, t *core.Table) bool {
+func (p *Planner) Pauses(last, now mono.Time, t *core.Table) bool {
 	pause := int64(p.stepEvery() / 2)
 	return pause > int64(StepEvery) && t == p.pool.Table && int64(now)/pause == int64(last)/pause
 }

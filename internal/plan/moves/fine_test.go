@@ -34,7 +34,7 @@ func TestSleepersBeyondTheCoarseRangesStayAfterARestart(t *testing.T) {
 	}
 	f.now = f.now.Add(-time.Duration(f.now) % time.Second).Add(time.Second)
 	f.count()
-	if soon, later := f.Rests(f.now, f.now.Add(StepEvery), f.Table), f.Rests(f.now, f.now.Add(time.Second), f.Table); !soon || later {
+	if soon, later := f.Pauses(f.now, f.now.Add(StepEvery), f.Table), f.Pauses(f.now, f.now.Add(time.Second), f.Table); !soon || later {
 		t.Errorf("with %d slots, Rests = %t after 0.5 s and %t after 1 s; want true and false", f.Table.Slots(), soon, later)
 	}
 }
@@ -105,6 +105,8 @@ func TestSkipEndsWithAChangeOrATimeout(t *testing.T) {
 	check("before the nodes are steady", 0, false)
 	f.count()
 	check("unchanged", 2*reconnectTime, true)
+	check("much later", maxSkip, false)
+	f.count()
 	clear(f.groups)
 	f.Census = core.Census{}
 	check("after the clients left", StepEvery, false)
@@ -112,7 +114,7 @@ func TestSkipEndsWithAChangeOrATimeout(t *testing.T) {
 	check("while clients may reconnect", reconnectTime, false)
 	f.count()
 	check("asleep", StepEvery, true)
-	check("much later", maxSkip, false)
+	check("when the groups expire", f.Settings.Remember, false)
 	f.count()
 	f.Nodes = []Node{{Draining: true}, {}, {}}
 	check("after a drain began", StepEvery, false)

@@ -139,7 +139,7 @@ const ageClasses = 16
 func (p *Planner) ageStep() time.Duration { return max(1, p.pool.Settings.Remember/ageClasses) }
 
 // History returns the planner's history, or false if it is empty.
-func (p *Planner) History() (History, bool) {
+func (p *Planner) History(now mono.Time) (History, bool) {
 	t := p.pool.Table
 	if len(p.seen) == 0 {
 		return History{}, false
@@ -147,7 +147,7 @@ func (p *Planner) History() (History, bool) {
 	h := History{Pool: t.Pool, Hash: t.Hash.Sum(nil), SlotBits: t.SlotBits}
 	byAge := map[time.Duration]core.KeyRanges{}
 	for _, s := range p.seen {
-		age := p.now.Sub(s.at) / p.ageStep() * p.ageStep()
+		age := now.Sub(s.at) / p.ageStep() * p.ageStep()
 		byAge[age] = append(byAge[age], s.index)
 	}
 	for _, age := range slices.Sorted(maps.Keys(byAge)) {

@@ -80,6 +80,7 @@ type Planner struct {
 
 	reconnecting bool      // the size of some unit differs from its count until a timeout
 	skippedAt    mono.Time // time of the last observation that Skip replaced
+	restsUntil   mono.Time // see RestsUntil
 }
 
 type node struct {
@@ -132,10 +133,13 @@ func (p *Planner) steady(n *node) bool { return p.now.Sub(n.healthyAt) >= steady
 
 // Observe updates the planner with the state of the pool at now.
 func (p *Planner) Observe(now mono.Time, pool Pool) {
-	if at := p.skippedAt; at > p.now {
-		p.skippedAt = 0
-		p.Observe(at, p.pool) // timeouts count from the end of the unchanged state
+	if at := p.unchangedUntil(now); at > p.now {
+		p.observe(at, p.pool) // timeouts count from the end of the unchanged state
 	}
+	p.observe(now, pool)
+}
+
+func (p *Planner) observe(now mono.Time, pool Pool) {
 	last := p.pool.Table
 	p.now, p.pool = now, pool
 	p.observeNodes()
@@ -144,6 +148,7 @@ func (p *Planner) Observe(now mono.Time, pool Pool) {
 	p.observeSizes()
 	p.assignUnits()
 	p.setShares()
+	p.restsUntil = p.endOfRest()
 }
 
 func (p *Planner) observeNodes() {

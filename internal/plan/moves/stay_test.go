@@ -62,7 +62,7 @@ func (f *fleet) setDraining(node int, draining bool) {
 
 // restart replaces the planner with one that has only the saved history.
 func (f *fleet) restart() {
-	h, _ := f.History()
+	h, _ := f.History(f.now)
 	text, err := json.Marshal(h)
 	if err != nil {
 		f.t.Fatal(err)

@@ -17,7 +17,8 @@ const checkEvery = 5 * time.Second
 type Local struct {
 	writer
 	claim      *sqlstore.Claim
-	CheckEvery time.Duration // must not be changed after Run starts
+	CheckEvery time.Duration        // must not be changed after Run starts
+	checked    sqlstore.Fingerprint // of the file at the last successful check
 }
 
 func (l *Local) Keep(m *core.Manifest, tables []*core.Table) {
@@ -60,7 +61,9 @@ func (l *Local) check() {
 	l.mu.Lock()
 	failing, paused, waits := l.fault != "", l.paused, l.waiting != nil
 	l.mu.Unlock()
-	if paused {
+	file := l.claim.Fingerprint()
+	atRest := !failing && !waits && !l.o.Activity.NotedWithin(l.CheckEvery)
+	if paused || atRest && file.Equal(l.checked) {
 		return
 	}
 	var now store.Peek
@@ -79,6 +82,7 @@ func (l *Local) check() {
 	if err != nil {
 		return
 	}
+	l.checked = file
 	l.o.Found(now.Rev)
 	if waits {
 		l.write()
