@@ -134,7 +134,7 @@ func (s *soak) configure(t *testing.T) string {
 	pools := object{}
 	add := func(name string, pool object) {
 		routes = append(routes, object{"name": name, "match": object{"path": "/" + name + "/*"}, "key": "path", "pool": name})
-		pool["limits"] = object{"idle_timeout": "1s", "body_timeout": "1h"} // idle connections would blur the count of descriptors
+		pool["limits"] = object{"idle_timeout": "400ms", "body_timeout": "1h"} // idle connections would blur the count of descriptors
 		pools[name] = pool
 	}
 	unchecked := object{"probe": "none"}
