@@ -130,6 +130,10 @@ faults: ## three real balancers under random faults, with each store: about 5 mi
 soak: ## months of reloads, deployments, upgrades, and fresh nodes and keys; fails if anything keeps growing: about 10 minutes; needs root and node
 	$(GO) test ./e2e -v -count=1 -timeout 15m -run '^TestSoak$$' -soak.rounds 240
 
+.PHONY: hosts
+hosts: ## boot Debian's amd64 and arm64 kernels under emulation, and test the engine and services there; needs Debian and QEMU
+	packaging/hosts/run '$(BIN)/hosts'
+
 .PHONY: fault-times
 fault-times: ## check the times in the failure table of docs/guide/clusters.md; needs root and an idle machine
 	$(GO) test ./e2e -timeout 30m -run '^$$' -benchtime 1x \

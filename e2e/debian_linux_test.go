@@ -1,20 +1,25 @@
 package e2e
 
 import (
-	"bufio"
+	"cmp"
 	"errors"
+	"flag"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+
+	"roost/internal/machine/waittest"
 )
 
-// newDebian installs a minimal Debian in a directory, using this machine's release and mirror.
+var debianSuite = flag.String("debian.suite", "", "the Debian `release` in which packages are tested; default: this machine's")
+
+// newDebian installs a minimal Debian with systemd in a directory, using this machine's release and mirror.
 func newDebian(t *testing.T) string {
 	debootstrap := program(t, "debootstrap")
 	if os.Geteuid() != 0 {
@@ -26,133 +31,111 @@ func newDebian(t *testing.T) string {
 		missing(t, "apt has no mirror configured")
 	}
 	root := shortDir(t)
-	mustRun(t, "", "env", online("unshare", "--mount", debootstrap, "--variant=minbase", source[1], root, source[2])...)
+	mustRun(t, "", "env", online("unshare", "--mount", debootstrap, "--variant=minbase", "--include=systemd,systemd-sysv,logrotate,procps",
+		cmp.Or(*debianSuite, source[1]), root, source[2])...)
 	if err := os.Chmod(root, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return root
 }
 
-// fakeSystemctl records its calls, and runs the balancer as the systemd unit would.
-const fakeSystemctl = `#!/bin/sh
-echo "$*" >>/calls
-stop() { # as the control group would be ended; these are the processes of this root alone
-	for p in /proc/[0-9]*; do
-		[ "$(cat $p/comm 2>/dev/null)" = roost ] || continue
-		kill -9 ${p#/proc/}
-		while grep -qs '^Threads:.[2-9]\|^Threads:...\|^State:.[^Z]' $p/status; do sleep 0.1; done
-	done
-	rm -f /run/active
+// guest is a Debian that runs systemd as PID 1, in its own namespaces and on this machine's kernel.
+type guest struct {
+	*host
+	init string // the ID of its first process, outside
 }
-start() {
-	install -d -o roost -g roost /run/roost /var/lib/roost
-	STATE_DIRECTORY=/var/lib/roost RUNTIME_DIRECTORY=/run/roost setpriv --reuid roost --regid roost --init-groups \
-		$(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/roost.service) >>/log 2>&1 </dev/null &
-	until roost status -q --socket /run/roost/roost.sock >/dev/null 2>&1; do kill -0 $! || { cat /log; exit 1; }; sleep 0.1; done
-	touch /run/active
-}
-case "$*" in
---version) echo "systemd 257 (257.5-2)" ;;
-"is-active --quiet roost.service") [ -e /run/active ] ;;
-is-active*) exit 3 ;;
-start*) start ;;
-restart*) stop; start ;;
-stop*) stop ;;
-esac
-`
 
-func testTheLifeOfAPackage(t *testing.T, root, first, next string) {
-	mustRun(t, root, "cp", first, "first.deb")
-	mustRun(t, root, "cp", next, "next.deb")
-	if err := errors.Join(os.WriteFile(root+"/usr/bin/systemctl", []byte(fakeSystemctl), 0o755), os.MkdirAll(root+"/run/systemd/system", 0o755)); err != nil {
-		t.Fatal(err)
-	}
-	// The machine has its own network and PID namespaces, so all its processes die with the first one.
-	h := newSite(t, "debian").hosts["debian"]
-	machine := start(t, h.command("unshare", "--pid", "--kill-child", "--mount-proc", "--root", root, "sh", "-c", "echo up; sleep 3600"))
-	machine.stdout.await(t, 1, "up", func(string) bool { return true })
-	pid := strconv.Itoa(machine.cmd.Process.Pid)
-	pid = strings.TrimSpace(readText(t, "/proc", pid, "task", pid, "children"))
-	sh := func(script string) string {
-		t.Helper()
-		return mustRun(t, "", "nsenter", "--target", pid, "--pid", "--mount", "--net", "--root", "--wd", "env", "-i", "PATH=/usr/sbin:/usr/bin", "sh", "-ec", "exec 2>&1\n"+script)
-	}
-	// dpkg runs dpkg, and returns its output and the calls of systemctl. A prompt gets the default answer.
-	dpkg := func(args string) (output, calls string) {
-		t.Helper()
-		return sh(": >/calls; echo | dpkg " + args), readText(t, root, "calls")
-	}
-	running := func(want string) {
-		t.Helper()
-		if got := sh("roost version"); !strings.Contains(got, "balancer "+want) {
-			t.Fatalf("roost version printed\n%s\nwant a running balancer of version %s", got, want)
-		}
-	}
-	exists := func(name string) bool {
-		_, err := os.Lstat(filepath.Join(root, name))
-		return err == nil
-	}
-	const config, backoff = "/etc/roost/roost.yaml", "/usr/lib/systemd/system/roost.service.d/restart-backoff.conf"
-
-	if _, calls := dpkg("-i /first.deb"); !strings.Contains(calls, "enable roost.service\n") {
-		t.Errorf("the installation did not enable the service; systemctl calls:\n%s", calls)
-	}
-	running("v1.2.3")
-	if got := sh("stat -c '%a %U %G' " + config + "; test -f " + backoff + "; test -f /usr/share/man/man1/roost-nodes-drain.1.gz; dpkg --verify roost"); got != "640 root roost\n" {
-		t.Errorf("stat of the configuration and dpkg --verify printed %q, want only \"640 root roost\"", got)
-	}
-	node := h.listen(t, 9001)
-	arrived, finish := make(chan struct{}), make(chan struct{})
-	serveNode(t, node, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		close(arrived)
-		select {
-		case <-finish:
-		case <-r.Context().Done():
-		}
-		io.WriteString(w, "done")
-	}))
-	sh("roost nodes add " + node.Addr().String() + " --wait; echo '# mine' >>" + config)
-	edited := readText(t, root, config)
-	client, err := h.dial(t.Context(), "tcp", h.ip+":8080")
+// bootDebian starts a guest on a copy-on-write view of a result of newDebian. All its processes end with the test.
+func bootDebian(t *testing.T, debian string) *guest {
+	script, err := filepath.Abs("testdata/boot-debian.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close()
-	fmt.Fprint(client, "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-	<-arrived
+	g := &guest{host: newSite(t, "debian").hosts["debian"]}
+	cmd := exec.Command("nsenter", "--net=/run/netns/"+g.ns, "unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup", "--kill-child",
+		"sh", "-e", script, debian, t.TempDir())
+	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: newControlGroup(t)}
+	machine := start(t, cmd)
+	machine.stdout.await(t, 1, "booting", func(line string) bool { return line == "booting" })
+	pid := strconv.Itoa(machine.cmd.Process.Pid)
+	g.init = strings.TrimSpace(readText(t, "/proc", pid, "task", pid, "children"))
+	g.await(t, "systemctl is-active multi-user.target", "active")
+	t.Cleanup(func() {
+		if t.Failed() {
+			journal, _ := g.try(t, "journalctl -n 50 -o short-monotonic")
+			t.Log(journal)
+		}
+	})
+	return g
+}
 
-	out, calls := dpkg("-i /next.deb")
-	if !strings.Contains(out, "v1.2.4") || strings.Contains(calls, "start") || strings.Contains(calls, "stop") {
-		t.Errorf("package upgrade: want v1.2.4 in the output, and no start or stop of the service; output and systemctl calls:\n%s%s", out, calls)
+// newControlGroup creates a cgroup below that of the test, and returns a descriptor for it.
+func newControlGroup(t *testing.T) int {
+	mount := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindStringSubmatch(readText(t, "/proc/mounts"))
+	own := regexp.MustCompile(`(?m)^0::(.*)`).FindStringSubmatch(readText(t, "/proc/self/cgroup"))
+	if mount == nil || own == nil {
+		missing(t, "systemd needs cgroup v2")
 	}
-	running("v1.2.4")
-	close(finish)
-	if res, err := http.ReadResponse(bufio.NewReader(client), nil); err != nil || res.StatusCode != http.StatusOK {
-		t.Errorf("request in flight during the upgrade = %v, %v; want status 200", res, err)
+	dir, err := os.MkdirTemp(mount[1]+own[1], "roost-guest-")
+	if err != nil {
+		missing(t, fmt.Sprint("cannot create a cgroup: ", err))
 	}
-	if readText(t, root, config) != edited {
-		t.Error("the upgrade changed the configuration")
+	t.Cleanup(func() {
+		waittest.For(t, "the guest's cgroups are removed", func() bool { return exec.Command("find", dir, "-type", "d", "-delete").Run() == nil })
+	})
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
 	}
+	f, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	return int(f.Fd())
+}
 
-	sh("echo 'nonsense: 1' >>" + config)
-	if out, calls := dpkg("-i /first.deb"); !strings.Contains(out, "goes on with the version before") || strings.Contains(calls, "start") {
-		t.Errorf("package upgrade with an invalid configuration: want a notice that the old version keeps running, and no restart; output and systemctl calls:\n%s%s", out, calls)
-	}
-	running("v1.2.4")
-	sh("sed -i '$d' " + config + "; rm /run/roost/roost.sock")
-	if out, calls := dpkg("-i /first.deb"); !strings.Contains(calls, "restart roost.service\n") {
-		t.Errorf("the package did not restart the service after 'roost upgrade' failed; output and systemctl calls:\n%s%s", out, calls)
-	}
-	running("v1.2.3")
+// try runs a shell script in the guest, and returns all its output.
+func (g *guest) try(t *testing.T, script string) (output string, code int) {
+	t.Helper()
+	out, errs, code := command(t, 4*patience, "", "nsenter", "--target", g.init, "--all", "--root", "--wd",
+		"env", "-i", "PATH=/usr/sbin:/usr/bin", "sh", "-ec", "exec 2>&1\n"+script)
+	return strings.TrimSpace(out + errs), code
+}
 
-	sh("systemctl stop roost.service")
-	if _, calls := dpkg("-i /next.deb"); strings.Contains(calls, "start") || strings.Contains(calls, "enable") {
-		t.Errorf("the package upgrade started or enabled a stopped service; systemctl calls:\n%s", calls)
+// sh is like try, for a script that must succeed.
+func (g *guest) sh(t *testing.T, script string) string {
+	t.Helper()
+	out, code := g.try(t, script)
+	if code != 0 {
+		t.Fatalf("%s: exit code %d, want 0\n%s", script, code, out)
 	}
-	if _, calls := dpkg("--remove roost"); !strings.Contains(calls, "stop roost.service") || exists("/usr/bin/roost") || exists(backoff) || !exists("/var/lib/roost/roost.db") || readText(t, root, config) != edited {
-		t.Errorf("dpkg --remove: want the service stopped, the binary and drop-in removed, and the database and configuration kept; systemctl calls:\n%s", calls)
+	return out
+}
+
+// want checks that a script prints text, whatever its exit code.
+func (g *guest) want(t *testing.T, script, text string) {
+	t.Helper()
+	if out, _ := g.try(t, script); !strings.Contains(out, text) {
+		t.Fatalf("%s printed\n%s\nwant %q in it", script, out, text)
 	}
-	if dpkg("--purge roost"); exists("/etc/roost") || exists("/var/lib/roost") {
-		t.Error("dpkg --purge did not remove /etc/roost and /var/lib/roost")
+}
+
+// await repeats a script until it prints exactly text.
+func (g *guest) await(t *testing.T, script, text string) {
+	t.Helper()
+	waittest.Within(t, 2*patience, func() string {
+		if out, _ := g.try(t, script); out != text {
+			return fmt.Sprintf("%s printed %q, want %q", script, out, text)
+		}
+		return ""
+	})
+}
+
+// write replaces the content of a file in the guest.
+func (g *guest) write(t *testing.T, path, text string) {
+	t.Helper()
+	path = filepath.Join("/proc", g.init, "root", path)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"debug/buildinfo"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -127,13 +126,6 @@ func TestARelease(t *testing.T) {
 				t.Errorf("the output of rpm -qp lacks %q:\n%s", want, got)
 			}
 		}
-	})
-	t.Run("has a deb that can be installed, upgraded and removed", func(t *testing.T) {
-		root := newDebian(t)
-		files(source).write(t, "packaging/linux/roost.yaml", []byte(readText(t, source, "packaging/linux/roost.yaml")+"# a later default\n"))
-		tag(t, source, "v1.2.4")
-		mustRun(t, source, "make", "release", "TRIAL=1", "ONLY=packages", "OUT=bin/next")
-		testTheLifeOfAPackage(t, root, fmt.Sprintf("%s/roost_1.2.3_%s.deb", release, runtime.GOARCH), fmt.Sprintf("%s/bin/next/roost_1.2.4_%s.deb", source, runtime.GOARCH))
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"roost/internal/machine/listen"
+	"roost/internal/machine/systemd"
 	"roost/internal/machine/upgrade"
 	"roost/internal/serve"
 )
@@ -84,7 +85,7 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 	case errors.Is(err, serve.ErrCut):
 		return &failure{code: exitFail, err: err}
 	case err != nil:
-		return &failure{code: exitFail, err: fmt.Errorf("serve: %w", err)}
+		return &failure{code: exitFail, err: fmt.Errorf("serve: %w%s", err, systemd.SandboxHint(err.Error()))}
 	}
 	return nil
 }

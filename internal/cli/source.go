@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
+	"roost/internal/machine/systemd"
 )
 
 // source holds the origin of a command's configuration: either a file or flags.
@@ -77,6 +78,9 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*core.Config, error)
 	cfg, diags, err := s.read(nil)
 	if err != nil {
 		return nil, &failure{code: exitUsage, err: err}
+	}
+	for i := range diags {
+		diags[i].Message += systemd.SandboxHint(diags[i].Message)
 	}
 	diags.Text(stderr)
 	if diags.Failed() {

@@ -106,9 +106,18 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	return r
 }
 
+func withSandboxHints(errors []core.Mistake) []core.Mistake {
+	errors = slices.Clone(errors)
+	for i := range errors {
+		errors[i].Message += systemd.SandboxHint(errors[i].Message)
+	}
+	return errors
+}
+
 // complete fills in the derived fields of r.
 func (b *Balancer) complete(r api.Reload) api.Reload {
 	r.OK, r.Digest = len(r.Errors) == 0, b.config().Digest.String()
+	r.Errors = withSandboxHints(r.Errors)
 	if !r.OK || r.Changes == nil {
 		r.Changes = []string{}
 	}
@@ -188,7 +197,7 @@ func (b *Balancer) unchanged(cfg *core.Config, errors []core.Mistake) bool {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
 	if cfg == nil {
-		return !b.inUse.reloaded.OK && slices.Equal(errors, b.inUse.reloaded.Errors)
+		return !b.inUse.reloaded.OK && slices.Equal(withSandboxHints(errors), b.inUse.reloaded.Errors)
 	}
 	return b.inUse.reloaded.OK && cfg.Digest == b.inUse.cfg.Digest
 }

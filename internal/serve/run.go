@@ -151,10 +151,12 @@ func (b *Balancer) wait(ctx context.Context) error {
 	b.features.save(b.support.ctx)
 	b.giveUpSeat()
 	programs.Wait()
+	// systemd has signaled the older processes too. It would signal them again when this one exits, and so abort their drain.
+	stoppedBySystemd := ctx.Err() != nil && systemd.Manages()
 	switch {
-	case b.stopped.Load():
+	case b.stopped.Load(), stoppedBySystemd:
 		b.awaitOlder(began)
-		return nil // after a failure status, a service manager would restart the balancer
+		return nil // after a failure status, a service manager would restart the balancer, or report it as failed
 	case cut != nil:
 		return fmt.Errorf("%w: %w", ErrCut, cut)
 	}

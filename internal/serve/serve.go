@@ -100,7 +100,7 @@ const DefaultDrainDelay = 5 * time.Second
 // enough for WebSockets that last a working day, and keeps old processes from accumulating forever.
 const DefaultUpgradeDrain = 24 * time.Hour
 
-// ErrCut is returned by Run when the drain deadline cut off requests or tunnels, unless Stop began
+// ErrCut is returned by Run when the drain deadline cut off requests or tunnels, unless Stop or systemd began
 // the shutdown.
 var ErrCut = errors.New("drain deadline passed with connections still open")
 

@@ -37,7 +37,7 @@ func (b *Balancer) Stop(ctx context.Context) (api.Stop, error) {
 	return s, nil
 }
 
-// awaitOlder waits for the older processes that Stop has terminated, so that the whole balancer has
+// awaitOlder waits for the older processes that Stop or systemd has terminated, so that the whole balancer has
 // ended when this process exits. began is the start of the shutdown.
 func (b *Balancer) awaitOlder(began time.Time) {
 	ctx, cancel := context.WithDeadline(b.drainAborted, began.Add(b.longestDrain()+olderExitTime))

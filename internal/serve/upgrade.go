@@ -58,7 +58,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 		case <-child.Ended():
 			if err := child.Err(); err != nil {
 				b.log.Error("the new process exited; no process is accepting new connections", "pid", child.PID, "error", err)
-			} else { // it was stopped on purpose, or upgraded in turn
+			} else if !child.Wrapped() { // it was stopped on purpose, or upgraded in turn
 				b.log.Info("the new process exited", "pid", child.PID)
 			}
 		case <-ctx.Done():

@@ -22,25 +22,32 @@ fi
 [ -d /run/systemd/system ] || exit 0 # an image is being built
 systemctl daemon-reload || true
 
-if [ "$first" = yes ]; then
-	if [ ! -x /usr/sbin/policy-rc.d ] || /usr/sbin/policy-rc.d roost start; then
-		systemctl start roost.service || echo "roost did not start; 'journalctl -u roost' says why" >&2
+start() {
+	if [ ! -x /usr/sbin/policy-rc.d ] || /usr/sbin/policy-rc.d "${1%.*}" start; then
+		systemctl start "$1" || echo "$1 did not start; 'journalctl -u $1' says why" >&2
 	fi
+}
+
+if [ "$first" = yes ]; then
+	start roost.service
+	exit 0
+fi
+if [ -e /run/roost-reinstalled ]; then # see preinstall.sh
+	rm /run/roost-reinstalled
+	for unit in roost-services.service roost.socket roost.service roost-render.service roost-agent.service; do
+		if systemctl is-enabled --quiet "$unit" 2>/dev/null; then
+			start "$unit"
+		fi
+	done
 	exit 0
 fi
 
+# Whatever keeps a new process from starting would also make a restart fail, and then nothing would serve.
 for unit in roost.service roost-render.service; do
-	systemctl is-active --quiet "$unit" || continue
-	if roost upgrade --socket /run/roost/roost.sock; then
-		continue
-	elif roost check /etc/roost/roost.yaml; then
-		systemctl restart "$unit" || echo "$unit did not restart; 'journalctl -u $unit' says why" >&2
-	else # a restart would fail
-		echo "$unit goes on with the version before: correct /etc/roost/roost.yaml, then run 'roost upgrade'" >&2
+	if systemctl is-active --quiet "$unit" && ! roost upgrade --socket /run/roost/roost.sock; then
+		echo "$unit keeps running the previous version. Correct the error above, and run 'roost upgrade'." >&2
 	fi
 done
-for unit in roost-agent.service roost-services.service; do
-	if systemctl is-active --quiet "$unit"; then
-		echo "$unit goes on with the version before, because a restart ends its programs: restart it when that suits you"
-	fi
-done
+if systemctl is-active --quiet roost-agent.service; then
+	echo "roost-agent.service keeps running the previous version, because a restart stops its programs. Restart it when that suits you."
+fi

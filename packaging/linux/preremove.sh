@@ -7,6 +7,7 @@ remove | 0) ;;
 esac
 units="roost.service roost-render.service roost-agent.service roost-services.service"
 if [ -d /run/systemd/system ]; then
+	systemctl stop roost.socket 2>/dev/null || true # it exists only if the user has installed it
 	systemctl stop $units || true
 fi
 # dpkg treats a later reinstallation as an upgrade, so with dpkg the units stay enabled until the package is purged.

@@ -10,7 +10,7 @@ import (
 )
 
 func (r *release) writeArchives() error {
-	for _, p := range platforms {
+	for _, p := range r.platforms() {
 		name := fmt.Sprintf("roost_%s_%s_%s", r.number(), p.os, p.arch)
 		var packed bytes.Buffer
 		zip, err := gzip.NewWriterLevel(&packed, r.gzipLevel())

@@ -11,8 +11,13 @@ import (
 
 type platform struct{ os, arch string }
 
-// platforms lists the platforms that a release has binaries for. It is read-only.
-var platforms = []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
+// platforms returns the platforms that the release has binaries for.
+func (r *release) platforms() []platform {
+	if r.native {
+		return []platform{{runtime.GOOS, runtime.GOARCH}}
+	}
+	return []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
+}
 
 func (r *release) binary(p platform) string { return filepath.Join(r.work, "roost-"+p.os+"-"+p.arch) }
 
@@ -34,7 +39,7 @@ func (r *release) goHere(args ...string) (string, error) {
 // build writes the binaries, man pages, completions, schema and licence list to the work directory.
 func (r *release) build() error {
 	link := "-ldflags=-s -w -X " + r.module + "/internal/cli.releaseVersion=" + r.version
-	for _, p := range platforms {
+	for _, p := range r.platforms() {
 		fmt.Printf("building %s/%s\n", p.os, p.arch)
 		if _, err := r.goFor(p, "build", link, "-o", r.binary(p), "./cmd/roost"); err != nil {
 			return err

@@ -16,6 +16,7 @@ func main() {
 	flag.StringVar(&r.version, "version", "", "the `version`, such as v1.2.3; default: the tag of the commit")
 	flag.StringVar(&r.image, "image", "roost", "the `name` under which Kubernetes finds the image, without a tag")
 	flag.BoolVar(&r.trial, "trial", false, "save time: compress less, and do not optimize the binaries of other platforms; never publish the result")
+	flag.BoolVar(&r.native, "native", false, "build only for this machine's platform, to test archives or packages")
 	out := flag.String("o", "bin/release", "the `folder` to make, relative to the source")
 	only := flag.String("only", "", "make one `part` alone: archives, packages, image, kubernetes, sbom or goproxy")
 	flag.Parse()
@@ -28,10 +29,11 @@ func main() {
 // release is a release that is being built.
 type release struct {
 	origin
-	image string
-	trial bool   // see the flag
-	work  string // directory for intermediate files
-	out   string // staging directory for the output
+	image  string
+	trial  bool   // see the flag
+	native bool   // likewise
+	work   string // directory for intermediate files
+	out    string // staging directory for the output
 }
 
 const checksums = "SHA256SUMS"
@@ -69,6 +71,9 @@ func (r *release) make(out, only string) (err error) {
 		return err
 	}
 	fmt.Printf("%s: roost %s\n", out, r.version)
+	if !r.trial {
+		fmt.Println("Before you publish it, run 'make hosts', which tests other kernels and arm64.")
+	}
 	return nil
 }
 

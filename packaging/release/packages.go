@@ -20,7 +20,7 @@ All traffic of a key (function, tenant, device group, session) goes to the
 same few servers, so that containers stay hot and caches warm.`
 
 func (r *release) writePackages() error {
-	for _, p := range platforms {
+	for _, p := range r.platforms() {
 		if p.os != "linux" {
 			continue
 		}

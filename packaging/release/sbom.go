@@ -25,7 +25,7 @@ const stdlib = "stdlib"
 // modules returns the versions of all modules in any binary, from the binaries' build information.
 func (r *release) modules() (map[string]string, error) {
 	versions := map[string]string{}
-	for _, p := range platforms {
+	for _, p := range r.platforms() {
 		info, err := buildinfo.ReadFile(r.binary(p))
 		if err != nil {
 			return nil, err

@@ -80,12 +80,13 @@ func readReport(from io.Reader) (report, error) {
 type Parent struct {
 	report, answer, stderr *os.File
 	links                  []*Link
+	intermediate           int // see reparent.go
 }
 
 // FromParent returns the process that this one replaces, or nil after a normal start. It removes
 // Variable from the environment. Call it once, early.
 func FromParent() *Parent {
-	text := os.Getenv(Variable)
+	text, intermediate := os.Getenv(Variable), takeIntermediate()
 	os.Unsetenv(Variable)
 	var p pipes
 	if text == "" || json.Unmarshal([]byte(text), &p) != nil {
@@ -99,7 +100,7 @@ func FromParent() *Parent {
 		syscall.CloseOnExec(fd)
 		return os.NewFile(uintptr(fd), Variable)
 	}
-	parent := &Parent{report: open(p.Report), answer: open(p.Answer), stderr: open(p.Stderr)}
+	parent := &Parent{report: open(p.Report), answer: open(p.Answer), stderr: open(p.Stderr), intermediate: intermediate}
 	for _, fd := range p.Links {
 		if !isSocket(fd) {
 			break // do not skip a link: their order must match Message.Older
@@ -139,6 +140,9 @@ func (p *Parent) Ready(version string) error {
 		return nil
 	}
 	defer p.close()
+	if err := dismiss(p.intermediate); err != nil {
+		return err
+	}
 	if err := replaceStderr(p.stderr); err != nil {
 		return err
 	}

@@ -58,6 +58,10 @@ type Child struct {
 // Ended returns a channel that is closed when the child exits. Err then returns the cause.
 func (c *Child) Ended() <-chan struct{} { return c.process.ended }
 
+// Wrapped reports whether Ended and Err concern a wrapper or an intermediate process, which may exit while the
+// child serves.
+func (c *Child) Wrapped() bool { return c.PID != c.process.process.Pid }
+
 // Err returns the child's exit error once Ended is closed, or nil for exit status 0.
 func (c *Child) Err() error { return c.process.err }
 

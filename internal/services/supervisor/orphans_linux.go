@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"roost/internal/services/group"
 )
 
@@ -75,7 +73,7 @@ func (s *supervisor) endOrphans() {
 	}
 	slices.Sort(pids)
 	pids = slices.Compact(pids)
-	endProcesses(pids, groups, min(max(stopTimeout, minOrphanTime), maxOrphanTime))
+	group.EndOrphans(pids, groups, min(max(stopTimeout, minOrphanTime), maxOrphanTime), minOrphanTime)
 	for _, g := range groups {
 		g.Remove()
 	}
@@ -137,38 +135,4 @@ func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 		}
 	}
 	return groups, pids
-}
-
-// endProcesses sends SIGTERM, thaws the groups, and sends SIGKILL after timeout. It waits for
-// the processes to exit.
-func endProcesses(pids []int, groups []*group.Group, timeout time.Duration) {
-	var fds []int
-	for _, pid := range pids {
-		if fd, err := unix.PidfdOpen(pid, 0); err == nil {
-			fds = append(fds, fd)
-			group.SignalProcess(pid, unix.SIGTERM)
-			unix.PidfdSendSignal(fd, unix.SIGCONT, nil, 0)
-		}
-	}
-	for _, g := range groups {
-		g.Thaw()
-	}
-	end := time.Now().Add(timeout)
-	for _, fd := range fds {
-		if !exitsBy(fd, end) {
-			unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
-			exitsBy(fd, time.Now().Add(minOrphanTime))
-		}
-		unix.Close(fd)
-	}
-}
-
-// exitsBy waits for the process of a pidfd, and reports whether it has exited before the deadline.
-func exitsBy(pidfd int, deadline time.Time) bool {
-	poll := []unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}
-	for {
-		if n, err := unix.Poll(poll, int(max(time.Until(deadline), 0)/time.Millisecond)); err != unix.EINTR {
-			return n > 0
-		}
-	}
 }
