@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"sync"
 	"testing"
 
 	"roost/internal/machine/porttest"
@@ -59,14 +60,26 @@ services: { app: { command: [ env, %s=app, %q, ":3000" ], port: 3000 } }
 		}
 	}
 
-	traffic := startLoad(t, len(ways), func(ctx context.Context, c *call) {
-		way := ways[c.n%len(ways)]
-		exchange(ctx, way.client, way.url, nil, c)
-	})
-	traffic.begun(t, len(ways))
+	// Each client waits for its response, because any fixed rate can overload an emulated CPU.
+	upgrading, upgraded := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer upgraded()
+	for _, way := range ways {
+		clients.Go(func() {
+			for last := false; !last; {
+				last = upgrading.Err() != nil
+				var c call
+				if exchange(t.Context(), way.client, way.url, nil, &c); c.failed() {
+					t.Errorf("a request through %s during the upgrade: %v", way.name, &c)
+					return
+				}
+			}
+		})
+	}
 	b.upgrade(t)
-	traffic.begun(t, 2*len(ways))
-	wantNoFailure(t, traffic.finish(t))
+	upgraded()
+	clients.Wait()
 
 	if s := b.status(t).Services; len(s) != 1 || s[0].Starts != 1 || s[0].Relayed != "" {
 		t.Errorf("the services are %+v, want one that started once and took over its listener", s)
