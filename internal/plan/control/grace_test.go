@@ -66,6 +66,26 @@ func TestNodeWithoutGroupsGetsNoGraceTime(t *testing.T) {
 	c.wantDeadA("at once", true)
 }
 
+func TestPinnedKeyWithoutConnectionsWaitsForItsNode(t *testing.T) {
+	c := newGraceFleet(t, "lb1", "lb2")
+	cfg := graceConfig(core.Available, "ab")
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "acme", Nodes: []core.NodeID{"a"}}}
+	c.all(cfg)
+	c.runFor(time.Second)
+	p := c.pool("lb2")
+	p.Live.NoteUse(p.Table.Hash.Sum([]byte("acme")))
+	c.runFor(5 * time.Second)
+
+	c.failA(true)
+	c.runFor(testGrace - time.Second)
+	c.wantDeadA("within the grace time", false)
+	if got := c.moves("lb1").Nodes[0].Groups; got != 1 {
+		t.Errorf("node a has %d groups, want 1", got)
+	}
+	c.runFor(2 * time.Second)
+	c.wantDeadA("after the grace time", true)
+}
+
 func TestNodeWithLiveConnectionsIsFullNotDead(t *testing.T) {
 	for _, refused := range []bool{true, false} {
 		c := newGraceFleet(t, "lb1", "lb2", "lb3")

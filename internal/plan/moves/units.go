@@ -154,7 +154,7 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 		}
 	}
 	for ex := range exceptions(t) {
-		if ex.Cause == core.MovedGroup {
+		if _, remembered := p.lastUse(ex.Key); remembered || ex.Cause == core.MovedGroup {
 			add(ex.Key)
 		}
 	}
@@ -164,7 +164,9 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 		shrunk := ex == nil && counts[u.slot] > 0 // applies if the census does not list the key
 		u.usedAt, u.remembered = p.lastUse(k)
 		p.observeCount(u, census.Keys[k], shrunk || p.pool.Settings.WhenIdle)
-		if u.size == 0 && (ex == nil && (shrunk || !u.remembered) || ex != nil && ex.Cause != core.MovedGroup) {
+		moved := ex != nil && ex.Cause == core.MovedGroup
+		sleeps := u.remembered && !shrunk
+		if u.size == 0 && !moved && !sleeps {
 			delete(p.keys, k)
 			continue
 		}
