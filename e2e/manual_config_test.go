@@ -20,7 +20,7 @@ import (
 )
 
 // TestEveryConfigurationInTheManualIsValid runs roost check on each YAML block of the manual, and
-// accepts no warning.
+// accepts no warning or note.
 //
 // A block is a whole file, or an excerpt that begins at a top-level setting. The test adds the pools
 // that an excerpt leaves out, and creates the files that it names. The block's fence may have a second
@@ -36,6 +36,7 @@ func TestEveryConfigurationInTheManualIsValid(t *testing.T) {
 			kind, block := text[at[2]:at[3]], text[at[4]:at[5]]
 			place := fmt.Sprintf("%s:%d", page, 1+strings.Count(text[:at[0]], "\n"))
 			args := []string{"check"}
+			hasPools := strings.Contains(block, "pools:")
 			switch kind {
 			case "":
 				block = completeExcerpt(t, place, block)
@@ -49,8 +50,8 @@ func TestEveryConfigurationInTheManualIsValid(t *testing.T) {
 			block = strings.ReplaceAll(block, " /etc/", " "+string(dir)+"/etc/")
 			file := dir.write(t, "roost.yaml", []byte(block))
 			out, errs, code := command(t, patience, string(dir), roostBinary(t), append(args, file)...)
-			if code != 0 || strings.Contains(out+errs, "warning") {
-				t.Errorf("%s: roost check exited with %d, want 0 and no warning:\n%s%s\nchecked file:\n%s", place, code, out, errs, block)
+			if code != 0 || strings.Contains(out+errs, "warning") || hasPools && strings.Contains(errs, "note:") {
+				t.Errorf("%s: roost check exited with %d, want 0 and no warning or note:\n%s%s\nchecked file:\n%s", place, code, out, errs, block)
 			}
 			checked++
 		}

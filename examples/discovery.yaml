@@ -8,6 +8,7 @@ routes:
 
 pools:
   api:
+    keeps: cache
     nodes:
       - 10.0.0.11:8080 # a fixed node, in addition to the discovered ones
       - srv:_http._tcp.api.internal

@@ -24,5 +24,5 @@ routes:
 
 pools:
   web: { nodes: [ "10.0.0.11:8080", "10.0.0.12:8080" ] }
-  devices: { nodes: [ "10.0.0.21:8443", "10.0.0.22:8443" ], tls: { server_name: devices.internal, ca: certs/nodes.pem } }
-  acme: { nodes: [ "unix:/run/acme.sock" ] }
+  devices: { nodes: [ "10.0.0.21:8443", "10.0.0.22:8443" ], tls: { server_name: devices.internal, ca: certs/nodes.pem }, keeps: cache }
+  acme: { nodes: [ "unix:/run/acme.sock" ], keeps: cache }

@@ -49,6 +49,11 @@ func checkCommand() *cobra.Command {
 		if diags.Failed() {
 			return &failure{code: exitFail}
 		}
+		if output == "text" && !services {
+			if note := config.GuessNote(cfg); note != "" {
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s: note: %s\n", args[0], note)
+			}
+		}
 		if effective {
 			if _, err := cmd.OutOrStdout().Write(cfg.Effective); err != nil {
 				return &failure{code: exitFail, err: fmt.Errorf("write: %w", err)}

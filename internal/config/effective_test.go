@@ -65,6 +65,7 @@ func meaning(cfg *core.Config) *core.Config {
 	c.Pools = nil
 	for _, p := range cfg.Pools {
 		p.BeforeImplied = nil // the effective configuration writes these settings out
+		p.GuessedCache = false
 		nodes := p.Intent.Nodes
 		p.Intent.Nodes = nil
 		for _, n := range nodes {

@@ -142,6 +142,7 @@ func (d *decoder) resolveKeeps(f *configDraft) {
 				p.keepClients()
 			}
 		}
+		p.conf.GuessedCache = p.guessesCache(keyed)
 		var keys []core.KeyProgram
 		for _, r := range routes {
 			keys = append(keys, r.rt.Keys...)

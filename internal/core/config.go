@@ -269,6 +269,9 @@ type Pool struct {
 	// starts. Releases do not tell the two apart, so it is not in the digest.
 	SlowStartWritten bool `setting:"-"`
 
+	// GuessedCache is set if the pool keeps a cache only by default, and has a key that often names a user or a tenant.
+	GuessedCache bool `setting:"-"`
+
 	// FollowsLoad is set if Service has a varying number of instances, and some requests may go to any of them.
 	FollowsLoad bool `setting:"-"`
 

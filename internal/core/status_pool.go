@@ -28,6 +28,11 @@ type PoolStatus struct {
 	NotReady []NodeStatus `json:"not_ready,omitempty"`
 
 	Keeps string `json:"keeps,omitempty"` // cache, sessions, conversations or rooms
+	// KeepsGuessed is set if the pool keeps a cache only by default, although its key is not a path, URL or host.
+	KeepsGuessed bool `json:"keeps_guessed,omitempty"`
+	// FirstHome is the share of the last ten seconds' requests with a key that went to its first home, estimated from a
+	// sample. It is nil if there were none, and in pools that do not keep a cache.
+	FirstHome *float64 `json:"first_home,omitempty"`
 	// MemoryFull is the last time at which a key could not be remembered for lack of room. It is nil
 	// once that is longer ago than the setting remember.
 	MemoryFull *time.Time `json:"memory_full,omitempty"`

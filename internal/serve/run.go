@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/machine/systemd"
 	"roost/internal/machine/upgrade"
@@ -100,6 +101,9 @@ func (b *Balancer) start() error {
 	b.pending = nil
 	b.logReminders(nil)
 	b.logTracingHint()
+	if note := config.GuessNote(b.config()); note != "" {
+		b.log.Info(note)
+	}
 	b.features.run(b.support)
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup
 	b.log.Info("proxy started; its event loops carry all client connections", "loops", b.engine.loops)

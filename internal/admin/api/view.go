@@ -36,7 +36,10 @@ type View struct {
 	Scope   string      `json:"scope" doc:"which balancer's requests are shown, as in 'lb1 only, 1 of 3 balancers'; empty for a single balancer"`
 	Pool    core.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
 	Keeps   string      `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
-	Pools   []ViewPool  `json:"pools" doc:"all pools, sorted by name"`
+
+	KeepsGuessed bool `json:"keeps_guessed,omitempty" doc:"the pool keeps a cache only by default, although its key is not a path, URL or host"`
+
+	Pools []ViewPool `json:"pools" doc:"all pools, sorted by name"`
 
 	Headline     Headline       `json:"headline"`
 	Problems     []core.Problem `json:"problems" doc:"up to 50 problems of the whole balancer: errors first and, within a severity, those of this screen's pool or service"`
@@ -92,11 +95,12 @@ type ViewPool struct {
 
 // Totals holds the statistics of a whole pool.
 type Totals struct {
-	CameHome *core.CameHome `json:"came_home,omitempty" doc:"affinity hit rate; omitted if no request repeated an earlier key"`
-	NewKeys  float64        `json:"new_keys,omitempty" doc:"share of requests whose key was not seen in the last ten minutes, 0 to 1; came_home leaves them out"`
-	NoKey    float64        `json:"no_key,omitempty" doc:"share of requests without a key in a pool that has keys, 0 to 1; came_home leaves them out"`
-	Keys     int            `json:"keys" doc:"number of keys seen in the last ten minutes"`
-	About    bool           `json:"about" doc:"all key counts in the view are estimated from a sample, and rounded"`
+	CameHome  *core.CameHome `json:"came_home,omitempty" doc:"affinity hit rate; omitted if no request repeated an earlier key"`
+	FirstHome *float64       `json:"first_home,omitempty" doc:"share of requests with a key that went to its first home, 0 to 1; only for a cache"`
+	NewKeys   float64        `json:"new_keys,omitempty" doc:"share of requests whose key was not seen in the last ten minutes, 0 to 1; came_home leaves them out"`
+	NoKey     float64        `json:"no_key,omitempty" doc:"share of requests without a key in a pool that has keys, 0 to 1; came_home leaves them out"`
+	Keys      int            `json:"keys" doc:"number of keys seen in the last ten minutes"`
+	About     bool           `json:"about" doc:"all key counts in the view are estimated from a sample, and rounded"`
 
 	Rate        float64 `json:"rate" doc:"requests per second"`
 	Errors      float64 `json:"errors" doc:"share of requests that failed, 0 to 1"`

@@ -147,6 +147,9 @@ func (v *View) Clone() *View {
 	c.Pools, c.Nodes, c.Keys = slices.Clone(v.Pools), slices.Clone(v.Nodes), slices.Clone(v.Keys)
 	c.Moves, c.Events, c.Balancers = slices.Clone(v.Moves), slices.Clone(v.Events), slices.Clone(v.Balancers)
 	c.History.CameHome, c.History.Rate = slices.Clone(v.History.CameHome), slices.Clone(v.History.Rate)
+	if v.Totals.FirstHome != nil {
+		c.Totals.FirstHome = new(*v.Totals.FirstHome)
+	}
 	if v.Totals.CameHome != nil {
 		c.Totals.CameHome = new(*v.Totals.CameHome)
 	}

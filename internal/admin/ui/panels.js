@@ -73,7 +73,7 @@ function showHeader() {
   spokenGist = gist;
 
   setText($("cluster"), view.cluster === "roost" ? "" : view.cluster);
-  setText($("keeps"), view.keeps ? "keeps: " + view.keeps : "");
+  setText($("keeps"), view.keeps ? "keeps: " + view.keeps + (view.keeps_guessed ? " (a guess)" : "") : "");
   setText($("scope"), view.scope);
   setText($("connection"), "live " + clock(view.time), "private");
   $("readOnly").hidden = !readOnly;
@@ -100,7 +100,7 @@ function showTotals() {
   setText($("about"), about(home?.about));
   setText($("share"), home ? sharePoints(home.share) : "–");
   setText($("shareUnit"), home ? " %" : "");
-  setText($("why"), (home ? describeShare(home) : "No repeated keys in the last ten seconds.") + describeUnmeasured(totals));
+  setText($("why"), (home ? describeShare(home) : "No repeated keys in the last ten seconds.") + describeUnmeasured(totals) + describeFirstHome(totals));
 
   setText($("rate"), number(totals.rate));
   setText($("errors"), percent(totals.errors), totals.errors ? "error" : "");
@@ -118,6 +118,11 @@ function showTotals() {
   setText($("rateSpan"), highest ? `${span}, highest ${number(highest)}` : "");
   showLine($("shareLine"), shares, history.came_home_floor, 1, share => whole(share * 100) + "\u00a0%");
   showLine($("rateLine"), rates, 0, history.rate_ceiling, whole);
+}
+
+// A key that is warm on several nodes comes home on all of them, which hides that it has spread.
+function describeFirstHome({ first_home: share }) {
+  return view.keeps_guessed && share != null ? ` ${percent(share)} went to their key's first home.` : "";
 }
 
 function describeUnmeasured(totals) {

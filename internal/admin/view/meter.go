@@ -19,6 +19,7 @@ type poolCounts struct {
 	responses, retries      float64 // summed over all current and former nodes
 	home, busy, gone, moved float64 // as in [warm.Counts]
 	first, keyless          float64 // likewise
+	firstHome, otherNode    float64 // likewise
 }
 
 func (c poolCounts) since(o poolCounts) poolCounts {
@@ -26,7 +27,7 @@ func (c poolCounts) since(o poolCounts) poolCounts {
 	return poolCounts{grown(c.served, o.served), grown(c.refused, o.refused), grown(c.failed, o.failed),
 		grown(c.responses, o.responses), grown(c.retries, o.retries),
 		grown(c.home, o.home), grown(c.busy, o.busy), grown(c.gone, o.gone), grown(c.moved, o.moved),
-		grown(c.first, o.first), grown(c.keyless, o.keyless)}
+		grown(c.first, o.first), grown(c.keyless, o.keyless), grown(c.firstHome, o.firstHome), grown(c.otherNode, o.otherNode)}
 }
 
 // repeated returns the number of requests whose key was seen before.
@@ -36,6 +37,14 @@ func (c poolCounts) repeated() float64 { return c.home + c.busy + c.gone + c.mov
 func (c poolCounts) unmeasured() (newKeys, noKey float64) {
 	all := max(c.repeated()+c.first+c.keyless, 1)
 	return shareOf(c.first, all), shareOf(c.keyless, all)
+}
+
+// firstHomeShare returns core.PoolStatus.FirstHome.
+func (c poolCounts) firstHomeShare() *float64 {
+	if c.firstHome+c.otherNode == 0 {
+		return nil
+	}
+	return new(shareOf(c.firstHome, c.firstHome+c.otherNode))
 }
 
 // requests estimates the number of client requests. served omits open long connections, which nodes
@@ -65,6 +74,7 @@ func (p *poolMeter) read(pool *core.PoolView, o core.Outcomes, keys warm.Counts)
 	t.home, t.busy, t.gone, t.moved, p.sampled = keys.Home, keys.Busy, keys.Gone, keys.Moved, keys.Sampled
 	t.first = keys.First
 	t.keyless = keys.Keyless
+	t.firstHome, t.otherNode = keys.FirstHome, keys.OtherNode
 	if !slices.EqualFunc(p.nodes, pool.Nodes, func(m *nodeMeter, n core.NodeView) bool { return m == nil || m.live == n.Live }) {
 		p.rearrange(pool.Nodes)
 	}

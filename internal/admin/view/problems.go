@@ -44,6 +44,7 @@ func (m *Monitor) Describe(s *core.Status) {
 		pool := &s.Pools[i]
 		p := cmp.Or(meters[pool.ID], unused)
 		pool.CameHome = p.cameHome()
+		pool.FirstHome = p.recent().firstHomeShare()
 		pool.NewKeys, pool.NoKey = p.recent().unmeasured()
 	}
 	t.Listeners = m.traffic.last(time.Minute, readTraffic(m.opts.Counters, s.Listeners, now)).listeners(s.Listeners)

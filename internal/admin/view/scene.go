@@ -53,7 +53,7 @@ func (s *scene) view() *api.View {
 		}
 	}
 	slices.SortFunc(v.Pools, func(a, b api.ViewPool) int { return cmp.Compare(a.ID, b.ID) })
-	v.Keeps = own.Keeps
+	v.Keeps, v.KeepsGuessed = own.Keeps, own.KeepsGuessed
 	v.Scope, v.Balancers = balancers(&s.status.Members)
 	v.Nodes, v.Totals = s.figures(own)
 	switch {
@@ -95,6 +95,7 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 	t := api.Totals{CameHome: s.meter.cameHome(), Keys: s.roundKeys(s.report.Keys), About: s.meter.sampled,
 		Rate: roundRate(recent.requests() / seconds), Errors: shareOf(recent.failed, recent.requests()), InFlight: p.InFlight, Queued: p.Waiting}
 	t.NewKeys, t.NoKey = recent.unmeasured()
+	t.FirstHome = recent.firstHomeShare()
 	listed := problems.Listed(p)
 	nodes, byID := make([]api.ViewNode, len(listed)), make(map[core.NodeID]*api.Figures, len(listed))
 	for i := range listed {

@@ -68,6 +68,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 		ListedHomes: int(overridden.Homes), BeatenPins: overridden.Pins}}
 	f.status.Minority = p.view.Minority
 	f.status.Keeps = p.conf.Settings.Keeps.String()
+	f.status.KeepsGuessed = p.conf.GuessedCache
 	f.status.CheckFailure = p.commonCheckFailure()
 	if p.mover != nil {
 		moves := *p.mover.status

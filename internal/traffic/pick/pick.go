@@ -25,7 +25,7 @@ import (
 
 // Begin chooses a node for an attempt, increments the in-flight counts of the node and the pool,
 // and adds the node to t. k is the request's key, or nil; its Hash is computed if it is 0. t lists
-// the nodes that the exchange has already tried, which are avoided. rnd is any random number, and
+// the nodes that the exchange has already tried, which are avoided. rnd is any random number.
 // A refusal leaves the counts unchanged, and the caller may try again.
 //
 // The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed

@@ -462,6 +462,13 @@ func (x *Exchange) Idempotent() bool {
 	return false
 }
 
+// Repeatable reports whether the request is sure to be sent again if its connection turns out to be closed: it is
+// idempotent, and its whole body will be retained.
+func (x *Exchange) Repeatable() bool {
+	retained := x.bodiless || !x.head.Chunked && x.head.Length <= int64(x.Pool.Settings.ReplayBody)
+	return retained && x.Idempotent()
+}
+
 // BodyDone reports whether the current request has no more body to send.
 func (x *Exchange) BodyDone() bool { return x.ReqBody.Body.Done() || x.bodiless }
 

@@ -388,3 +388,13 @@ func (engine subject) TestLoadReportsAreReadAndStripped(t *testing.T) {
 		t.Error("the node's load report was not stored")
 	}
 }
+
+// ClickHouse adds a field for each 100 ms of a query.
+func (engine subject) TestOnlyItsSizeLimitsTheFieldsOfAResponse(t *testing.T) {
+	const fields = 10_000
+	p := engine.start(t, nil, replies(t, "HTTP/1.1 200 OK\r\n"+strings.Repeat("P: 1\r\n", fields)+CRLF("Content-Length: 0"), false))
+	_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
+	if res, _ := ReadAnswer(t, br, "GET"); res.StatusCode != 200 || len(res.Header["P"]) != fields {
+		t.Errorf("response = %d with %d fields, want 200 with %d", res.StatusCode, len(res.Header["P"]), fields)
+	}
+}

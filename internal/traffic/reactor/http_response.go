@@ -73,7 +73,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 	for {
 		done, err := ex.parser.Parse(b, &ex.res)
 		switch {
-		case err == h1.ErrHeadTooLarge || err == h1.ErrTooManyFields:
+		case err == h1.ErrHeadTooLarge:
 			return l.failAttempt(ex, core.StageHead, core.FaultTooLarge, err)
 		case err != nil && startsWithSettings(b):
 			return l.failAttempt(ex, core.StageHead, core.FaultProtocol, errOnlyHTTP2)

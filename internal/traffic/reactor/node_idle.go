@@ -67,7 +67,7 @@ func (l *loop) reuseNode(ex *exchange, conns *idleConns) bool {
 // llama.cpp closes its connection after a stream although it has announced keep-alive, and a
 // request that is sent at that moment cannot be repeated. Connecting is cheap beside a generation.
 func (ex *exchange) needsOwnConn() bool {
-	return ex.Settings().Keeps == core.KeepsConversations && !ex.Idempotent()
+	return ex.Settings().Keeps == core.KeepsConversations && !ex.Repeatable()
 }
 
 // releaseNode disposes of a connection whose request and response are complete.
@@ -92,7 +92,7 @@ func (l *loop) getIdle(ex *exchange, conns *idleConns) *conn {
 		case node.canRead || node.deadline != 0 && node.deadline <= l.now:
 			l.close(node) // also removes it from the list
 			continue
-		case !ex.Idempotent() && !l.safeToReuse(ex, node):
+		case !ex.Repeatable() && !l.safeToReuse(ex, node):
 			l.startProbe(conns, l.idleTime(node))
 			return nil // the rest are older, but remain usable for other requests
 		}

@@ -8,7 +8,7 @@ import (
 	"roost/internal/core/mono"
 )
 
-// A request that is not idempotent fails if the node closes the connection while the request is in
+// A request that cannot be repeated fails if the node closes the connection while the request is in
 // transit. This file decides how long a connection may have been idle for such a request.
 //
 //	safeToReuse       compare the idle time with the node's advertised or observed timeout

@@ -4,6 +4,7 @@ package reactor
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -28,6 +29,7 @@ type timedNode struct {
 	timeout   time.Duration
 	end       idleEnd
 	field     string // added to each response
+	request   string // that post sends; emptyPost by default
 	client    *fakeFD
 	idleSince map[*fakeFD]time.Time
 }
@@ -79,7 +81,7 @@ func (n *timedNode) post(pauses ...time.Duration) (failed, dials int) {
 			n.loop.wakeBy(n.loop.now.Add(min(until.Sub(n.kernel.now), finDelay/5)))
 			n.loop.turn()
 		}
-		n.client.receive([]byte(emptyPost))
+		n.client.receive([]byte(cmp.Or(n.request, emptyPost)))
 		for before := len(n.records); len(n.records) == before; {
 			if n.client.closed {
 				n.t.Fatal("the client's connection was closed")
@@ -205,5 +207,16 @@ func TestPostAvoidsAConnectionFromBeforeAnOutage(t *testing.T) {
 	n.live().RecoveredAt.Store(mono.Of(n.kernel.now))
 	if _, dials := n.post(every(2*time.Second, 3)...); dials != 1 {
 		t.Errorf("3 POSTs after the outage dialed %d times, want 1", dials)
+	}
+}
+
+func TestPUTThatIsTooLargeToRepeatAvoidsAnOldConnection(t *testing.T) {
+	for _, rest := range []string{"Content-Length: 9\r\n\r\nhello\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"} {
+		n := newTimedNode(t, 2*time.Second, closesIdle, "")
+		n.snap.Load().Pools[0].Settings.ReplayBody = 4
+		n.request = "PUT / HTTP/1.1\r\nHost: h\r\n" + rest
+		if failed, _ := n.post(sweep(n.timeout)...); failed > 0 {
+			t.Errorf("%q: %d requests failed, want 0", n.request, failed)
+		}
 	}
 }

@@ -197,3 +197,16 @@ func drop[K comparable, V any](m *map[K]V, gone func(K, V) bool) {
 		maps.Copy(*m, old)
 	}
 }
+
+// countHome counts a sampled request by whether it went to the first home of its key, as if all nodes were healthy.
+func (p *pool) countHome(m *timing) {
+	if p.view.Settings.Keeps != core.KeepsCache {
+		return
+	}
+	var buffer [core.MaxHomes]core.NodeRef
+	if homes := p.view.Table.Homes(nil, m.key, buffer[:0]); len(homes) > 0 && homes[0] == m.node {
+		p.counts.FirstHome += float64(m.oneIn)
+	} else {
+		p.counts.OtherNode += float64(m.oneIn)
+	}
+}

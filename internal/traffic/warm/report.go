@@ -21,6 +21,9 @@ type Counts struct {
 
 	Keyless float64 // the request had no key; not counted until the pool is tracked
 
+	// In a pool that keeps a cache, these estimate the requests with a key, by whether their node was its first home.
+	FirstHome, OtherNode float64
+
 	Sampled bool // only some keys are tracked now, so all numbers are estimates
 }
 

@@ -75,6 +75,7 @@ func (t *Tracker) Collect(s *core.Snapshot, now mono.Time) (wait time.Duration) 
 			p.busiest.add(m)
 			if int(m.node) < len(p.view.Nodes) {
 				p.failures.add(m, now)
+				p.countHome(m)
 			}
 		}
 	})

@@ -1,0 +1,71 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"roost/internal/machine/waittest"
+)
+
+// A browser loads a page with six requests at once.
+func TestFirstFilesOfTheManualKeepParallelRequestsTogether(t *testing.T) {
+	t.Parallel()
+	firstFile := regexp.MustCompile("(?ms)^(listeners:.*?)^(```|EOF)$")
+	for _, page := range []string{"README.md", "docs/tutorial.md", "docs/guide/keys.md"} {
+		file := firstFile.FindStringSubmatch(readText(t, "..", page))[1]
+		nodes := echoes(t, 3)
+		file = strings.NewReplacer(":8080", ":0", "127.0.0.1:9001", nodes[0], "127.0.0.1:9002", nodes[1], "127.0.0.1:9003", nodes[2]).Replace(file)
+		b, client := serveConfig(t, 1, file+"admin: { listen: ADMIN }\n"), newClient(t, false)
+		var mu sync.Mutex
+		reached := map[string]int{}
+		var browser sync.WaitGroup
+		for range 6 {
+			browser.Go(func() {
+				for range 20 {
+					req, _ := http.NewRequest(http.MethodGet, b.url("/?user=ann&ms=50"), nil)
+					req.Header = http.Header{"X-User": {"ann"}, "X-Org": {"acme"}}
+					resp, err := client.Do(req)
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					resp.Body.Close()
+					mu.Lock()
+					reached[resp.Header.Get("Node")]++
+					mu.Unlock()
+				}
+			})
+		}
+		browser.Wait()
+		if len(reached) != 1 || reached[""] > 0 {
+			t.Errorf("%s: the requests of one key reached the nodes %v, want one node", page, reached)
+		}
+	}
+}
+
+func TestGuessedCacheIsVisible(t *testing.T) {
+	t.Parallel()
+	b := serve(t, "--nodes", nodeList(echoes(t, 2)...), "--key", "query:user")
+	awaitLine(t, b.child, "keeps a cache only by default")
+	client := newClient(t, false)
+	awaitShare := func(least, most float64) {
+		t.Helper()
+		waittest.For(t, fmt.Sprintf("%v to %v of the requests reach a first home", least, most), func() bool {
+			share := b.status(t).Pools[0].FirstHome
+			return share != nil && *share >= least && *share <= most
+		})
+	}
+	get(t, client, b.url("/?user=ann"))
+	awaitShare(1, 1)
+	traffic := startLoad(t, 100, func(ctx context.Context, c *call) { exchange(ctx, client, b.url("/?user=ann&ms=100"), nil, c) })
+	awaitShare(0.3, 0.8)
+	if out := b.must(t, "status"); !strings.Contains(out, "keeps a cache only by default") || !strings.Contains(out, "first home") {
+		t.Errorf("roost status printed\n%s\nwant the guess and the share of first homes", out)
+	}
+	wantNoFailure(t, traffic.finish(t))
+}

@@ -1,0 +1,175 @@
+package e2e
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
+)
+
+// imageRegistry is a real container registry with its own folder.
+type imageRegistry struct {
+	*child
+	name, addr, dir string
+}
+
+func (r *imageRegistry) start(t *testing.T) {
+	config := files(r.dir).write(t, "config.yml", fmt.Appendf(nil, `
+version: 0.1
+log: { level: error, accesslog: { disabled: true } }
+storage: { filesystem: { rootdirectory: %q } }
+http: { addr: %q }
+`, r.dir, r.addr))
+	r.child = start(t, exec.Command(program(t, "docker-registry"), "serve", config))
+	r.listens(t, r.addr)
+}
+
+func (r *imageRegistry) tenants() (names []string) {
+	dirs, _ := filepath.Glob(r.dir + "/docker/registry/v2/repositories/*")
+	for _, dir := range dirs {
+		names = append(names, filepath.Base(dir))
+	}
+	return names
+}
+
+// tenantSite has balancers with the manual's recipe for tenants, and records the writes that they acknowledge.
+type tenantSite struct {
+	balancers  []*member
+	registries []*imageRegistry
+	client     *http.Client
+	blobs      map[string]string // contents by path
+}
+
+func newTenantSite(t *testing.T, balancers int) *tenantSite {
+	s := &tenantSite{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, blobs: map[string]string{}}
+	var nodes []string
+	for _, name := range []string{"a", "b", "c", "d"} {
+		r := &imageRegistry{name: name, addr: porttest.Free(t), dir: t.TempDir()}
+		r.start(t)
+		s.registries, nodes = append(s.registries, r), append(nodes, name+"="+r.addr)
+	}
+	recipe := regexp.MustCompile("(?s)## Tenants.*?```yaml\n(.*?)```").FindStringSubmatch(readText(t, "../docs/uses/stores.md"))[1]
+	recipe = regexp.MustCompile(`nodes: .*`).ReplaceAllString(strings.Replace(recipe, ":8080", "%s", 1), "nodes: [ %s ]")
+	s.balancers = newMembers(t, "sqlite", strings.Join(nodes[:3], ","))[:balancers]
+	for _, m := range s.balancers {
+		m.config = recipe + "gossip: %s\nstore: %q\nadmin: { listen: %q }\n%s"
+		if balancers == 1 {
+			m.gossip = ""
+		}
+	}
+	s.boot(t)
+	return s
+}
+
+func (s *tenantSite) boot(t *testing.T) {
+	boot(t, s.balancers...)
+	if len(s.balancers) > 1 {
+		agree(t, s.balancers)
+	}
+}
+
+// push uploads a new blob for a tenant, through the next balancer.
+func (s *tenantSite) push(tenant string) error {
+	content := fmt.Sprint("blob ", len(s.blobs))
+	blobs, digest := "/v2/"+tenant+"/web/blobs/", fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(content)))
+	resp, text, err := do(s.client, http.MethodPost, s.balancers[len(s.blobs)%len(s.balancers)].url(blobs+"uploads/"), nil)
+	if err == nil && resp.StatusCode == http.StatusAccepted {
+		resp, text, err = do(s.client, http.MethodPut, resp.Header.Get("Location")+"&digest="+digest, []byte(content))
+	}
+	if err != nil {
+		return err
+	}
+	if resp.StatusCode != http.StatusCreated {
+		return fmt.Errorf("status %d: %s", resp.StatusCode, text)
+	}
+	s.blobs[blobs+digest] = content
+	return nil
+}
+
+// writeAndCheck pushes for each of n tenants, retrying as clients do. It then reads all blobs through each balancer.
+func (s *tenantSite) writeAndCheck(t *testing.T, when string, n int) {
+	t.Helper()
+	for i := range n {
+		waittest.Until(t, func() string {
+			if err := s.push(fmt.Sprint("tenant", i)); err != nil {
+				return fmt.Sprintf("%s, tenant %d cannot push: %v", when, i, err)
+			}
+			return ""
+		})
+	}
+	for _, m := range s.balancers {
+		for path, want := range s.blobs {
+			if _, got, err := do(s.client, http.MethodGet, m.url(path), nil); got != want {
+				t.Fatalf("%s, GET %s through %s = %q, %v; want %q", when, path, m.name, got, err, want)
+			}
+		}
+	}
+}
+
+func (s *tenantSite) awaitNode(t *testing.T, name string, up bool) {
+	for _, m := range s.balancers {
+		m.awaitNode(t, name, up)
+	}
+}
+
+func (s *tenantSite) upgrade(t *testing.T) {
+	for _, m := range s.balancers {
+		m.upgrade(t)
+	}
+}
+
+func (s *tenantSite) restart(t *testing.T) {
+	for _, m := range s.balancers {
+		m.must(t, "stop", "--no-wait")
+	}
+	for _, m := range s.balancers {
+		m.roost(t, "stop") // waits, or finds that it has stopped
+	}
+	s.boot(t)
+}
+
+func TestTenantsKeepTheirRegistry(t *testing.T) {
+	t.Parallel()
+	for _, balancers := range []int{1, 3} {
+		t.Run(fmt.Sprint(balancers, " balancers"), func(t *testing.T) {
+			t.Parallel()
+			s := newTenantSite(t, balancers)
+			s.writeAndCheck(t, "at first", 20)
+
+			failed := s.registries[0]
+			failed.kill()
+			wantRefusal := func(when string) {
+				s.awaitNode(t, failed.name, false)
+				if tenant := failed.tenants()[0]; s.push(tenant) == nil {
+					t.Fatalf("%s, %s could push while its registry was down", when, tenant)
+				}
+			}
+			wantRefusal("after the failure")
+			s.upgrade(t)
+			wantRefusal("after an upgrade")
+			s.restart(t)
+			wantRefusal("after a restart")
+			failed.start(t)
+			s.awaitNode(t, failed.name, true)
+			s.writeAndCheck(t, "after the registry's restart", 20)
+
+			added := s.registries[3]
+			s.balancers[0].must(t, "nodes", "add", added.name+"="+added.addr, "--wait")
+			s.writeAndCheck(t, "after a join", 50)
+			if len(added.tenants()) == 0 {
+				t.Error("the new registry got none of 30 new tenants")
+			}
+			s.upgrade(t)
+			s.writeAndCheck(t, "after an upgrade", 50)
+			s.restart(t)
+			s.writeAndCheck(t, "after a restart", 50)
+		})
+	}
+}
