@@ -3,6 +3,7 @@
 //
 //	scenes [-base BASE] [-scenes FROM:TO] [-kinds cache,functions] [-most N]
 //	scenes [-base BASE] -reduce SCENE
+//	scenes -base BASE -identical [-scenes FROM:TO]
 //	scenes -real -scenes 3,17,40
 //
 // Run it in the repository's root, or with make scenes. BASE is one of these:
@@ -34,6 +35,7 @@
 // verdict, because an overloaded pool may collapse with some seeds only. With -most, a collapse fails the run,
 // unless testdata/accepted.txt names its cause.
 //
+// -identical is for a change that must alter no decision. It compares a hash of every choice and every retry.
 // -reduce removes all that a scene does not need for its verdict, and prints the timelines of both sides.
 // -real plays scenes in real time against the installed haproxy and bin/roost, beside the simulation.
 //
@@ -69,6 +71,7 @@ func run(args []string, out io.Writer) error {
 	kinds := flags.String("kinds", "", "play only the scenes of these kinds")
 	most := flags.Int("most", -1, "fail if more scenes than this are worse, or if one collapses without an accepted cause")
 	reduced := flags.Int64("reduce", -1, "reduce this `scene`, and print its timelines")
+	identical := flags.Bool("identical", false, "fail if any choice or retry differs from the base")
 	realTime := flags.Bool("real", false, "compare the simulation with real programs")
 	serve := flags.Bool("serve", false, "play the runs on standard input; for this program itself")
 	relay := flags.String("relay", "", "be the process of a node; for this program itself")
@@ -97,6 +100,9 @@ func run(args []string, out io.Writer) error {
 	defer base.close()
 	if *reduced >= 0 {
 		return reduce(tree, base, scene.Generate(uint64(*reduced)), out)
+	}
+	if *identical {
+		return checkIdentical(tree.figures, base.figures, scenes, out)
 	}
 	found, err := report(tree.figures, base.figures, scenes, out)
 	if err != nil || *most < 0 {

@@ -16,9 +16,20 @@ const hopeless = 25
 
 // compareAll compares scenes on all cores, and calls each with the results in order.
 func compareAll(tree, base source, scenes []scene.Scene, each func(scene.Scene, comparison)) error {
+	return playAll(scenes, func(s scene.Scene) (comparison, error) {
+		c, err := compare(tree, base, s)
+		if err != nil {
+			return c, err
+		}
+		return confirmCollapse(tree, base, s, c)
+	}, each)
+}
+
+// playAll calls play for the scenes on all cores, and calls each with the results in order.
+func playAll[T any](scenes []scene.Scene, play func(scene.Scene) (T, error), each func(scene.Scene, T)) error {
 	type result struct {
-		comparison
-		err error
+		value T
+		err   error
 	}
 	results := make([]chan result, len(scenes))
 	next := make(chan int, len(scenes))
@@ -32,11 +43,8 @@ func compareAll(tree, base source, scenes []scene.Scene, each func(scene.Scene, 
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for i := range next {
-				c, err := compare(tree, base, scenes[i])
-				if err == nil {
-					c, err = confirmCollapse(tree, base, scenes[i], c)
-				}
-				results[i] <- result{c, err}
+				value, err := play(scenes[i])
+				results[i] <- result{value, err}
 			}
 		})
 	}
@@ -47,7 +55,7 @@ func compareAll(tree, base source, scenes []scene.Scene, each func(scene.Scene, 
 			}
 			return r.err
 		}
-		each(s, r.comparison)
+		each(s, r.value)
 	}
 	return nil
 }

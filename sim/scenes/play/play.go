@@ -38,6 +38,10 @@ type Figures struct {
 	Cold    float64 // cold starts and misses, per 100 calls
 	Logouts float64 // per 100 sessions
 	Twice   float64 // further executions of POSTs, per 100 calls
+
+	// Decisions is a hash of every choice of a node and every retry, with their times. It is 0 for HAProxy, and for
+	// commits that do not record them.
+	Decisions uint64
 }
 
 // balancers is the set of balancers in a run.
@@ -68,6 +72,7 @@ type world struct {
 	users map[int]*user
 
 	cold, logouts, twice, crashes int
+	decisions                     digest
 }
 
 // Play returns the figures of a run. It writes the events to timeline, unless that is nil.
@@ -137,7 +142,7 @@ func (w *world) figures() Figures {
 	w.logf("%d processes were crashed by requests", w.crashes)
 	per100 := 100 / max(calls, 1)
 	return Figures{Lost: (calls - succeeded) * per100, Delay: delay / max(succeeded, 1), Cold: float64(w.cold) * per100,
-		Logouts: 100 * float64(w.logouts) / float64(max(len(keys), 1)), Twice: float64(w.twice) * per100}
+		Logouts: 100 * float64(w.logouts) / float64(max(len(keys), 1)), Twice: float64(w.twice) * per100, Decisions: uint64(w.decisions)}
 }
 
 // mix is the output function of SplitMix64 (Steele, Lea and Flood, 2014).

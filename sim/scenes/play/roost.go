@@ -111,8 +111,14 @@ func (r *roost) start(cfg *core.Config, members []core.Member) {
 		r.everyInterval(choices.Interval, func() { r.keys.Step() })
 	}
 	r.network = newNetwork(r.world, func() { r.turnAfter(0) })
-	r.engine = reactor.NewStepped(reactor.Options{Snapshot: &r.snapshot, Clock: r.readClock, Recaller: r}, r.network, r.jitter.Uint64())
+	r.engine = reactor.NewStepped(reactor.Options{Snapshot: &r.snapshot, Clock: r.readClock, Recaller: r, Record: r.record}, r.network, r.jitter.Uint64())
 	r.everyInterval(loads.TickEvery, r.control.Tick)
+}
+
+// record notes how a request has ended, and why it went to its last node.
+func (r *roost) record(e *core.Record) {
+	r.noteDecision(e.Reason, uint64(e.Status), uint64(e.Fault), uint64(e.Queued))
+	r.noteDecision(string(e.Node), uint64(e.Why), uint64(e.Tries))
 }
 
 func (r *roost) everyInterval(interval time.Duration, run func()) {

@@ -176,6 +176,7 @@ func (n *network) Accept(int32) (int32, netip.AddrPort, syscall.Errno) {
 
 func (n *network) Dial(to *kernel.Target) (int32, syscall.Errno) {
 	s, node := n.open(), n.nodeAt(to.Addr)
+	n.noteDecision("dial", uint64(node.number))
 	s.connecting = true
 	var syn func()
 	syn = func() {
@@ -242,7 +243,9 @@ func (s *socket) sendToNode(b []byte) {
 	if s.job == nil {
 		head := b[:bytes.Index(b, []byte("\r\n\r\n"))+4]
 		s.bodyLeft = len(head) + number(field(head, "Content-Length: ", '\r'))
-		s.job = &job{try: s.net.tries[number(field(head, "X-Try: ", '\r'))], respond: s.respond}
+		id := number(field(head, "X-Try: ", '\r'))
+		s.net.noteDecision("send", uint64(id), uint64(s.process.node.number))
+		s.job = &job{try: s.net.tries[id], respond: s.respond}
 	}
 	s.bodyLeft -= len(b)
 	if s.bodyLeft == 0 {
