@@ -267,8 +267,8 @@ func (r *Router) publish(table *core.Table, nodes []routerNode) {
 	for i, n := range nodes {
 		pool.Nodes[i] = core.NodeView{ID: table.Roster[i].ID, Addr: n.addr, Health: n.health.State, Live: n.live}
 		if n.health.State != core.Unhealthy {
-			pool.Nodes[i].Weight = table.Roster[i].Share
-			pool.Weight += uint64(table.Roster[i].Share)
+			pool.Nodes[i].EffectiveWeight = table.Roster[i].Weight
+			pool.EffectiveWeight += uint64(table.Roster[i].Weight)
 			pool.ActiveNodes++
 		}
 	}

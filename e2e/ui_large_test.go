@@ -45,8 +45,8 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	}
 	pool := core.PoolView{ID: "web", Live: new(core.PoolLive), Table: table, ActiveNodes: nodes}
 	for _, n := range table.Roster {
-		pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, Weight: n.Share, Health: core.Healthy, Live: new(core.Live)})
-		pool.Weight += uint64(n.Share)
+		pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Health: core.Healthy, Live: new(core.Live)})
+		pool.EffectiveWeight += uint64(n.Weight)
 	}
 	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 
@@ -89,7 +89,7 @@ func (l *largePool) EachRefusal(func(string, string, uint64))       {}
 func (l *largePool) status() core.Status {
 	pool := core.PoolStatus{ID: "web"}
 	for _, n := range l.snapshot.Load().Pools[0].Nodes {
-		pool.Nodes = append(pool.Nodes, core.NodeStatus{ID: n.ID, Verdict: n.Health.Verdict(), Duty: n.AdminState.String(), Weight: 1, Effective: float64(min(n.Weight, 1))})
+		pool.Nodes = append(pool.Nodes, core.NodeStatus{ID: n.ID, Verdict: n.Health.Verdict(), Duty: n.AdminState.String(), Weight: 1, Effective: float64(min(n.EffectiveWeight, 1))})
 	}
 	members := core.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true}
 	for _, id := range []core.MemberID{"lb1", "lb2", "lb3"} {
@@ -101,7 +101,7 @@ func (l *largePool) status() core.Status {
 func (l *largePool) kill(node int) {
 	pool := l.snapshot.Load().Pools[0]
 	pool.Nodes = slices.Clone(pool.Nodes)
-	pool.Nodes[node].Weight, pool.Nodes[node].Health = 0, core.Unhealthy
+	pool.Nodes[node].EffectiveWeight, pool.Nodes[node].Health = 0, core.Unhealthy
 	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 }
 

@@ -153,7 +153,7 @@ func (f *fleet) checkReturned() {
 	}
 	p := f.balancers[0].devicePool()
 	for _, g := range f.allGroups() {
-		back := slices.ContainsFunc(p.Nodes, func(v core.NodeView) bool { return g.first != nil && v.ID == g.first.id && v.Weight > 0 })
+		back := slices.ContainsFunc(p.Nodes, func(v core.NodeView) bool { return g.first != nil && v.ID == g.first.id && v.EffectiveWeight > 0 })
 		if owner := f.ownerIn(p, g); back && g.neverLeft && owner != g.first {
 			f.check.fail("after all faults: group %v is on %s, want its first owner %s", g, owner.id, g.first.id)
 		}

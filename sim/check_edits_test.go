@@ -103,8 +103,8 @@ func (c *checker) checkAddresses(b *balancer, was, is *core.PoolView) {
 		return
 	}
 	for ref, n := range is.Nodes {
-		isNew := !slices.ContainsFunc(was.Table.Roster, func(r core.RosterNode) bool { return r.ID == n.ID && r.Share > 0 })
-		if isNew && n.Addr == "" && is.Table.Roster[ref].Share > 0 && !c.lackedByLender[nodeKey{is.ID, n.ID}] {
+		isNew := !slices.ContainsFunc(was.Table.Roster, func(r core.RosterNode) bool { return r.ID == n.ID && r.Weight > 0 })
+		if isNew && n.Addr == "" && is.Table.Roster[ref].Weight > 0 && !c.lackedByLender[nodeKey{is.ID, n.ID}] {
 			c.fail("%s installs a table of %s with %s, whose address it does not know", b.id, is.ID, n.ID)
 		}
 	}

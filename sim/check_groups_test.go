@@ -104,7 +104,7 @@ func (f *fleet) watchGroups() {
 // roomBeside reports whether another node takes new groups.
 func (f *fleet) roomBeside(n *node) bool {
 	return slices.ContainsFunc(f.balancers[0].devicePool().Nodes, func(v core.NodeView) bool {
-		return v.ID != n.id && v.Weight > 0 && !f.failedLately(f.node(v.ID))
+		return v.ID != n.id && v.EffectiveWeight > 0 && !f.failedLately(f.node(v.ID))
 	})
 }
 
@@ -182,7 +182,7 @@ func (f *fleet) checkJoined() {
 	}
 	donor := slices.ContainsFunc(f.nodes, func(n *node) bool { return n.leak == 0 && groups[n] >= goodPart })
 	for _, v := range f.balancers[0].devicePool().Nodes {
-		if n := f.node(v.ID); donor && v.Weight > 0 && groups[n] == 0 && slices.Contains(f.nodes[len(f.nodes)-2:], n) {
+		if n := f.node(v.ID); donor && v.EffectiveWeight > 0 && groups[n] == 0 && slices.Contains(f.nodes[len(f.nodes)-2:], n) {
 			f.check.fail("after all faults: the added node %s has no groups, want some", n.id)
 		}
 	}

@@ -156,7 +156,7 @@ func (c *checker) checkSnapshot(b *balancer, e control.Event, s *core.Snapshot) 
 		p := &s.Pools[i]
 		r.alone = r.alone && (p.Table.Epoch.IsZero() || p.Table.Epoch.Leader == b.member.Incarnation)
 		for j := range p.Nodes {
-			if n := &p.Nodes[j]; n.Weight > 0 && n.Addr == "" {
+			if n := &p.Nodes[j]; n.EffectiveWeight > 0 && n.Addr == "" {
 				c.fail("%s would send requests to %s, whose address it does not know", b.id, n.ID)
 			}
 		}
@@ -173,7 +173,7 @@ func (c *checker) checkSnapshot(b *balancer, e control.Event, s *core.Snapshot) 
 			c.checkDeaths(b, &b.snap.Pools[i], p)
 			c.checkAddresses(b, &b.snap.Pools[i], p)
 		}
-		c.sim.addToDigest(uint64(b.site), uint64(p.Table.Digest[0]), p.Liveness.Rev, p.Weight)
+		c.sim.addToDigest(uint64(b.site), uint64(p.Table.Digest[0]), p.Liveness.Rev, p.EffectiveWeight)
 	}
 }
 
@@ -253,7 +253,7 @@ func (c *checker) checkVerdicts() {
 		for i := range b.snap.Pools {
 			p := &b.snap.Pools[i]
 			for ref := range p.Nodes {
-				if key := (nodeKey{p.ID, p.Nodes[ref].ID}); p.Nodes[ref].AdminState != core.AdminDown && p.Table.Roster[ref].Share > 0 {
+				if key := (nodeKey{p.ID, p.Nodes[ref].ID}); p.Nodes[ref].AdminState != core.AdminDown && p.Table.Roster[ref].Weight > 0 {
 					c.checkVerdict(b, key, p.Liveness.IsDead(core.NodeRef(ref)))
 				} else {
 					delete(c.records[b.id].wronglyDead, key)
@@ -337,7 +337,7 @@ func (c *checker) allAgree(must bool) bool {
 				return fail("the table of %s has %s, want %s", p.ID, got, want[p.ID])
 			}
 			for ref := range p.Nodes {
-				if p.Table.Roster[ref].Share > 0 && p.Nodes[ref].Addr == "" {
+				if p.Table.Roster[ref].Weight > 0 && p.Nodes[ref].Addr == "" {
 					return fail("%s does not know the address of %s", b.id, p.Nodes[ref].ID)
 				}
 				if n := &p.Nodes[ref]; n.AdminState != core.AdminDown && p.Liveness.IsDead(core.NodeRef(ref)) == sim.node(n.ID).up {
@@ -381,9 +381,9 @@ func describeTable(t *core.Table) string {
 	var nodes []string
 	for _, n := range t.Roster {
 		switch {
-		case n.Share > 0 && n.Closed:
+		case n.Weight > 0 && n.Closed:
 			nodes = append(nodes, string(n.ID)+" closed")
-		case n.Share > 0:
+		case n.Weight > 0:
 			nodes = append(nodes, string(n.ID))
 		}
 	}

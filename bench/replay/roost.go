@@ -91,9 +91,9 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 // serve makes the first nodes take requests.
 func (m *member) serve(nodes int) {
 	m.pool.ActiveNodes = nodes
-	m.pool.Weight = uint64(nodes) * core.WeightOne
+	m.pool.EffectiveWeight = uint64(nodes) * core.WeightOne
 	for i := range nodes {
-		m.pool.Nodes[i].Weight = core.WeightOne
+		m.pool.Nodes[i].EffectiveWeight = core.WeightOne
 	}
 	views := []core.PoolView{*m.pool}
 	m.loads.Follow(views)
@@ -177,7 +177,7 @@ func (c *roostCluster) begin(r *request) int {
 		return int(r.attempt.Node)
 	case core.RefusedFull, core.RefusedFailingKey:
 		r.tried.QueuedAt = mono.Time(max(int64(r.at*1e9), 1))
-		r.ticket.Hold(pool, r.tried.Full)
+		r.ticket.WaitFor(pool, r.tried.Full)
 		return mustWait
 	}
 	panic("a healthy pool refused a request: " + refusal.String())

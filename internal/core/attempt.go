@@ -25,7 +25,7 @@ const (
 	WhyLeast          // the least loaded node, because all are at their limit
 	WhyBalance        // the best of a few nodes, for a request without a key
 	WhyRetry          // an earlier attempt failed
-	WhyPanic          // tried although every node is unhealthy or on hold
+	WhyPanic          // tried although every node is unhealthy or in backoff
 	WhyRemembered     // the node of the key's last request
 	WhyLeastBusy      // the least busy candidate of a new key
 	WhyCookie         // the node that Roost's own cookie names

@@ -23,6 +23,9 @@
 //	listing    the nodes that one source, such as DNS or an agent, lists for a pool
 //	edit       a change made through the API, which is stored apart from the configuration
 //	hold       one reason for a node to be draining or down; each is lifted separately
+//	weight     a node's configured size, which decides how many slots it has
+//	share      the part of its own keys that a node gets now; times the weight, it gives the effective weight
+//	backoff    the short time for which a balancer avoids a node after a failed connect
 //	exchange   one request and its response
 //	attempt    one try of an exchange at one node
 //	limit      the requests in flight above which a node is skipped; it grows with the pool's load

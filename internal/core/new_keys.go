@@ -30,10 +30,10 @@ func (p *PoolView) AddNewKey(node *Live, now mono.Time) {
 }
 
 // SessionLoad returns the load that stands for the new sessions of n. Its unit is requests in flight divided
-// by NodeView.Weight. Twice as many sessions count as one more request on an average node, so no node gets
+// by NodeView.EffectiveWeight. Twice as many sessions count as one more request on an average node, so no node gets
 // all of them for being slightly less busy.
 func (p *PoolView) SessionLoad(n *NodeView, now mono.Time) float64 {
-	mean := float64(p.Weight) / float64(p.ActiveNodes)
-	sessions := float64(p.NewKeys(n.Live, now)) * mean / float64(n.Weight)
+	mean := float64(p.EffectiveWeight) / float64(p.ActiveNodes)
+	sessions := float64(p.NewKeys(n.Live, now)) * mean / float64(n.EffectiveWeight)
 	return float64(bits.Len64(uint64(sessions)/2)) / mean // counting the first would favor light nodes
 }

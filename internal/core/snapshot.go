@@ -126,11 +126,11 @@ type PoolView struct {
 	Table    *Table
 	Liveness *Liveness // nodes that the balancers agree are dead
 	// Nodes is indexed by NodeRef and has the same length as Table.Roster.
-	Nodes       []NodeView
-	Weight      uint64 // sum of the weights of nodes that take new requests, in thousandths
-	ActiveNodes int    // number of nodes that take new requests
-	Live        *PoolLive
-	Settings    PoolSettings
+	Nodes           []NodeView
+	EffectiveWeight uint64 // sum over the nodes, in thousandths
+	ActiveNodes     int    // number of nodes that take new requests
+	Live            *PoolLive
+	Settings        PoolSettings
 
 	Pace     Pace
 	Minority bool // ownership is Strict, and this side of a partition must not route keys
@@ -157,21 +157,21 @@ func (p *PoolView) Spreads() bool {
 type NodeView struct {
 	ID   NodeID
 	Addr string
-	// Weight is the effective weight in thousandths: the node's share in the table, reduced while it
-	// is warming up, degraded or suspect. It gets that part of its keys, and with 0 no new traffic.
-	Weight      uint32
-	Health      Health
-	AdminState  AdminState
-	Phase       Phase
-	Cut         bool // taken down by an operator or past its drain deadline; open connections are closed
-	Unannounced bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
-	Newcomer    bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
-	InGrace     bool // unhealthy, but still serves its sessions
-	Avoids      AvoidedKeys
-	Live        *Live
-	Via         *RelayPath // the relaying peer; nil for direct connections
-	Ports       *NodePorts // nil if Addr is the only address
-	Tag         CookieTag  // set if the pool keeps sessions
+	// EffectiveWeight is the node's weight in the table, times its share. The share is reduced while the
+	// node is warming up, degraded or suspect. With 0, the node gets no new traffic.
+	EffectiveWeight uint32
+	Health          Health
+	AdminState      AdminState
+	Phase           Phase
+	Cut             bool // taken down by an operator or past its drain deadline; open connections are closed
+	Unannounced     bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
+	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
+	InGrace         bool // unhealthy, but still serves its sessions
+	Avoids          AvoidedKeys
+	Live            *Live
+	Via             *RelayPath // the relaying peer; nil for direct connections
+	Ports           *NodePorts // nil if Addr is the only address
+	Tag             CookieTag  // set if the pool keeps sessions
 }
 
 // RelayPath identifies the peer that relays connections to a node that this balancer cannot reach
@@ -192,9 +192,9 @@ type Live struct {
 	// Conns counts upgraded and raw connections. It is separate from InFlight so that idle
 	// WebSockets do not raise the load limit.
 	Conns atomic.Int64
-	// HoldUntil is the time until which this balancer sends the node nothing
+	// BackoffUntil is the time until which this balancer sends the node nothing
 	// new. In an exclusive pool, requests for the node's keys wait.
-	HoldUntil mono.Atomic
+	BackoffUntil mono.Atomic
 	// Load packs the node's last load report: the pressure in units of 1/65535 (upper 16 bits) and
 	// the time in milliseconds (lower 48 bits). It is zero if there has been no report. Report
 	// writes it, and Pressure reads it.
@@ -350,7 +350,7 @@ type PoolLive struct {
 	Wasted atomic.Int64
 	_      [128 - 120]byte
 
-	Panics    atomic.Uint64 // attempts made although every node was unhealthy or on hold
+	Panics    atomic.Uint64 // attempts made although every node was unhealthy or in backoff
 	Spills    atomic.Uint64 // attempts that went past their homes because of load
 	Retries   atomic.Uint64 // attempts that were retries
 	Budget    RetryBudget

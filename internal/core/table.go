@@ -8,7 +8,7 @@ import (
 )
 
 type (
-	// NodeRef is an index into Table.Roster. A node keeps it while it has a share. Some time after
+	// NodeRef is an index into Table.Roster. A node keeps it while it has a weight. Some time after
 	// its removal, a new node may get it; see MinRemovedNodes.
 	NodeRef uint16
 
@@ -79,7 +79,7 @@ const (
 // nothing outside it.
 type RosterNode struct {
 	ID     NodeID
-	Share  uint32 // planned weight in thousandths; 0 marks a tombstone that keeps its NodeRef
+	Weight uint32 // in thousandths; 0 marks a tombstone that keeps its NodeRef
 	Closed bool   // draining or down; gets no new traffic
 	Zone   string
 }
@@ -390,7 +390,7 @@ func (w *Walk) firstServing(dead *Liveness) NodeRef {
 // serves reports whether a node can be a home, given the agreed dead nodes.
 func (t *Table) serves(dead *Liveness, r NodeRef) bool {
 	n := &t.Roster[r]
-	return n.Share > 0 && !n.Closed && !dead.IsDead(r)
+	return n.Weight > 0 && !n.Closed && !dead.IsDead(r)
 }
 
 // Liveness records which of a table's nodes the balancers agree are dead, as a bitmap indexed by

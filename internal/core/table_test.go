@@ -115,7 +115,7 @@ func TestHomesAreTheFirstAvailableNodesOfTheWalk(t *testing.T) {
 			tb.Roster[ref].Closed = n > 3 && rnd.IntN(5) == 0
 		}
 		if n > 3 {
-			tb.Roster[1].Share = 0
+			tb.Roster[1].Weight = 0
 		}
 		for i := range 200 {
 			k := keyOf(tb, i, 100)
@@ -126,7 +126,7 @@ func TestHomesAreTheFirstAvailableNodesOfTheWalk(t *testing.T) {
 				var want []core.NodeRef // the first live nodes of the walk, without repeats
 				for _, ref := range refs {
 					r := tb.Roster[ref]
-					if r.Share > 0 && !r.Closed && !l.IsDead(ref) && !slices.Contains(want, ref) && len(want) < wanted {
+					if r.Weight > 0 && !r.Closed && !l.IsDead(ref) && !slices.Contains(want, ref) && len(want) < wanted {
 						want = append(want, ref)
 					}
 				}
@@ -142,7 +142,7 @@ func TestHomesAreTheFirstAvailableNodesOfTheWalk(t *testing.T) {
 				}
 			}
 			for ref, r := range tb.Roster {
-				if r.Share > 0 && !r.Closed && !l.IsDead(core.NodeRef(ref)) {
+				if r.Weight > 0 && !r.Closed && !l.IsDead(core.NodeRef(ref)) {
 					t.Fatalf("%d nodes: Homes is empty although node %d is available", n, ref)
 				}
 			}

@@ -55,7 +55,7 @@ func busy(t *testing.T) *core.Snapshot {
 	snap := snapshot(t)
 	p := &snap.Pools[0]
 	p.Live.InFlight.Store(30)
-	p.Weight, p.ActiveNodes = 2*core.WeightOne, 2
+	p.EffectiveWeight, p.ActiveNodes = 2*core.WeightOne, 2
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		n.Health = core.Healthy
@@ -63,7 +63,7 @@ func busy(t *testing.T) *core.Snapshot {
 		case "a":
 			n.Live.InFlight.Store(30)
 		case "b":
-			n.Health, n.Weight = core.Unhealthy, 0
+			n.Health, n.EffectiveWeight = core.Unhealthy, 0
 			p.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1 << i}}
 		}
 	}

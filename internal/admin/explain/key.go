@@ -47,7 +47,7 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		if ref == core.NoNode {
 			break
 		}
-		if n := &t.Roster[ref]; n.Share > 0 && !n.Closed && !p.Liveness.IsDead(ref) && !slices.Contains(refs, ref) {
+		if n := &t.Roster[ref]; n.Weight > 0 && !n.Closed && !p.Liveness.IsDead(ref) && !slices.Contains(refs, ref) {
 			refs = append(refs, ref)
 			a.Next = append(a.Next, n.ID)
 		}
@@ -79,8 +79,8 @@ func Table(snap *core.Snapshot, pool core.PoolID, rows bool) (api.Table, error) 
 		}
 	}
 	for i := range t.Roster {
-		if n := &t.Roster[i]; n.Share > 0 {
-			a.Shares = append(a.Shares, api.Share{Node: n.ID, Weight: float64(n.Share) / core.WeightOne, Slots: first[i], Closed: n.Closed})
+		if n := &t.Roster[i]; n.Weight > 0 {
+			a.Shares = append(a.Shares, api.Share{Node: n.ID, Weight: float64(n.Weight) / core.WeightOne, Slots: first[i], Closed: n.Closed})
 		}
 	}
 	for _, page := range t.Pages {

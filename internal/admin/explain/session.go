@@ -88,7 +88,7 @@ func findSession(p *core.PoolView, k *core.Key, now mono.Time) (*api.Remembered,
 
 // whyLost describes the state of a node that a session leaves. ref may be NoNode.
 func whyLost(p *core.PoolView, ref core.NodeRef) string {
-	if ref == core.NoNode || p.Table.Roster[ref].Share == 0 {
+	if ref == core.NoNode || p.Table.Roster[ref].Weight == 0 {
 		return "is not in the pool"
 	}
 	switch n := &p.Nodes[ref]; {

@@ -70,7 +70,7 @@ func TestExplainAndWhereFindTheNodeOfASession(t *testing.T) {
 	const b = 1
 	drain := func(n *core.NodeView) {
 		n.AdminState = core.AdminDraining
-		n.Weight = 0
+		n.EffectiveWeight = 0
 	}
 	for _, c := range []struct {
 		name   string

@@ -63,7 +63,7 @@ func TestConcurrencyIsSuggestedOnlyForAnIdleCacheWhoseKeysSpread(t *testing.T) {
 		inWorld(t, 1, 8, func(t *testing.T, w *world) {
 			p := w.pool(0)
 			p.ActiveNodes = 8
-			p.Weight = 8 * core.WeightOne
+			p.EffectiveWeight = 8 * core.WeightOne
 			p.Live.InFlight.Store(2)
 			p.Live.Keys.Add(4)
 			p.Live.Keys.Add(4)

@@ -103,7 +103,7 @@ func TestHomesSkipNodesWithoutWeight(t *testing.T) {
 			if got := fmt.Sprint(homes(w.pool(0), 1)); got != want {
 				t.Errorf("homes after %d nodes lost their weight = %s, want %s", i, got, want)
 			}
-			w.pool(0).Nodes[i%4].Weight = 0
+			w.pool(0).Nodes[i%4].EffectiveWeight = 0
 		}
 	})
 }

@@ -64,7 +64,7 @@ func sessionNode(p *core.PoolView, key core.KeyHash, now mono.Time) (_ core.Node
 		return "", false
 	}
 	ref := m.Get(key, now).Node
-	if ref == core.NoNode || p.Nodes[ref].Weight == 0 && p.Nodes[ref].AdminState != core.AdminDraining {
+	if ref == core.NoNode || p.Nodes[ref].EffectiveWeight == 0 && p.Nodes[ref].AdminState != core.AdminDraining {
 		return "", false
 	}
 	return p.Nodes[ref].ID, true
@@ -94,7 +94,7 @@ func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
 		most = 1
 	}
 	for _, ref := range p.Table.Homes(p.Liveness, key, nil) {
-		if len(ids) < most && (p.Nodes[ref].Weight > 0 || p.Table.Policy.Owner != core.Shared) { // in an exclusive pool, keys wait for their owner
+		if len(ids) < most && (p.Nodes[ref].EffectiveWeight > 0 || p.Table.Policy.Owner != core.Shared) { // in an exclusive pool, keys wait for their owner
 			ids = append(ids, p.Nodes[ref].ID)
 		}
 	}
@@ -103,7 +103,7 @@ func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
 		if ref == core.NoNode {
 			break
 		}
-		if p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
+		if p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref) {
 			ids = append(ids, p.Nodes[ref].ID)
 		}
 	}

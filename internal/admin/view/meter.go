@@ -145,7 +145,7 @@ func (p *poolMeter) failingNode(pool *core.PoolView) core.NodeID {
 		return ""
 	}
 	for ref, n := range p.nodes {
-		if n != nil && pool.Nodes[ref].Weight > 0 && float64(n.readCounts().errors-n.counts.start.errors) > 0.75*failed {
+		if n != nil && pool.Nodes[ref].EffectiveWeight > 0 && float64(n.readCounts().errors-n.counts.start.errors) > 0.75*failed {
 			return pool.Nodes[ref].ID
 		}
 	}

@@ -80,13 +80,13 @@ func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 		s, table := &core.Snapshot{}, &core.Table{SlotBits: 1, Pages: []*core.Page{{}}, Policy: core.Policy{Homes: 2}, Stride: []uint32{1}}
 		table.Pages[0].Rows[0] = core.Row{0, 1, 2, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
 		for i := range nodes {
-			table.Roster = append(table.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("n", i)), Share: core.WeightOne})
+			table.Roster = append(table.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("n", i)), Weight: core.WeightOne})
 		}
 		for i := range pools {
 			id := core.PoolID(fmt.Sprint("p", i))
 			pool, status := core.PoolView{ID: id, Table: table, Live: new(core.PoolLive)}, core.PoolStatus{ID: id}
 			for _, n := range table.Roster {
-				pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, Weight: n.Share, Live: new(core.Live)})
+				pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Live: new(core.Live)})
 				status.Nodes = append(status.Nodes, core.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Verdict: "well", Duty: "up", Since: time.Now().UTC()})
 			}
 			s.Pools, w.status.Pools, w.outcomes[id] = append(s.Pools, pool), append(w.status.Pools, status), new(core.Outcomes)

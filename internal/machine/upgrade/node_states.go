@@ -85,30 +85,30 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 	out.Seq, out.Pools = seq, slices.Clone(s.Pools)
 	for i := range out.Pools {
 		p := &out.Pools[i]
-		p.Nodes, p.Weight, p.ActiveNodes = slices.Clone(p.Nodes), 0, 0
+		p.Nodes, p.EffectiveWeight, p.ActiveNodes = slices.Clone(p.Nodes), 0, 0
 		dead := &core.Liveness{Rev: p.Liveness.Rev + seq, Dead: make([]uint64, (len(p.Nodes)+63)/64)}
 		p.Liveness = dead
 		for j := range p.Nodes {
 			n, r := &p.Nodes[j], cmp.Or(by[nodeKey{p.ID, p.Nodes[j].ID}], &NodeState{})
-			n.AdminState, n.Cut, n.Health, n.Weight = core.AdminUp, r.Cut, core.Healthy, p.Table.Roster[j].Share
+			n.AdminState, n.Cut, n.Health, n.EffectiveWeight = core.AdminUp, r.Cut, core.Healthy, p.Table.Roster[j].Weight
 			if n.Addr == "" || n.Unannounced {
-				n.Weight = 0
+				n.EffectiveWeight = 0
 			}
 			if r.Closed {
-				n.AdminState, n.Weight = core.AdminDraining, 0
+				n.AdminState, n.EffectiveWeight = core.AdminDraining, 0
 			}
 			if r.Cut {
 				n.AdminState = core.AdminDown
 			}
 			if r.Dead {
-				n.Health, n.Weight = core.Unhealthy, 0
+				n.Health, n.EffectiveWeight = core.Unhealthy, 0
 			}
 			n.InGrace = r.InGrace
 			if r.Agreed {
 				dead.Dead[j>>6] |= 1 << (j & 63)
 			}
-			if n.Weight > 0 {
-				p.Weight += uint64(n.Weight)
+			if n.EffectiveWeight > 0 {
+				p.EffectiveWeight += uint64(n.EffectiveWeight)
 				p.ActiveNodes++
 			}
 		}

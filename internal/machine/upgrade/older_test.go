@@ -13,12 +13,12 @@ import (
 func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 	table := &core.Table{Pool: "fn"}
 	for _, id := range []core.NodeID{"up", "draining", "down", "dead", "agreed", "removed"} {
-		table.Roster = append(table.Roster, core.RosterNode{ID: id, Share: core.WeightOne})
+		table.Roster = append(table.Roster, core.RosterNode{ID: id, Weight: core.WeightOne})
 	}
 	snapshot := func(change func(n *core.NodeView)) *core.Snapshot {
 		p := core.PoolView{ID: "fn", Table: table, Liveness: &core.Liveness{Dead: []uint64{1 << 4}}}
 		for _, r := range table.Roster {
-			n := core.NodeView{ID: r.ID, Addr: "a:1", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
+			n := core.NodeView{ID: r.ID, Addr: "a:1", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
 			change(&n)
 			p.Nodes = append(p.Nodes, n)
 		}
@@ -27,13 +27,13 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 	latest := snapshot(func(n *core.NodeView) {
 		switch n.ID {
 		case "draining":
-			n.AdminState, n.Weight = core.AdminDraining, 0
+			n.AdminState, n.EffectiveWeight = core.AdminDraining, 0
 		case "down":
-			n.AdminState, n.Weight, n.Cut = core.AdminDown, 0, true
+			n.AdminState, n.EffectiveWeight, n.Cut = core.AdminDown, 0, true
 		case "dead":
-			n.Health, n.Weight = core.Unhealthy, 0
+			n.Health, n.EffectiveWeight = core.Unhealthy, 0
 		case "removed":
-			n.AdminState, n.Weight = core.AdminDown, 0
+			n.AdminState, n.EffectiveWeight = core.AdminDown, 0
 		}
 	})
 	deadline := time.Unix(100, 0)
@@ -41,10 +41,10 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 		return core.Status{Pools: []core.PoolStatus{{ID: "fn", Nodes: []core.NodeStatus{{ID: "draining", Held: &core.Held{Deadline: &deadline}}}}}}
 	}
 	states := NodeStates(latest, status)
-	older := snapshot(func(n *core.NodeView) { n.Weight = 0; n.Health = core.Unhealthy }) // differs from latest in every node
+	older := snapshot(func(n *core.NodeView) { n.EffectiveWeight = 0; n.Health = core.Unhealthy }) // differs from latest in every node
 	got := applyNodeStates(older, states, 8)
 	p := got.Pools[0]
-	if got.Seq != 8 || p.Weight != 2*core.WeightOne || p.ActiveNodes != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
+	if got.Seq != 8 || p.EffectiveWeight != 2*core.WeightOne || p.ActiveNodes != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
 		t.Errorf("pool after applyNodeStates = %+v with Seq %d, want Seq 8, 2 active nodes of weight 1, and node 4 dead", p, got.Seq)
 	}
 	for i, n := range p.Nodes {

@@ -21,7 +21,7 @@ func tableOf(nodes string) *core.Table {
 	t := &core.Table{Pool: "fleet", Policy: core.Policy{Owner: core.Available}}
 	copy(t.Digest[:], nodes)
 	for _, id := range nodes {
-		t.Roster = append(t.Roster, core.RosterNode{ID: core.NodeID(id), Share: core.WeightOne})
+		t.Roster = append(t.Roster, core.RosterNode{ID: core.NodeID(id), Weight: core.WeightOne})
 	}
 	return t
 }

@@ -83,10 +83,10 @@ func (w *World) newUnknownNodes() NodeNames {
 			known[n.ID] = true
 		}
 		for _, r := range p.table.Roster {
-			known[r.ID] = known[r.ID] || r.Share > 0
+			known[r.ID] = known[r.ID] || r.Weight > 0
 		}
 		for _, r := range t.Roster {
-			if r.Share > 0 && !known[r.ID] && p.borrowed[r.ID] == nil {
+			if r.Weight > 0 && !known[r.ID] && p.borrowed[r.ID] == nil {
 				unknown[p.conf.ID] = append(unknown[p.conf.ID], r.ID)
 			}
 		}
@@ -100,7 +100,7 @@ func (w *World) findUnknownNodes() {
 	w.unknownNodes = nil
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
-			if n.conf.Addr != "" || p.table.Roster[n.ref].Share == 0 || p.conf.Announced {
+			if n.conf.Addr != "" || p.table.Roster[n.ref].Weight == 0 || p.conf.Announced {
 				continue
 			}
 			if w.unknownNodes == nil {
@@ -218,7 +218,7 @@ func (w *World) borrow(now mono.Time, e AddressesReceived) {
 // longer needed, unless a held manifest may need them.
 func (p *pool) addBorrowed(listed map[core.NodeID]*core.Node, holding bool) {
 	for id, n := range p.borrowed {
-		inTable := slices.ContainsFunc(p.table.Roster, func(r core.RosterNode) bool { return r.ID == id && r.Share > 0 })
+		inTable := slices.ContainsFunc(p.table.Roster, func(r core.RosterNode) bool { return r.ID == id && r.Weight > 0 })
 		switch {
 		case inTable && listed[id] == nil:
 			listed[id] = n

@@ -29,7 +29,7 @@ func TestErrorsNeverEmptyAPool(t *testing.T) {
 			for tick := range int(d / tickEvery) {
 				for i, n := range c.pool("lb1").Nodes {
 					s := others
-					if n.Weight == 0 {
+					if n.EffectiveWeight == 0 {
 						continue
 					} else if faulty && (i < 3 || i < 6 && tick%2 == 0) {
 						s = core.Sample{Result: core.Failed, Client: uint8(tick % 64)}

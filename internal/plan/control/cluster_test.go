@@ -204,7 +204,7 @@ func (c *testCluster) configure(nodes map[core.MemberID][]string) {
 func names(t *core.Table) string {
 	var all []string
 	for _, n := range t.Roster {
-		if n.Share > 0 {
+		if n.Weight > 0 {
 			all = append(all, string(n.ID))
 		}
 	}
@@ -396,7 +396,7 @@ func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
 	}
 	table := w.cluster.tables["fn"]
 	roster := table.Roster
-	table.Roster = append(slices.Clone(roster), slices.Repeat([]core.RosterNode{{Share: 1}}, core.MaxNodes-len(roster))...) // the roster is full
+	table.Roster = append(slices.Clone(roster), slices.Repeat([]core.RosterNode{{Weight: 1}}, core.MaxNodes-len(roster))...) // the roster is full
 	if _, log := steps(t, w, lists("c")); len(log) != 1 {
 		t.Fatalf("a peer's list that overflows the roster logged %q, want one line", log)
 	}
@@ -476,7 +476,7 @@ func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 		c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: "n1", Addr: "n1:80", Reason: "it"}})
 	}
 	c.run(20)
-	if n := len(c.balancers["a"].w.cluster.suspects); n != 1 {
+	if n := len(c.balancers["a"].w.cluster.reported); n != 1 {
 		t.Fatalf("after the failed probes, %d nodes are suspected, want 1", n)
 	}
 	c.configure(map[core.MemberID][]string{"a": {"n0"}, "b": {"n0"}})
@@ -484,8 +484,8 @@ func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 	for _, id := range c.ids() {
 		w := c.balancers[id].w
 		for _, p := range w.cluster.peers {
-			if len(w.cluster.suspects)+len(p.reports) > 0 {
-				t.Errorf("after n1 was removed, %s has the suspects %v and from %s the reports %v; want none", id, w.cluster.suspects, p.member.ID, p.reports)
+			if len(w.cluster.reported)+len(p.reports) > 0 {
+				t.Errorf("after n1 was removed, %s has the suspects %v and from %s the reports %v; want none", id, w.cluster.reported, p.member.ID, p.reports)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // A node failure moves the node's keys in these steps:
 //
 //	judgeProbe, judgeTraffic  this balancer finds the node unhealthy
-//	suspect                   peers are notified, and all balancers probe the node
+//	noteReported              peers are notified, and all balancers probe the node
 //	agreeOnDeath              the balancers agree that the node has failed
 //	keepsGroups               a node with groups is not declared dead while it still
 //	                          serves them, or during the grace time (grace.go)
@@ -57,10 +57,10 @@ type NodeReport struct {
 }
 
 const (
-	// probersPerNode is the number of balancers that probe a node that is not suspected. Three are
+	// probersPerNode is the number of balancers that probe a node that is not reported. Three are
 	// enough to distinguish a dead node from a broken network.
 	probersPerNode = 3
-	// reportTimeout is how long to wait for a balancer that has not yet reported on a suspect. It
+	// reportTimeout is how long to wait for a balancer that has not yet checked a reported node. It
 	// covers three probes 100 ms apart and the delivery of the report.
 	reportTimeout = time.Second
 	// freezeTimeout is how long a node must be silent before it is declared dead by a balancer that
@@ -83,37 +83,37 @@ func (n *node) reach(p *pool) Reach {
 	return Reached
 }
 
-// suspect marks a node as a suspect while any balancer fails to reach it. All balancers probe
-// suspects and report on them.
-func (w *World) suspect(now mono.Time, key nodeKey, mine Reach) {
+// noteReported marks a node as reported while any balancer fails to reach it. All balancers probe
+// such nodes and report on them.
+func (w *World) noteReported(now mono.Time, key nodeKey, mine Reach) {
 	c := &w.cluster
 	unreachable := mine.unreachable()
 	for _, id := range c.balancers {
 		unreachable = unreachable || c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.unreachable()
 	}
-	if c.isSuspect(key) == unreachable {
+	if c.isReported(key) == unreachable {
 		return
 	}
 	w.reportsPending = true
 	if !unreachable {
-		delete(c.suspects, key)
+		delete(c.reported, key)
 		return
 	}
-	if c.suspects == nil {
-		c.suspects = map[nodeKey]mono.Time{}
+	if c.reported == nil {
+		c.reported = map[nodeKey]mono.Time{}
 	}
-	c.suspects[key] = now
+	c.reported[key] = now
 }
 
-func (c *clusterState) isSuspect(key nodeKey) bool {
-	_, suspect := c.suspects[key]
-	return suspect
+func (c *clusterState) isReported(key nodeKey) bool {
+	_, reported := c.reported[key]
+	return reported
 }
 
-// clearSuspects drops suspects that are no longer listed. They would otherwise accumulate where
+// clearReported drops reported nodes that are no longer listed. They would otherwise accumulate where
 // every new machine has a unique name.
-func (w *World) clearSuspects() {
-	maps.DeleteFunc(w.cluster.suspects, func(key nodeKey, _ mono.Time) bool {
+func (w *World) clearReported() {
+	maps.DeleteFunc(w.cluster.reported, func(key nodeKey, _ mono.Time) bool {
 		p := w.poolOf(key.pool)
 		gone := p == nil
 		if !gone {
@@ -136,8 +136,8 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		n.dead = true
 		return
 	}
-	since, suspected := c.suspects[key]
-	if !suspected && len(c.balancers) > 1 {
+	since, reported := c.reported[key]
+	if !reported && len(c.balancers) > 1 {
 		n.recover(p)
 		return
 	}
@@ -239,7 +239,7 @@ func (w *World) updateReports(now mono.Time, from *peer, reports []NodeReport) {
 	if !from.reachable {
 		return
 	}
-	// Recheck only the changes: each message lists all suspects, and many messages arrive when a
+	// Recheck only the changes: each message lists all reported nodes, and many messages arrive when a
 	// zone fails.
 	w.recheckNodes(now, func(key nodeKey) bool { return from.reports[key] != was[key] })
 }
@@ -253,24 +253,24 @@ func (w *World) recheckNodes(now mono.Time, chosen func(nodeKey) bool) {
 				continue
 			}
 			mine := n.reach(p)
-			before := w.cluster.isSuspect(key)
-			w.suspect(now, key, mine)
+			before := w.cluster.isReported(key)
+			w.noteReported(now, key, mine)
 			w.agreeOnDeath(now, p, n)
 			n.via = w.findRelay(p, n)
 			p.checkView(now, n)
-			if !before && w.cluster.isSuspect(key) && !mine.unreachable() && p.healthSettings(n).Kind != core.HealthNone {
+			if !before && w.cluster.isReported(key) && !mine.unreachable() && p.healthSettings(n).Kind != core.HealthNone {
 				w.do(ProbeNow{p.conf.ID, n.conf.ID})
 			}
 		}
 	}
 }
 
-// nodeReports returns this balancer's reports on all suspects.
+// nodeReports returns this balancer's findings on all reported nodes.
 func (w *World) nodeReports() []NodeReport {
 	var all []NodeReport
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
-			if n.listed && w.cluster.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) {
+			if n.listed && w.cluster.isReported(nodeKey{p.conf.ID, n.conf.ID}) {
 				all = append(all, n.report(p))
 			}
 		}
@@ -294,14 +294,14 @@ func (w *World) probeTargets() []core.Target {
 }
 
 // shouldProbe reports whether this balancer probes a node. To avoid swamping the node, only three
-// balancers, chosen by rendezvous hashing, probe it unless it is starting or a suspect. The three are chosen
-// among the balancers whose reports count here; otherwise the node might never become a suspect.
+// balancers, chosen by rendezvous hashing, probe it unless it is starting or reported. The three are chosen
+// among the balancers whose reports count here; otherwise the node might never be reported.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster
 	if len(c.balancers) <= probersPerNode || p.awaitsCheck(n) {
 		return true
 	}
-	if c.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {
+	if c.isReported(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {
 		return true
 	}
 	better, mine := 0, score(n.conf.ID, c.self.ID)

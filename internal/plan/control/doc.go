@@ -27,19 +27,19 @@
 // Several states mean roughly "dead". They differ in who decides, and in their effect. A failure
 // usually passes through them in this order:
 //
-//   - [core.Live.HoldUntil] is set by the data path when a connection to the node fails, before
+//   - [core.Live.BackoffUntil] is set by the data path when a connection to the node fails, before
 //     this package can react. This balancer avoids the node for a second, or for the pool's
 //     hold_for if that is longer. Requests for keys that the node owns wait.
 //   - [core.Degraded] means that a health check has failed here, but fewer than "fall" in a row.
-//     The node's weight is halved.
+//     The node's share is halved.
 //   - [core.Unhealthy] means that "fall" checks have failed here, or that the node was ejected
 //     after a failed connection or a burst of errors. This balancer sends it nothing new, unless no
 //     node is healthy. Keys that it owns do not move yet.
 //   - [Silent] and [Refused] are what a balancer reports to its peers about an unhealthy node,
 //     unless the node was ejected only for error responses.
-//   - A suspect is a node that any balancer reports in that way. All balancers then check it, and
+//   - A reported node is one that any balancer reports in that way. All balancers then check it, and
 //     one that reaches it can relay for the others.
-//   - Doubted, in [moves.Node], marks a node that is degraded, unhealthy, a suspect or no longer
+//   - Doubted, in [moves.Node], marks a node that is degraded, unhealthy, reported or no longer
 //     listed. The planner does not choose it as a destination for groups.
 //   - Unhealthy, in [moves.Node], marks a node whose failure is agreed, but which still serves its
 //     connections or is within the grace time. It keeps its groups, and gets no new ones.
@@ -48,8 +48,8 @@
 //   - [core.Live.Lost] is set when a dead node has also stopped answering health checks and sending
 //     data; see endLostConns. Its tunnels and unfinished responses are aborted.
 //
-// An outlier, which the manual calls a suspect node, passes its health checks but serves its keys
-// badly. It only gets a smaller share; see package outlier.
+// A suspect node passes its health checks but serves its keys badly.
+// It only gets a smaller share; see package outlier.
 //
 // Two flags of [core.NodeView] are not failures. Cut means that an operator took the node down or
 // that its drain deadline has passed: long connections are closed gracefully, and other requests

@@ -129,14 +129,14 @@ func troubleOf(l *core.Live) *core.Trouble {
 	return nil
 }
 
-// applyHealth acts on n's current health. It updates whether n is a suspect, dead for all
+// applyHealth acts on n's current health. It updates whether n is reported, dead for all
 // balancers, or relayed through a peer, and logs a changed verdict.
 func (w *World) applyHealth(now mono.Time, p *pool, n *node, before *health.Node) {
 	if mine, serving := n.reach(p), w.isServing(now, p, n); mine != n.lastReach || serving != n.serving {
 		n.lastReach, n.serving = mine, serving
 		key := nodeKey{p.conf.ID, n.conf.ID}
-		w.suspect(now, key, mine)
-		w.reportsPending = w.reportsPending || w.cluster.isSuspect(key)
+		w.noteReported(now, key, mine)
+		w.reportsPending = w.reportsPending || w.cluster.isReported(key)
 	}
 	w.agreeOnDeath(now, p, n)
 	n.via = w.findRelay(p, n)
@@ -150,7 +150,7 @@ func (w *World) applyHealth(now mono.Time, p *pool, n *node, before *health.Node
 	p.facts = nil
 	if before.State == core.Unhealthy {
 		n.live.RecoveredAt.Store(now)
-		n.live.HoldUntil.Store(0) // requests may wait for the node
+		n.live.BackoffUntil.Store(0) // requests may wait for the node
 	}
 	attrs := append(n.logAttrs(p), slog.String("health", n.health.State.String()), slog.String("was", before.State.Verdict()),
 		slog.String("was_health", before.State.String()))

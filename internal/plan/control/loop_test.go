@@ -127,7 +127,7 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 		if err := r.List(t.Context(), core.Listing{Source: core.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []core.Node{c}}); err != nil {
 			t.Fatal(err)
 		}
-		if n := r.snapshot.Load().Pools[0].Nodes[2]; n.AdminState != core.AdminUp || n.Weight != core.WeightOne {
+		if n := r.snapshot.Load().Pools[0].Nodes[2]; n.AdminState != core.AdminUp || n.EffectiveWeight != core.WeightOne {
 			t.Errorf("after List, node c is %+v, want it up with weight 1", n)
 		}
 		if st := r.Status().Pools[0].Nodes[2]; len(st.Sources) != 1 || st.Sources[0] != "lb_nodes" {
@@ -226,7 +226,7 @@ func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 		a.Live.ConnectFail.Add(1)
 		time.Sleep(tickEvery)
 		synctest.Wait()
-		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.Weight != 0 || now.Health != core.Unhealthy || now.Live != a.Live {
+		if now := r.snapshot.Load().Pools[0].Nodes[0]; now.EffectiveWeight != 0 || now.Health != core.Unhealthy || now.Live != a.Live {
 			t.Errorf("%v after a connect failure, node a is %+v; want it unhealthy, with weight 0 and the same counters", tickEvery, now)
 		}
 		if len(r.probedNow) != 1 || r.probedNow[0] != "a" {

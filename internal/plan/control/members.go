@@ -59,7 +59,7 @@ type clusterState struct {
 	leaving     bool // see State.Leaving
 	condition   Condition
 	editsDigest core.Digest           // see State.Edits
-	suspects    map[nodeKey]mono.Time // nodes that some balancer cannot reach, and since when
+	reported    map[nodeKey]mono.Time // nodes that some balancer cannot reach, and since when
 	timer       mono.Time             // next deadline for runTimers
 	settledAt   mono.Time             // end of the settling time after a partition heals
 	isolatedAt  mono.Time             // when this balancer last had no reachable peer
@@ -231,7 +231,7 @@ func (w *World) updateState(now mono.Time, p *peer, s State) {
 	}
 	c.maxTerm = max(c.maxTerm, s.Epoch.Term)
 	if s.Draining != prev.Draining {
-		w.recheckNodes(now, c.isSuspect) // some suspects may be relayed through this peer
+		w.recheckNodes(now, c.isReported) // some reported nodes may be relayed through this peer
 	}
 	synced := s.Edits != prev.Edits && now.Sub(p.since) < syncTimeout
 	roleChanged := s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName
@@ -313,7 +313,7 @@ func (w *World) sendToPeers(now mono.Time, tick bool) {
 	if w.reportsPending && (tick || now.Sub(w.reportedAt) >= tickEvery) {
 		w.reportsPending, w.reportedAt = false, now
 		w.do(PublishTopic{w.nodeReports()})
-		w.do(Targets{w.probeTargets()}) // all balancers probe suspects
+		w.do(Targets{w.probeTargets()}) // all balancers probe reported nodes
 	}
 }
 
@@ -338,6 +338,6 @@ func (w *World) runTimers(now mono.Time) {
 			delete(c.peers, id)
 		}
 	}
-	w.recheckNodes(now, c.isSuspect)
+	w.recheckNodes(now, c.isReported)
 	w.rebuildWithSameInputs(now)
 }

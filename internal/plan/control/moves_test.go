@@ -117,7 +117,7 @@ func TestADrainKeepsItsPaceOverAnUpgrade(t *testing.T) {
 	c.run(2)
 	c.all(fleetCensus())
 	c.run(15)
-	if p := &b.snap.Pools[0]; p.Table.Roster[0].Closed || p.Nodes[0].Weight != 0 || c.moves("lb1").Nodes[0].Connections == 0 {
+	if p := &b.snap.Pools[0]; p.Table.Roster[0].Closed || p.Nodes[0].EffectiveWeight != 0 || c.moves("lb1").Nodes[0].Connections == 0 {
 		t.Errorf("during the drain: roster %+v, moves %+v; want node a open, with weight 0 and connections left", p.Table.Roster, c.moves("lb1"))
 	}
 	if c.run(20); !b.snap.Pools[0].Table.Roster[0].Closed {

@@ -35,7 +35,7 @@ func newPodCluster(t *testing.T) *testCluster {
 func (b *testBalancer) usable() string {
 	var ids []string
 	for _, n := range b.snap.Pools[0].Nodes {
-		if n.Weight > 0 || n.AdminState == core.AdminUp {
+		if n.EffectiveWeight > 0 || n.AdminState == core.AdminUp {
 			ids = append(ids, string(n.ID))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func (c *testCluster) respondFor(d time.Duration, fails func(node core.NodeID, request int) bool) {
 	for request := range int(d / tickEvery) {
 		for _, n := range c.pool("lb1").Nodes {
-			if n.Weight == 0 && !c.pool("lb1").KeepsSessions() {
+			if n.EffectiveWeight == 0 && !c.pool("lb1").KeepsSessions() {
 				continue
 			}
 			s := core.Sample{Key: keyload.Tag(n.Live.Requests.Add(1)), Client: 1}
@@ -45,8 +45,8 @@ func TestSuspectRestsAndReturns(t *testing.T) {
 	c.respondFor(3*time.Second, func(node core.NodeID, request int) bool { return node == "a" && request%2 == 0 })
 	never := func(core.NodeID, int) bool { return false }
 	for _, want := range []uint32{0, 0, core.WeightOne} {
-		if n := c.pool("lb1").Nodes[0]; n.Weight != want || n.Health == core.Unhealthy {
-			t.Fatalf("the node is %v with weight %d, want it in service with %d", n.Health, n.Weight, want)
+		if n := c.pool("lb1").Nodes[0]; n.EffectiveWeight != want || n.Health == core.Unhealthy {
+			t.Fatalf("the node is %v with weight %d, want it in service with %d", n.Health, n.EffectiveWeight, want)
 		}
 		c.respondFor(15*time.Second, never)
 	}
@@ -76,7 +76,7 @@ func TestSuspectKeepsSomeKeysIfEjectionIsOff(t *testing.T) {
 		least := uint32(core.WeightOne)
 		for tick := range 50 {
 			c.respondFor(tickEvery, func(node core.NodeID, _ int) bool { return node == "a" && tick%2 == 0 })
-			least = min(least, c.pool("lb1").Nodes[0].Weight)
+			least = min(least, c.pool("lb1").Nodes[0].EffectiveWeight)
 		}
 		if least != 63 {
 			t.Errorf("burst %d, eject %v: the least weight is %d, want a sixteenth", settings.Burst, settings.Eject, least)

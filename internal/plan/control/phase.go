@@ -31,7 +31,7 @@ func (p *pool) phase(now mono.Time, n *node, u *core.UnreadyNode) core.Phase {
 		return core.PhaseFailed
 	case !place.IsOpen(placed) || p.rollout.IsWaiting(n.conf.ID):
 		return core.PhaseWaiting
-	case p.weight(now, n) >= placed.Share && n.outlier.Steady():
+	case p.weight(now, n) >= placed.Weight && n.outlier.Steady():
 		return core.PhaseServing
 	case n.health.Warming(p.healthSettings(n), now):
 		return core.PhaseWarming

@@ -50,7 +50,7 @@ func (d deployment) want(want string) {
 	var got []string
 	for _, n := range d.snap.Pools[0].Nodes {
 		if n.Phase != core.PhaseGone {
-			got = append(got, fmt.Sprintf("%s=%s%s", n.ID, n.Phase, "+"[:min(n.Weight, 1)]))
+			got = append(got, fmt.Sprintf("%s=%s%s", n.ID, n.Phase, "+"[:min(n.EffectiveWeight, 1)]))
 		}
 	}
 	if strings.Join(got, " ") != want {

@@ -52,7 +52,7 @@ type node struct {
 	conf         core.Node
 	sources      []string   // kinds of conf.Sources
 	hold         *core.Held // the hold that determines the admin state
-	placedAt     mono.Time  // time of the last table in which the node had a share
+	placedAt     mono.Time  // time of the last table in which the node had a weight
 	live         *core.Live
 	counters     counters // last values read from live
 	health       health.Node
@@ -73,7 +73,7 @@ type node struct {
 	// Small fields are kept together, so that the struct fits into 1 KiB.
 	ref             core.NodeRef
 	listed          bool  // false if no source lists the node any more
-	inFirstTable    bool  // had a share in the first table that this process used
+	inFirstTable    bool  // had a weight in the first table that this process used
 	unproven        bool  // has not been healthy since startedAt
 	withheld        bool  // gets no traffic while it awaits a check
 	deadByResponses bool  // unhealthy because of bad responses, not silence
@@ -208,7 +208,7 @@ func (w *World) updatePool(now mono.Time, p *pool, notes []string) {
 	w.updateNodes(now, p)
 	for _, n := range p.nodes {
 		if n.listed { // peers may have reported on it before it was listed here
-			w.suspect(now, nodeKey{p.conf.ID, n.conf.ID}, n.reach(p))
+			w.noteReported(now, nodeKey{p.conf.ID, n.conf.ID}, n.reach(p))
 		}
 		w.agreeOnDeath(now, p, n)
 	}
@@ -239,11 +239,11 @@ func (w *World) updateNodes(now mono.Time, p *pool) {
 		n := p.allNodes[id]
 		if n == nil {
 			n = &node{conf: core.Node{ID: id}, live: &core.Live{}}
-			n.inFirstTable = p.view.Table == nil && t.Roster[i].Share > 0
+			n.inFirstTable = p.view.Table == nil && t.Roster[i].Weight > 0
 			p.allNodes[id] = n
 		}
 		n.ref = core.NodeRef(i)
-		if t.Roster[i].Share > 0 {
+		if t.Roster[i].Weight > 0 {
 			n.placedAt = p.tableAt
 		}
 		joins := !n.listed && listed[id] != nil
@@ -413,12 +413,12 @@ func (p *pool) hasExactLists() bool { return p.conf.Announced || p.conf.Exact }
 // isGone reports whether n must get no new traffic, although the table may still contain it.
 func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
 
-// weight returns n's effective weight in thousandths: its share in the table scaled by its health
-// factor. The result is at least 1 unless the node takes no traffic. A node without an address
+// weight returns n's effective weight in thousandths: its weight in the table, scaled by its
+// share. The result is at least 1 unless the node takes no traffic. A node without an address
 // takes none.
 func (p *pool) weight(now mono.Time, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
-	if r.Closed || r.Share == 0 || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
+	if r.Closed || r.Weight == 0 || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
 		return 0
 	}
 	if p.hasExactLists() && (!n.listed || core.AdminStateOf(n.conf.Holds) >= core.AdminDraining) {
@@ -427,24 +427,24 @@ func (p *pool) weight(now mono.Time, n *node) uint32 {
 	if p.mover != nil && core.AdminStateOf(n.conf.Holds) >= core.AdminDraining {
 		return 0 // open in the table only for the groups that have yet to move
 	}
-	f := min(n.health.Factor(p.healthSettings(n), now), n.outlier.Share())
+	f := min(n.health.Share(p.healthSettings(n), now), n.outlier.Share())
 	if f == 0 && n.via != nil && (p.cutOff || p.conf.Settings.Relay == core.RelayAlways) {
 		f = core.WeightOne
 	}
 	if f == 0 {
 		return 0
 	}
-	return uint32(max(1, uint64(r.Share)*uint64(f)/core.WeightOne))
+	return uint32(max(1, uint64(r.Weight)*uint64(f)/core.WeightOne))
 }
 
 // checkView marks the view as stale or urgent if its entry for n is out of date.
 func (p *pool) checkView(now mono.Time, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
-	p.urgent = p.urgent || (weight == 0) != (v.Weight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace || n.outlier.Avoids() != v.Avoids
+	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace || n.outlier.Avoids() != v.Avoids
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
-	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.Weight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
+	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
 }
 
 // buildView rebuilds the pool's view.
@@ -470,7 +470,7 @@ func (p *pool) buildView(now mono.Time) {
 		if v.KeepsSessions() {
 			x.Tag = p.table.CookieTag(x.ID)
 		}
-		x.Weight = p.weight(now, n)
+		x.EffectiveWeight = p.weight(now, n)
 		x.InGrace = p.inGrace(n)
 		x.Avoids = n.outlier.Avoids()
 		x.Phase = p.phase(now, n, nil)
@@ -478,8 +478,8 @@ func (p *pool) buildView(now mono.Time) {
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns
 		}
-		if x.Weight > 0 {
-			v.Weight += uint64(x.Weight)
+		if x.EffectiveWeight > 0 {
+			v.EffectiveWeight += uint64(x.EffectiveWeight)
 			v.ActiveNodes++
 		}
 		if n.listed && n.dead {

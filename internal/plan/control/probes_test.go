@@ -85,14 +85,14 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	log.await(t, "node is healthy", "node=b")
 	b.Close()
 	log.await(t, "node is unhealthy", "node=b", "connect: connection refused")
-	if p := publish(); p.Nodes[1].Weight != 0 || !p.Liveness.IsDead(1) || p.ActiveNodes != 1 {
+	if p := publish(); p.Nodes[1].EffectiveWeight != 0 || !p.Liveness.IsDead(1) || p.ActiveNodes != 1 {
 		t.Errorf("pool after b failed: %+v; want b dead with weight 0, and 1 active node", p)
 	}
 	b = serveOn(t, address)
 	defer b.Close()
 	log.await(t, "node is healthy", "node=b", "health=healthy was=dead was_health=unhealthy")
 	p := publish()
-	if p.Nodes[1].Weight != core.WeightOne || p.Liveness.IsDead(1) || p.ActiveNodes != 2 {
+	if p.Nodes[1].EffectiveWeight != core.WeightOne || p.Liveness.IsDead(1) || p.ActiveNodes != 2 {
 		t.Errorf("pool after b recovered: %+v; want b alive with its full weight, and 2 active nodes", p)
 	}
 	p.Nodes[0].Live.Requests.Add(1)

@@ -117,7 +117,7 @@ func (w *World) QuietUntil() mono.Time {
 	switch {
 	case w.cfg == nil, c.condition != Condition{}:
 		return 0 // starting or stopping
-	case !w.activity.known, len(w.activity.busy)+len(w.removedPools)+len(w.census)+len(w.transfers)+len(c.suspects) > 0:
+	case !w.activity.known, len(w.activity.busy)+len(w.removedPools)+len(w.census)+len(w.transfers)+len(c.reported) > 0:
 		return 0
 	case w.reportsPending, w.groupsPending, !w.loads.Resting():
 		return 0 // peers await a message
@@ -145,5 +145,5 @@ func (p *pool) needsUpdate() bool { return p.stale || p.facts == nil || p.urgent
 // isQuietNode reports whether n is in full service, with nothing left over from a failure.
 func (w *World) isQuietNode(p *pool, n *node) bool {
 	return n.health.Steady() && n.trouble == nil && n.outlier.Steady() && !n.dead && !n.serving && n.via == nil && n.failure.kept == "" && n.live.Lost.Load() == 0 &&
-		n.lastReach == n.reach(p) && !w.cluster.isSuspect(nodeKey{p.conf.ID, n.conf.ID})
+		n.lastReach == n.reach(p) && !w.cluster.isReported(nodeKey{p.conf.ID, n.conf.ID})
 }

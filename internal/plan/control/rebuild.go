@@ -183,7 +183,7 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	w.installOrPropose(now, plans)
 	w.assignPools(now, merged[:len(cfg.Pools)])
 	w.updatePools(now, plans, notes)
-	w.clearSuspects()
+	w.clearReported()
 	w.facts = nil
 	if asked || !w.isPublished() {
 		w.publish(now)

@@ -186,7 +186,7 @@ func TestUnusableRestoredTableIsDiscarded(t *testing.T) {
 	full := *first.Pools[0].Table
 	full.Roster = slices.Clone(full.Roster)
 	for i := len(full.Roster); i < core.MaxNodes; i++ {
-		full.Roster = append(full.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("gone-", i)), Share: 1})
+		full.Roster = append(full.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("gone-", i)), Weight: 1})
 	}
 	cfg := twoNodes(2)
 	cfg.Pools[0].Intent.Nodes[1].ID = "new"

@@ -58,8 +58,8 @@ func TestUnreachableNodeIsRelayedThroughAPeer(t *testing.T) {
 		}
 		probe(c, "a", "n1", false)
 		n := n1(c, "a")
-		if (n.Via != nil) != x.via || (n.Weight > 0) != x.takes {
-			t.Errorf("%s: unreachable n1 has the relay %v and weight %d; want relayed = %t, weight above 0 = %t", x.name, n.Via, n.Weight, x.via, x.takes)
+		if (n.Via != nil) != x.via || (n.EffectiveWeight > 0) != x.takes {
+			t.Errorf("%s: unreachable n1 has the relay %v and weight %d; want relayed = %t, weight above 0 = %t", x.name, n.Via, n.EffectiveWeight, x.via, x.takes)
 		}
 		if !x.via {
 			continue

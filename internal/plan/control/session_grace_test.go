@@ -24,8 +24,8 @@ func TestUnhealthyNodeKeepsItsSessionsWhileItIsReachableAndInGrace(t *testing.T)
 			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, Connected: step.connected, Reason: "failed"}})
 			c.runFor(time.Second)
 		}
-		if n := c.pool("lb2").Nodes[0]; n.InGrace != step.want || n.Weight != 0 {
-			t.Errorf("step %d: InGrace = %t with weight %d, want %t and 0", i, n.InGrace, n.Weight, step.want)
+		if n := c.pool("lb2").Nodes[0]; n.InGrace != step.want || n.EffectiveWeight != 0 {
+			t.Errorf("step %d: InGrace = %t with weight %d, want %t and 0", i, n.InGrace, n.EffectiveWeight, step.want)
 		}
 	}
 }

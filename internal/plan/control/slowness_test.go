@@ -26,7 +26,7 @@ func TestSlowNodeKeepsItsShareOfConversations(t *testing.T) {
 			}
 			c.runFor(tickEvery)
 		}
-		if got := c.pool("lb1").Nodes[0].Weight; (got == core.WeightOne) != (remember > 0) {
+		if got := c.pool("lb1").Nodes[0].EffectiveWeight; (got == core.WeightOne) != (remember > 0) {
 			t.Errorf("remember %v: the slow node has weight %d, want the full weight only for remembered keys", remember, got)
 		}
 	}

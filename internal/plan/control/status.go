@@ -81,7 +81,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Label: n.conf.Label, Zone: n.conf.Zone, Sources: n.sources, Duty: v.AdminState.String(), Held: n.hold,
 			Verdict: n.health.State.Verdict(), Health: n.health.State.String(), AdminState: v.AdminState.String(),
 			Reason: n.health.Reason, Suspicion: n.outlier.Evidence, Since: offset.UTC(n.health.Since),
-			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.Weight) / core.WeightOne, Slots: p.homeSlots[i],
+			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.EffectiveWeight) / core.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
 		s.Phase = v.Phase.String()
 		if v.Ports != nil {

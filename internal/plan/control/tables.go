@@ -128,7 +128,7 @@ func (p *pool) removalTimes() map[core.NodeID]mono.Time {
 	times := map[core.NodeID]mono.Time{}
 	for _, n := range p.nodes {
 		switch {
-		case p.table.Roster[n.ref].Share > 0:
+		case p.table.Roster[n.ref].Weight > 0:
 		case n.inUse() || n.live.PeerInFlight.Load() > 0:
 			times[n.conf.ID] = place.StillInUse
 		default:
@@ -172,7 +172,7 @@ func (b *tableBase) keepUnconfirmed(nodes []core.Node) []core.Node {
 		listed[nodes[i].ID] = true
 	}
 	for _, r := range b.current.Roster {
-		if r.Share == 0 || !b.unconfirmed && !slices.Contains(b.ofAgents, r.ID) || listed[r.ID] {
+		if r.Weight == 0 || !b.unconfirmed && !slices.Contains(b.ofAgents, r.ID) || listed[r.ID] {
 			continue
 		}
 		nodes = append(nodes, fromRoster(&r))
@@ -204,7 +204,7 @@ func sameTable(a, b *core.Intent) bool {
 
 // fromRoster converts a table's roster entry to a listed node.
 func fromRoster(r *core.RosterNode) core.Node {
-	n := core.Node{ID: r.ID, Weight: r.Share, Zone: r.Zone}
+	n := core.Node{ID: r.ID, Weight: r.Weight, Zone: r.Zone}
 	if r.Closed {
 		n.Holds = []core.Hold{{Kind: core.Draining}}
 	}
@@ -225,7 +225,7 @@ func (w *World) inForce(c core.Change) bool {
 	}
 	in := place.Input{Pool: c.On(), Hash: place.HashFor(w.cfg.Cluster), Policy: current.Policy, KeepSlots: true}
 	for _, r := range current.Roster {
-		if r.Share > 0 {
+		if r.Weight > 0 {
 			in.Nodes = append(in.Nodes, fromRoster(&r))
 		}
 	}

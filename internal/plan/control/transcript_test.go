@@ -233,7 +233,7 @@ func describe(p *core.PoolView) string {
 	fmt.Fprintf(&b, "%s %d.%d.%d:", p.ID, p.Table.Epoch.Era, p.Table.Epoch.Term, p.Table.Epoch.Seq)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.Weight, n.Health.Verdict())
+		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.EffectiveWeight, n.Health.Verdict())
 		if n.AdminState != core.AdminUp {
 			fmt.Fprintf(&b, "/%v", n.AdminState)
 		}
@@ -244,7 +244,7 @@ func describe(p *core.PoolView) string {
 			b.WriteString("/agreed")
 		}
 	}
-	fmt.Fprintf(&b, "; weight %d of %d", p.Weight, p.ActiveNodes)
+	fmt.Fprintf(&b, "; weight %d of %d", p.EffectiveWeight, p.ActiveNodes)
 	return b.String()
 }
 

@@ -141,7 +141,7 @@ func (l *history) checkMerged(t *rapid.T, s *core.Snapshot) {
 		for _, n := range s.Pools[i].Nodes {
 			c := listed[n.ID]
 			switch {
-			case c == nil && (n.Cut || n.AdminState != core.AdminDown || n.Weight != 0):
+			case c == nil && (n.Cut || n.AdminState != core.AdminDown || n.EffectiveWeight != 0):
 				t.Fatalf("pool %s: unlisted node %s is %+v; want it down, with weight 0, and not cut", merged[i].ID, n.ID, n)
 			case c == nil:
 			case n.Addr != c.Addr || n.AdminState != core.AdminStateOf(c.Holds) || n.Cut != (n.AdminState == core.AdminDown):
@@ -201,24 +201,24 @@ func (l *history) checkPool(t *rapid.T, p *core.PoolView) {
 		switch {
 		case n.ID != r.ID || n.Live == nil:
 			t.Fatalf("pool %s: node %d is %s, want %s as in the roster, with live counters", p.ID, i, n.ID, r.ID)
-		case (withheld || n.Health == core.Unhealthy || r.Closed || r.Share == 0) != (n.Weight == 0):
+		case (withheld || n.Health == core.Unhealthy || r.Closed || r.Weight == 0) != (n.EffectiveWeight == 0):
 			t.Fatalf("pool %s: node %s is %v, share %d, closed %v, and has weight %d; want 0 exactly if it is withheld, unhealthy, removed or closed",
-				p.ID, n.ID, n.Health, r.Share, r.Closed, n.Weight)
-		case n.Weight > r.Share:
-			t.Fatalf("pool %s: node %s has weight %d, want at most its share %d", p.ID, n.ID, n.Weight, r.Share)
+				p.ID, n.ID, n.Health, r.Weight, r.Closed, n.EffectiveWeight)
+		case n.EffectiveWeight > r.Weight:
+			t.Fatalf("pool %s: node %s has weight %d, want at most its share %d", p.ID, n.ID, n.EffectiveWeight, r.Weight)
 		case p.Liveness.IsDead(core.NodeRef(i)) && n.Health != core.Unhealthy:
 			t.Fatalf("pool %s: dead node %s has health %v, want %v", p.ID, n.ID, n.Health, core.Unhealthy)
 		}
 		if held := l.open[nodeAt{p.ID, n.ID}]; held != nil && held != n.Live {
 			t.Fatalf("pool %s: node %s lost its live counters with requests in flight", p.ID, n.ID)
 		}
-		if n.Weight > 0 {
+		if n.EffectiveWeight > 0 {
 			takers++
 		}
-		weight += uint64(n.Weight)
+		weight += uint64(n.EffectiveWeight)
 	}
-	if weight != p.Weight || takers != p.ActiveNodes {
-		t.Fatalf("pool %s: Weight %d and ActiveNodes %d, want the sums over its nodes, %d and %d", p.ID, p.Weight, p.ActiveNodes, weight, takers)
+	if weight != p.EffectiveWeight || takers != p.ActiveNodes {
+		t.Fatalf("pool %s: Weight %d and ActiveNodes %d, want the sums over its nodes, %d and %d", p.ID, p.EffectiveWeight, p.ActiveNodes, weight, takers)
 	}
 }
 
@@ -233,8 +233,8 @@ func (l *history) checkStatus(t *rapid.T, s core.Status) {
 		for _, n := range p.Nodes {
 			slots, effective, inFlight = slots+n.Slots, effective+n.Effective, inFlight+n.InFlight
 		}
-		if len(p.Nodes) > 0 && v.Weight > 0 && slots != v.Table.Slots() || int64(effective*core.WeightOne+0.5) != int64(v.Weight) || inFlight > p.InFlight ||
-			p.Panic != (v.ActiveNodes == 0 && slices.ContainsFunc(v.Table.Roster, func(r core.RosterNode) bool { return r.Share > 0 && !r.Closed })) {
+		if len(p.Nodes) > 0 && v.EffectiveWeight > 0 && slots != v.Table.Slots() || int64(effective*core.WeightOne+0.5) != int64(v.EffectiveWeight) || inFlight > p.InFlight ||
+			p.Panic != (v.ActiveNodes == 0 && slices.ContainsFunc(v.Table.Roster, func(r core.RosterNode) bool { return r.Weight > 0 && !r.Closed })) {
 			t.Fatalf("the slots, weights, requests in flight or panic flag of status %+v do not match the pool %+v", p, v)
 		}
 	}
@@ -245,7 +245,7 @@ func text(s *core.Snapshot) (lines []string) {
 	lines = append(lines, fmt.Sprint(s.Seq, s.Config, len(s.Listeners)))
 	for i := range s.Pools {
 		p := &s.Pools[i]
-		lines = append(lines, fmt.Sprint(p.ID, p.Table.Epoch, p.Table.Digest, *p.Liveness, p.Weight, p.ActiveNodes, p.Nodes))
+		lines = append(lines, fmt.Sprint(p.ID, p.Table.Epoch, p.Table.Digest, *p.Liveness, p.EffectiveWeight, p.ActiveNodes, p.Nodes))
 	}
 	return lines
 }
@@ -475,8 +475,8 @@ func (l *history) settle(t *rapid.T) {
 			t.Fatalf("pool %s retains %d nodes with nothing in flight, want its %d current ones", p.conf.ID, len(p.allNodes), len(p.nodes))
 		}
 		for j, n := range p.nodes {
-			if v := &l.snap.Pools[i].Nodes[j]; v.Health != n.health.State || v.Weight != p.weight(l.now, n) {
-				t.Fatalf("pool %s: node %s is published as %v with weight %d, want %v with %d", p.conf.ID, n.conf.ID, v.Health, v.Weight, n.health.State, p.weight(l.now, n))
+			if v := &l.snap.Pools[i].Nodes[j]; v.Health != n.health.State || v.EffectiveWeight != p.weight(l.now, n) {
+				t.Fatalf("pool %s: node %s is published as %v with weight %d, want %v with %d", p.conf.ID, n.conf.ID, v.Health, v.EffectiveWeight, n.health.State, p.weight(l.now, n))
 			}
 		}
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // Node is the health state of one node. The zero value is a node that has not been probed yet. Its
-// factor is full, so that startup need not wait for probes.
+// share is full, so that startup need not wait for probes.
 type Node struct {
 	State  core.Health
 	Reason string    // why the node is unhealthy, degraded or on probation; empty if healthy
@@ -32,14 +32,13 @@ type Node struct {
 
 	reported struct { // state at the last call of changed
 		verdict   core.Health
-		reduction uint32 // fullFactor minus the factor
+		reduction uint32 // fullShare minus the share
 	}
 }
 
 const (
-	// fullFactor is the factor of a node that takes its full share, in thousandths. degradedFactor is
-	// the factor of a degraded node.
-	fullFactor, degradedFactor = 1000, 500
+	// Shares are in thousandths.
+	fullShare, degradedShare = 1000, 500
 	// slowSteps is the number of steps in slow start. Each needs a new snapshot, and ten are smooth
 	// enough.
 	slowSteps = 10
@@ -64,7 +63,7 @@ type Passive struct {
 	LastReason                        string // cause of a failure, for operators; may be empty
 }
 
-// Probed records a probe result and reports whether the verdict or the factor changed.
+// Probed records a probe result and reports whether the verdict or the share changed.
 //
 // The first probe sets the verdict immediately, since there is no earlier evidence. After that, one
 // failure makes the node degraded, which only halves its share. cfg.Fall consecutive failures make it
@@ -93,7 +92,7 @@ func (n *Node) Probed(cfg *core.HealthSettings, now mono.Time, p Probe) (changed
 }
 
 // RequestsEnded records the request outcomes since the last call and reports whether the verdict or
-// the factor changed.
+// the share changed.
 //
 // A failed connection ejects the node immediately, because nothing is listening. So do cfg.Burst
 // consecutive bad responses, including broken connections, if the node is at fault, and not a key or client.
@@ -139,7 +138,7 @@ func (n *Node) eject(cfg *core.HealthSettings, now mono.Time, probed bool, reaso
 	n.setState(core.Unhealthy, reason, now)
 }
 
-// Tick ends expired ejections and advances slow start. It reports whether the verdict or the factor
+// Tick ends expired ejections and advances slow start. It reports whether the verdict or the share
 // changed.
 func (n *Node) Tick(cfg *core.HealthSettings, now mono.Time) (changed bool) {
 	switch {
@@ -183,7 +182,7 @@ func (n *Node) StartSlowly(now mono.Time) { n.returnedAt = now }
 
 // Warming reports whether slow start still reduces the node's share.
 func (n *Node) Warming(cfg *core.HealthSettings, now mono.Time) bool {
-	return n.slowFactor(cfg, now) < fullFactor
+	return n.slowShare(cfg, now) < fullShare
 }
 
 // Recheck discards a good verdict, because the node may have been restarted since.
@@ -200,36 +199,36 @@ func (n *Node) setState(v core.Health, reason string, now mono.Time) {
 	n.Reason = reason
 }
 
-// Factor returns the fraction of its planned share that the node should receive, in thousandths:
+// Share returns the part of its keys that the node should receive, in thousandths:
 // none when unhealthy, half when degraded, and from a tenth to all of it during slow start.
-func (n *Node) Factor(cfg *core.HealthSettings, now mono.Time) uint32 {
-	f := uint32(fullFactor)
+func (n *Node) Share(cfg *core.HealthSettings, now mono.Time) uint32 {
+	f := uint32(fullShare)
 	switch n.State {
 	case core.Unhealthy:
 		return 0
 	case core.Degraded:
-		f = degradedFactor
+		f = degradedShare
 	}
-	return min(f, n.slowFactor(cfg, now))
+	return min(f, n.slowShare(cfg, now))
 }
 
-func (n *Node) slowFactor(cfg *core.HealthSettings, now mono.Time) uint32 {
+func (n *Node) slowShare(cfg *core.HealthSettings, now mono.Time) uint32 {
 	if age := now.Sub(n.returnedAt); n.returnedAt != 0 && age < cfg.SlowStart {
 		step := 1 + int64(age*slowSteps/cfg.SlowStart)
-		return uint32(step) * fullFactor / slowSteps
+		return uint32(step) * fullShare / slowSteps
 	}
-	return fullFactor
+	return fullShare
 }
 
-// changed reports whether the verdict or the factor has changed since the last call.
+// changed reports whether the verdict or the share has changed since the last call.
 func (n *Node) changed(cfg *core.HealthSettings, now mono.Time) bool {
 	before := n.reported
-	n.reported.verdict, n.reported.reduction = n.State, fullFactor-n.Factor(cfg, now)
+	n.reported.verdict, n.reported.reduction = n.State, fullShare-n.Share(cfg, now)
 	return n.reported != before
 }
 
 // Steady reports whether the node takes its full share, and did so at the last update. Time alone
-// then changes neither its verdict nor its factor.
+// then changes neither its verdict nor its share.
 func (n *Node) Steady() bool {
 	return n.reported.verdict == n.State && n.reported.reduction == 0
 }

@@ -146,7 +146,7 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 	default:
 		return "", fmt.Errorf("unknown event %q", what)
 	}
-	state := fmt.Sprintf("%s %d", n.State.Verdict(), n.Factor(cfg, now))
+	state := fmt.Sprintf("%s %d", n.State.Verdict(), n.Share(cfg, now))
 	if n.Since != 0 {
 		state += fmt.Sprintf(" since %v", time.Duration(n.Since-start))
 	}
@@ -202,7 +202,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			default:
 				changed = n.Tick(&cfg, now)
 			}
-			factor := n.Factor(&cfg, now)
+			factor := n.Share(&cfg, now)
 			switch {
 			case before != core.Unhealthy && (n.State == core.Unhealthy) != cause:
 				t.Fatalf("seed %d: the node went from %v to %v, want unhealthy = %v", seed, before, n.State, cause)
@@ -236,8 +236,8 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 				n.Probed(&cfg, now, health.Probe{OK: true})
 			}
 		}
-		if n.Tick(&cfg, now); n.Factor(&cfg, now) != 1000 {
-			t.Fatalf("seed %d: long after the last failure, the node is %v with factor %d, want 1000", seed, n.State, n.Factor(&cfg, now))
+		if n.Tick(&cfg, now); n.Share(&cfg, now) != 1000 {
+			t.Fatalf("seed %d: long after the last failure, the node is %v with factor %d, want 1000", seed, n.State, n.Share(&cfg, now))
 		}
 	}
 }
@@ -251,7 +251,7 @@ func TestSlowStartOfANewNode(t *testing.T) {
 	n.StartSlowly(start)
 	for after, want := range map[time.Duration]uint32{0: 100, 5 * time.Second: 600, 9 * time.Second: 1000} {
 		now := mono.Time(start + int64(after))
-		if got := n.Factor(cfg, now); got != want || n.Warming(cfg, now) != (want < 1000) {
+		if got := n.Share(cfg, now); got != want || n.Warming(cfg, now) != (want < 1000) {
 			t.Errorf("after %v: factor %d and Warming = %t, want the factor %d", after, got, n.Warming(cfg, now), want)
 		}
 	}

@@ -39,12 +39,12 @@ type extent struct{ mean, least float64 }
 func (p *pool) extentOf(load func(*node) float64) extent {
 	e := extent{least: math.Inf(1)}
 	for i := range p.nodes {
-		if weight := p.view.Nodes[i].Weight; weight > 0 {
+		if weight := p.view.Nodes[i].EffectiveWeight; weight > 0 {
 			e.mean += load(&p.nodes[i])
 			e.least = min(e.least, load(&p.nodes[i])*core.WeightOne/float64(weight))
 		}
 	}
-	e.mean *= core.WeightOne / float64(max(p.view.Weight, 1))
+	e.mean *= core.WeightOne / float64(max(p.view.EffectiveWeight, 1))
 	return e
 }
 
@@ -68,8 +68,8 @@ func (p *pool) balance() {
 	recent, lasting := p.extentOf(recentOf), p.extentOf(lastingOf)
 	for i := range p.nodes {
 		n, v := &p.nodes[i], &p.view.Nodes[i]
-		scale := core.WeightOne / float64(max(v.Weight, 1))
-		n.active = v.Weight > 0 && recent.exceeds(recentOf(n)*scale, stopHigh, stopLow) &&
+		scale := core.WeightOne / float64(max(v.EffectiveWeight, 1))
+		n.active = v.EffectiveWeight > 0 && recent.exceeds(recentOf(n)*scale, stopHigh, stopLow) &&
 			(n.active || lasting.exceeds(n.lasting*scale, startHigh, startLow))
 		gap := max(recentOf(n)*scale-recent.least, 1)
 		n.offerMove(v.Live, min(int(float64(closeTicks)/gap), smoothTicks)*(1+len(p.peers)))

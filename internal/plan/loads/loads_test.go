@@ -48,7 +48,7 @@ func newCluster(t *testing.T, balancers, pools, nodes int) *cluster {
 }
 
 func addNode(p *core.PoolView) {
-	p.Nodes = append(p.Nodes, core.NodeView{ID: core.NodeID(fmt.Sprint("n", len(p.Nodes))), Weight: core.WeightOne, Live: &core.Live{}})
+	p.Nodes = append(p.Nodes, core.NodeView{ID: core.NodeID(fmt.Sprint("n", len(p.Nodes))), EffectiveWeight: core.WeightOne, Live: &core.Live{}})
 }
 
 // change publishes new views and tables of all pools.
@@ -56,12 +56,12 @@ func (b *balancer) change(change func(*core.PoolView)) {
 	b.pools = slices.Clone(b.pools)
 	for i := range b.pools {
 		p := &b.pools[i]
-		p.Nodes, p.Table, p.Weight, p.ActiveNodes = slices.Clone(p.Nodes), &core.Table{}, 0, 0
+		p.Nodes, p.Table, p.EffectiveWeight, p.ActiveNodes = slices.Clone(p.Nodes), &core.Table{}, 0, 0
 		change(p)
 		for _, n := range p.Nodes {
-			p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: n.ID, Share: core.WeightOne})
-			p.Weight += uint64(n.Weight)
-			p.ActiveNodes += min(int(n.Weight), 1)
+			p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: n.ID, Weight: core.WeightOne})
+			p.EffectiveWeight += uint64(n.EffectiveWeight)
+			p.ActiveNodes += min(int(n.EffectiveWeight), 1)
 		}
 	}
 	b.Follow(b.pools)
@@ -177,7 +177,7 @@ func TestOnlyLastingLoadCountsAsOverload(t *testing.T) {
 	if c.pass(3 * time.Second); !overloaded() {
 		t.Error("Overloaded = false after 3 s of high load from another balancer, want true")
 	}
-	c.all[0].change(func(p *core.PoolView) { p.Nodes[0].Weight *= 3 })
+	c.all[0].change(func(p *core.PoolView) { p.Nodes[0].EffectiveWeight *= 3 })
 	if c.pass(10 * time.Second); overloaded() {
 		t.Error("Overloaded = true for a node whose load fits its triple weight, want false")
 	}
@@ -186,7 +186,7 @@ func TestOnlyLastingLoadCountsAsOverload(t *testing.T) {
 func TestNewAndReturningNodesDoNotLookIdle(t *testing.T) {
 	for name, steps := range map[string][2]func(*core.PoolView){
 		"joins":   {func(*core.PoolView) {}, addNode},
-		"returns": {func(p *core.PoolView) { addNode(p); p.Nodes[2].Weight = 0 }, func(p *core.PoolView) { p.Nodes[2].Weight = core.WeightOne }},
+		"returns": {func(p *core.PoolView) { addNode(p); p.Nodes[2].EffectiveWeight = 0 }, func(p *core.PoolView) { p.Nodes[2].EffectiveWeight = core.WeightOne }},
 	} {
 		c := newCluster(t, 2, 1, 2)
 		c.all[1].set(10, 10)

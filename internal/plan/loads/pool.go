@@ -73,7 +73,7 @@ func (p *pool) reorder(old *core.PoolView) {
 	if old == nil {
 		p.nodes = make([]node, len(p.view.Nodes))
 		for i := range p.nodes {
-			p.nodes[i].weight = float64(p.view.Nodes[i].Weight)
+			p.nodes[i].weight = float64(p.view.Nodes[i].EffectiveWeight)
 		}
 		return
 	}
@@ -109,9 +109,9 @@ func (p *pool) sample(now mono.Time) {
 	}
 	for i := range p.nodes {
 		n, v := &p.nodes[i], &p.view.Nodes[i]
-		n.weight = smooth(n.weight, float64(v.Weight))
+		n.weight = smooth(n.weight, float64(v.EffectiveWeight))
 		if p.activeTicks == 0 && len(p.peers) == 0 {
-			n.weight = float64(v.Weight) // there are no loads to lag with
+			n.weight = float64(v.EffectiveWeight) // there are no loads to lag with
 		}
 		if p.activeTicks > 0 {
 			n.recent = smooth(n.recent, float64(v.Live.InFlight.Load()+v.Live.Waiting.Load()))
@@ -167,13 +167,13 @@ func (p *pool) publish() keyload.Pool {
 
 	var own, others, settledWeight float64 // totals over the nodes that take requests
 	for i, n := range p.nodes {
-		if p.view.Nodes[i].Weight > 0 {
+		if p.view.Nodes[i].EffectiveWeight > 0 {
 			own += n.recent
 			others += n.elsewhere
 			settledWeight += n.weight
 		}
 	}
-	weight := float64(max(p.view.Weight, 1))
+	weight := float64(max(p.view.EffectiveWeight, 1))
 	settledWeight = max(settledWeight, weight/2) // the sum is near zero if all nodes are new
 	var sum int64
 	for i, n := range p.nodes {
@@ -181,12 +181,12 @@ func (p *pool) publish() keyload.Pool {
 		// Reports lag behind when a node joins, returns or gains weight. All balancers would see it
 		// as idle and flood it, so assume that the new part of its weight is as loaded as the other
 		// nodes.
-		assumed := max(float64(v.Weight)-n.weight, 0) * others / settledWeight
+		assumed := max(float64(v.EffectiveWeight)-n.weight, 0) * others / settledWeight
 		elsewhere := int64((n.elsewhere + assumed) * 1000)
-		if v.Weight > 0 {
+		if v.EffectiveWeight > 0 {
 			sum += elsewhere
 		}
-		overloaded := n.recent+n.elsewhere > overload*(own+others)*float64(v.Weight)/weight
+		overloaded := n.recent+n.elsewhere > overload*(own+others)*float64(v.EffectiveWeight)/weight
 		// Requests read this cache line, so write it only on a change.
 		if v.Live.PeerInFlight.Load() != elsewhere || v.Live.Overloaded.Load() != overloaded {
 			v.Live.PeerInFlight.Store(elsewhere)

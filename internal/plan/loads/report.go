@@ -46,7 +46,7 @@ func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report 
 		return reports
 	}
 	for first := 0; first < len(p.nodes); {
-		if p.nodes[first].recent == 0 && p.view.Table.Roster[first].Share == 0 { // skip removed nodes, which stay in the roster
+		if p.nodes[first].recent == 0 && p.view.Table.Roster[first].Weight == 0 { // skip removed nodes, which stay in the roster
 			first++
 			continue
 		}

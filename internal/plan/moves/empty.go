@@ -68,7 +68,7 @@ func (p *Planner) keepEmptySlots(next *core.Table, step Step) {
 	for slot := range uint32(next.Slots()) {
 		old := slot >> (next.SlotBits - t.SlotBits)
 		from, to := t.Row(old)[0], next.Row(slot)[0]
-		if from == to || int(max(from, to)) >= len(p.nodes) || p.slots[old].occupied() || next.Roster[from].Share == 0 {
+		if from == to || int(max(from, to)) >= len(p.nodes) || p.slots[old].occupied() || next.Roster[from].Weight == 0 {
 			continue
 		}
 		if n := p.nodes[to]; n.serves && !n.open() {

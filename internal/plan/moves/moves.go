@@ -163,8 +163,8 @@ func (p *Planner) observeNodes() {
 			n.failedAt = p.now
 		}
 		wasThere, weight := n.serves && !n.Draining, n.weight
-		n.Node, n.ref, n.weight = p.pool.Nodes[i], core.NodeRef(i), r.Share
-		n.serves = r.Share > 0 && !r.Closed && !p.pool.Dead.IsDead(n.ref)
+		n.Node, n.ref, n.weight = p.pool.Nodes[i], core.NodeRef(i), r.Weight
+		n.serves = r.Weight > 0 && !r.Closed && !p.pool.Dead.IsDead(n.ref)
 		if !n.serves || n.Doubted || n.Draining {
 			n.healthyAt = p.now
 		}

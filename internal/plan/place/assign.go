@@ -18,10 +18,10 @@ func (d *draft) rebalance(prev *core.Table) {
 	for i, n := range d.roster {
 		ref, before := core.NodeRef(i), uint32(0)
 		if i < len(prev.Roster) {
-			before = prev.Roster[i].Share
+			before = prev.Roster[i].Weight
 		}
-		d.shrinks = d.shrinks || n.Share > 0 && n.Share < before
-		if !d.settled[ref] && (n.Share > before && in(ref) || d.slots[ref] == 0) {
+		d.shrinks = d.shrinks || n.Weight > 0 && n.Weight < before
+		if !d.settled[ref] && (n.Weight > before && in(ref) || d.slots[ref] == 0) {
 			needs = append(needs, need{ref, d.fairShare[ref]})
 		}
 	}

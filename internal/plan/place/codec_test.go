@@ -238,7 +238,7 @@ func TestDecodeRejectsInvalidTables(t *testing.T) {
 		"hold time is":               func(t *core.Table) { t.Policy.HoldFor = -1 },
 		"hash algorithm is 7":        func(t *core.Table) { t.Hash.Algo = 7 },
 		"hash algorithm 0":           func(t *core.Table) { t.Hash.Algo = 0 },
-		"share is":                   func(t *core.Table) { t.Roster[1].Share = core.MaxWeight + 1 },
+		"share is":                   func(t *core.Table) { t.Roster[1].Weight = core.MaxWeight + 1 },
 		"duplicate node name":        func(t *core.Table) { t.Roster[2].ID = t.Roster[1].ID },
 		`node name ""`:               func(t *core.Table) { t.Roster[2].ID = "" },
 		"entry 0 is invalid":         func(t *core.Table) { t.Pages[3].Rows[9][0] = 77 },

@@ -116,7 +116,7 @@ func TestPatchRejectsInvalidDeltas(t *testing.T) {
 			t.SlotBits++
 			t.Pages = append(t.Pages, t.Pages...)
 		}},
-		{"entry 0 is invalid", old, func(t *core.Table) { t.Roster[1].Share = 0 }}, // it still has slots
+		{"entry 0 is invalid", old, func(t *core.Table) { t.Roster[1].Weight = 0 }}, // it still has slots
 		{"slot 0: entry 2 is invalid", old, func(t *core.Table) { t.Roster = t.Roster[:3] }},
 		{"slot 9: entry 1 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][1] = t.Pages[0].Rows[9][0] }},
 		{"slot 9: entry 2 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][2] = 77 }},

@@ -118,10 +118,10 @@ func (d *draft) buildFirst() {
 func none(core.NodeRef) bool { return false }
 
 // inherit copies homes and rows from prev, splitting slots if the new table has more. changed lists
-// the nodes whose share differs. It returns false and does nothing if none of the old homes
+// the nodes whose weight differs. It returns false and does nothing if none of the old homes
 // remains.
 func (d *draft) inherit(prev *core.Table, changed []core.NodeRef) bool {
-	lives := func(ref core.NodeRef) bool { return ref != core.NoNode && d.roster[ref].Share > 0 }
+	lives := func(ref core.NodeRef) bool { return ref != core.NoNode && d.roster[ref].Weight > 0 }
 	for slot := uint32(0); !lives(prev.Row(slot)[0]); slot++ {
 		if int(slot) == prev.Slots()-1 {
 			return false
@@ -138,7 +138,7 @@ func (d *draft) inherit(prev *core.Table, changed []core.NodeRef) bool {
 	return true
 }
 
-// rerank updates all rows for the nodes whose share has changed.
+// rerank updates all rows for the nodes whose weight has changed.
 func (d *draft) rerank(changed []core.NodeRef) {
 	if len(changed) == 0 {
 		return
@@ -146,7 +146,7 @@ func (d *draft) rerank(changed []core.NodeRef) {
 	var nodes []candidate
 	for _, ref := range changed {
 		d.reranked[ref] = true
-		if d.roster[ref].Share > 0 {
+		if d.roster[ref].Weight > 0 {
 			nodes = append(nodes, d.candidate(ref))
 		}
 	}
@@ -204,7 +204,7 @@ func (d *draft) changeHome(slot uint32, ref core.NodeRef) {
 }
 
 // rebuildRow rebuilds a slot's row. The home comes first, if there is one, followed by the nodes
-// that still have a share, in their old order. The nodes in reranked are inserted by rank, and the
+// that still have a weight, in their old order. The nodes in reranked are inserted by rank, and the
 // best remaining nodes fill up the row.
 func (d *draft) rebuildRow(slot uint32, reranked *group) {
 	old, row, n := d.rows[slot], emptyRow(), 0
@@ -214,7 +214,7 @@ func (d *draft) rebuildRow(slot uint32, reranked *group) {
 	}
 	head := n
 	for _, ref := range old {
-		if ref != core.NoNode && ref != home && d.roster[ref].Share > 0 && !d.reranked[ref] && n < core.RowLen {
+		if ref != core.NoNode && ref != home && d.roster[ref].Weight > 0 && !d.reranked[ref] && n < core.RowLen {
 			row[n] = ref
 			n++
 		}

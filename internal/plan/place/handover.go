@@ -22,10 +22,10 @@ type Handover struct {
 
 // Vacancy holds the slots that a node had when it was drained or removed.
 type Vacancy struct {
-	Node  core.NodeID
-	Share uint32
-	slots []uint32
-	bits  uint8
+	Node   core.NodeID
+	Weight uint32
+	slots  []uint32
+	bits   uint8
 }
 
 // Slots yields the vacancy's slots in a table with the given SlotBits.
@@ -42,7 +42,7 @@ func (v *Vacancy) Slots(bits uint8) iter.Seq[uint32] {
 }
 
 // IsOpen reports whether a node takes new keys.
-func IsOpen(n *core.RosterNode) bool { return n.Share > 0 && !n.Closed }
+func IsOpen(n *core.RosterNode) bool { return n.Weight > 0 && !n.Closed }
 
 // Vacated returns the vacancies of the nodes that are open in prev, but not in roster. They exclude
 // slots that such a node only held for one of the earlier vacancies.
@@ -54,7 +54,7 @@ func Vacated(prev *core.Table, roster []core.RosterNode, earlier []Vacancy) (out
 	place := make([]int, len(prev.Roster)) // by NodeRef: 1-based index into out
 	for ref, n := range prev.Roster {
 		if IsOpen(&n) && !open[n.ID] {
-			out = append(out, Vacancy{Node: n.ID, Share: n.Share, bits: prev.SlotBits})
+			out = append(out, Vacancy{Node: n.ID, Weight: n.Weight, bits: prev.SlotBits})
 			place[ref] = len(out)
 		}
 	}
@@ -104,8 +104,8 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 		for slot := range v.Slots(d.bits) {
 			d.changeHome(slot, ref)
 		}
-		d.settled[ref] = d.roster[ref].Share <= v.Share
-		d.shrinks = d.shrinks || d.roster[ref].Share < v.Share
+		d.settled[ref] = d.roster[ref].Weight <= v.Weight
+		d.shrinks = d.shrinks || d.roster[ref].Weight < v.Weight
 	}
 	var vacancies []Vacancy
 	for _, v := range h.Vacancies {

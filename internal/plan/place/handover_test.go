@@ -143,7 +143,7 @@ func TestRandomHandoversEndWithFairShares(t *testing.T) {
 			weight += float64(n.Weight)
 		}
 		for ref, n := range table.Roster {
-			share := float64(table.Slots()) * float64(n.Share) / weight
+			share := float64(table.Slots()) * float64(n.Weight) / weight
 			if got := slots[core.NodeRef(ref)]; got < 0.75*share-1 || got > 1.05*share+2 {
 				t.Errorf("seed %d: node %s ends with %.0f slots, want 0.75 to 1.05 of %.0f", seed, n.ID, got, share)
 			}

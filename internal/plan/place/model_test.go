@@ -17,11 +17,11 @@ func ranked(t *core.Table, slot uint32) []core.NodeRef {
 	cost := map[core.NodeRef]float64{}
 	var refs []core.NodeRef
 	for ref, n := range t.Roster {
-		if n.Share > 0 {
+		if n.Weight > 0 {
 			r := core.NodeRef(ref)
 			refs = append(refs, r)
 			u := (float64(k.hash(slot, r)) + 1) / (1 << 64)
-			cost[r] = -math.Log2(u) / float64(n.Share)
+			cost[r] = -math.Log2(u) / float64(n.Weight)
 		}
 	}
 	slices.SortFunc(refs, func(a, b core.NodeRef) int { return cmp.Compare(cost[a], cost[b]) })
@@ -208,15 +208,15 @@ func checkInvariants(prev, next *core.Table, in Input, rnd *rand.Rand) error {
 	}
 	live, sum := 0, 0
 	for ref, n := range next.Roster {
-		if n.Share > 0 {
+		if n.Weight > 0 {
 			live++
 		}
 		if !n.Closed || held[core.NodeRef(ref)] > 0 { // a node that was added draining has no slots yet
-			sum += int(n.Share)
+			sum += int(n.Weight)
 		}
 	}
 	if live != len(in.Nodes) {
-		return fmt.Errorf("%d nodes have a share, want %d", live, len(in.Nodes))
+		return fmt.Errorf("%d nodes have a weight, want %d", live, len(in.Nodes))
 	}
 	for slot := range uint32(next.Slots()) {
 		row := next.Row(slot)
@@ -226,13 +226,13 @@ func checkInvariants(prev, next *core.Table, in Input, rnd *rand.Rand) error {
 				if ref != core.NoNode {
 					return fmt.Errorf("slot %d: row %v has more entries than the %d nodes", slot, row, live)
 				}
-			case ref == core.NoNode || next.Roster[ref].Share == 0 || slices.Contains(row[:i], ref):
+			case ref == core.NoNode || next.Roster[ref].Weight == 0 || slices.Contains(row[:i], ref):
 				return fmt.Errorf("slot %d: row %v has a gap, a removed node or a duplicate", slot, row)
 			}
 		}
 	}
 	for ref, n := range next.Roster {
-		share := float64(next.Slots()) * float64(n.Share) / float64(sum)
+		share := float64(next.Slots()) * float64(n.Weight) / float64(sum)
 		if h := held[core.NodeRef(ref)]; float64(h) > math.Ceil(share*1.05)+1 {
 			return fmt.Errorf("node %s holds %d of %d slots, want at most 5%% above its share of %.1f", n.ID, h, next.Slots(), share)
 		}
@@ -269,12 +269,12 @@ func checkInvariants(prev, next *core.Table, in Input, rnd *rand.Rand) error {
 		if int(ref) >= len(t.Roster) {
 			return 0
 		}
-		return t.Roster[ref].Share
+		return t.Roster[ref].Weight
 	}
 	moved, orphans, came := 0, 0, map[core.NodeRef]int{}
 	lost, gained, removed := false, false, false
 	for ref := range next.Roster {
-		a, b := share(prev, core.NodeRef(ref)), next.Roster[ref].Share
+		a, b := share(prev, core.NodeRef(ref)), next.Roster[ref].Weight
 		lost = lost || b < a && b > 0
 		removed = removed || b == 0 && a > 0
 		gained = gained || b > a
@@ -303,7 +303,7 @@ func checkInvariants(prev, next *core.Table, in Input, rnd *rand.Rand) error {
 		if share(next, ref) <= share(prev, ref) || removed {
 			continue // it may take over freed slots
 		}
-		if fair := next.Slots() * int(next.Roster[ref].Share) / sum; before[ref]+n > fair+1 && !lost {
+		if fair := next.Slots() * int(next.Roster[ref].Weight) / sum; before[ref]+n > fair+1 && !lost {
 			return fmt.Errorf("node %s gained %d slots and has %d, want at most its share of %d", next.Roster[ref].ID, n, before[ref]+n, fair)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Move returns a table in which the given slots and keys have new first homes, which must have a
-// share. A slot's former home becomes its second home. A key gets a [core.MovedGroup] exception,
+// weight. A slot's former home becomes its second home. A key gets a [core.MovedGroup] exception,
 // or loses its exception if its home is [core.NoNode]. Move returns prev if there is nothing to
 // move.
 func Move(prev *core.Table, slots map[uint32]core.NodeRef, keys map[core.KeyHash]core.NodeRef) *core.Table {

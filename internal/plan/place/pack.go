@@ -14,11 +14,11 @@ const maxPacked = 5
 // pageRows holds the rows of one page.
 type pageRows = [core.PageSlots]core.Row
 
-// hasFewNodes reports whether at most maxPacked nodes of t have a share.
+// hasFewNodes reports whether at most maxPacked nodes of t have a weight.
 func hasFewNodes(t *core.Table) bool {
 	nodes := 0
 	for i := range t.Roster {
-		if t.Roster[i].Share > 0 {
+		if t.Roster[i].Weight > 0 {
 			nodes++
 		}
 	}

@@ -45,7 +45,7 @@ func TestRankAllMatchesScan(t *testing.T) {
 		tb := &core.Table{Hash: HashFor("rank"), SlotBits: core.MinSlotBits}
 		for _, n := range nodeRange(round, round+1+round%core.RowLen) {
 			most := []int{1, 2, 1000, core.MaxWeight}[round/core.RowLen%4]
-			tb.Roster = append(tb.Roster, core.RosterNode{ID: n.ID, Share: uint32(1 + rnd.IntN(most))})
+			tb.Roster = append(tb.Roster, core.RosterNode{ID: n.ID, Weight: uint32(1 + rnd.IntN(most))})
 		}
 		k, rows := newRanking(tb), make([]core.Row, tb.Slots())
 		k.rankAll(0, rows)

@@ -58,7 +58,7 @@ func placeExceptions(t, prev *core.Table, pins []core.PinIntent) error {
 	return nil
 }
 
-// pinException builds a pin's exception. The pin may name a roster node that has no share, so that
+// pinException builds a pin's exception. The pin may name a roster node that has no weight, so that
 // it survives the node's absence.
 func pinException(t *core.Table, refs map[core.NodeID]core.NodeRef, pin core.PinIntent) (core.Exception, error) {
 	key := t.Hash.Sum([]byte(pin.Key))
@@ -97,7 +97,7 @@ func firstNodes(t *core.Table, key core.KeyHash, n int) []core.NodeRef {
 		if ref == core.NoNode {
 			break
 		}
-		if t.Roster[ref].Share > 0 && !slices.Contains(homes, ref) {
+		if t.Roster[ref].Weight > 0 && !slices.Contains(homes, ref) {
 			homes = append(homes, ref)
 		}
 	}
@@ -146,7 +146,7 @@ type rowChecker struct {
 func newRowChecker(t *core.Table) rowChecker {
 	c := rowChecker{live: make([]bool, len(t.Roster))}
 	for ref := range t.Roster {
-		c.live[ref] = t.Roster[ref].Share > 0
+		c.live[ref] = t.Roster[ref].Weight > 0
 		if c.live[ref] {
 			c.nodes++
 		}
@@ -215,7 +215,7 @@ func digest(t *core.Table) (sum core.Digest) {
 	e.num(uint64(len(t.Roster)))
 	for _, n := range t.Roster {
 		e.text(string(n.ID))
-		e.num(uint64(n.Share))
+		e.num(uint64(n.Weight))
 		e.flag(n.Closed)
 		e.text(n.Zone)
 	}

@@ -87,7 +87,7 @@ type Workspace struct {
 // In every table, a node is the first home of at most 1.05 times its share of slots, rounded up,
 // plus one, unless [Move] gave it more or a [Handover] is under way.
 //
-// A removed node stays in the roster without a share, and has the same NodeRef if it returns. Beyond
+// A removed node stays in the roster without a weight, and has the same NodeRef if it returns. Beyond
 // [core.MinRemovedNodes], a new node takes the NodeRef of the one that was removed first. No other
 // node is renumbered, so forgetting a node moves no key.
 //

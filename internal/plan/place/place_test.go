@@ -220,7 +220,7 @@ func TestRemovalMovesOnlyTheRemovedNodesSlots(t *testing.T) {
 		if got, want := moved(before, after), held(before, 0)["node-0"]; got != want {
 			t.Errorf("%d nodes: a removal moved %d slots, want the %d that the node held", n, got, want)
 		}
-		if after.Roster[0].ID != "node-0" || after.Roster[0].Share != 0 {
+		if after.Roster[0].ID != "node-0" || after.Roster[0].Weight != 0 {
 			t.Errorf("%d nodes: the removed node's roster entry is %+v, want node-0 with share 0", n, after.Roster[0])
 		}
 	}
@@ -557,7 +557,7 @@ func TestRosterFullOfNodesInUseRejectsNewNode(t *testing.T) {
 		t.Errorf("Build with a full roster = %v, want the error that node-3 cannot be added", err)
 	}
 	again := build(t, grown, input(append(many(3), nodes("old-60000")...)))
-	if again.Roster[60000].Share != core.WeightOne {
+	if again.Roster[60000].Weight != core.WeightOne {
 		t.Error("a returning node did not get its old entry in the full roster")
 	}
 }

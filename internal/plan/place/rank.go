@@ -15,7 +15,7 @@ import (
 type ranking struct {
 	roster   []core.RosterNode
 	seeds    []uint64    // by NodeRef
-	nodes    []candidate // nodes with a share, heaviest first
+	nodes    []candidate // nodes with a weight, heaviest first
 	groups   []group     // nodes, grouped by similar weight
 	first    threshold   // initial threshold for best
 	weighted bool        // the weights are not all equal
@@ -47,9 +47,9 @@ func newRanking(t *core.Table) ranking {
 	k := ranking{roster: t.Roster, seeds: make([]uint64, len(t.Roster)), bits: t.SlotBits}
 	for ref, n := range t.Roster {
 		k.seeds[ref] = uint64(t.Hash.Sum([]byte("roost node v1\x00" + n.ID)))
-		if n.Share > 0 {
-			k.nodes = append(k.nodes, candidate{k.seeds[ref], n.Share, core.NodeRef(ref)})
-			k.weighted = k.weighted || n.Share != k.nodes[0].weight
+		if n.Weight > 0 {
+			k.nodes = append(k.nodes, candidate{k.seeds[ref], n.Weight, core.NodeRef(ref)})
+			k.weighted = k.weighted || n.Weight != k.nodes[0].weight
 		}
 	}
 	// Sort the heaviest nodes first, because they tighten the threshold in best early.
@@ -133,7 +133,7 @@ func (k *ranking) hash(slot uint32, ref core.NodeRef) uint64 {
 }
 
 func (k *ranking) candidate(ref core.NodeRef) candidate {
-	return candidate{k.seeds[ref], k.roster[ref].Share, ref}
+	return candidate{k.seeds[ref], k.roster[ref].Weight, ref}
 }
 
 func (k *ranking) scoreOf(c candidate, hash uint64) score {
@@ -163,7 +163,7 @@ func (k *ranking) scoreIn(slot uint32, ref core.NodeRef) score {
 	return k.scoreOf(k.candidate(ref), k.hash(slot, ref))
 }
 
-// beats reports whether node a ranks before node b in a slot. Both must have a share.
+// beats reports whether node a ranks before node b in a slot. Both must have a weight.
 func (k *ranking) beats(slot uint32, a, b core.NodeRef) bool {
 	x, y := k.scoreIn(slot, a), k.scoreIn(slot, b)
 	return k.ranksBefore(&x, &y)

@@ -20,7 +20,7 @@ func (r *Ranks) update(t *core.Table, k *ranking) []core.Row {
 	d := draft{ranking: *k, rows: r.rows, reranked: make([]bool, len(t.Roster))}
 	var changed []core.NodeRef
 	for ref, n := range t.Roster {
-		if ref >= len(r.roster) || n.ID != r.roster[ref].ID || n.Share != r.roster[ref].Share {
+		if ref >= len(r.roster) || n.ID != r.roster[ref].ID || n.Weight != r.roster[ref].Weight {
 			changed = append(changed, core.NodeRef(ref))
 		}
 	}

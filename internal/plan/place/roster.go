@@ -14,14 +14,14 @@ import (
 const StillInUse = math.MaxInt64
 
 // buildRoster builds the roster. Nodes from prev keep their positions. New nodes, in name order,
-// replace nodes that may be forgotten, or else are appended. changed lists the nodes whose share has
+// replace nodes that may be forgotten, or else are appended. changed lists the nodes whose weight has
 // changed.
 func buildRoster(prev *core.Table, in *Input) (roster []core.RosterNode, changed []core.NodeRef, err error) {
 	refs := make(map[core.NodeID]int, len(in.Nodes))
 	if prev != nil {
 		roster = slices.Clone(prev.Roster)
 		for ref := range roster {
-			roster[ref].Share = 0
+			roster[ref].Weight = 0
 			refs[roster[ref].ID] = ref
 		}
 	}
@@ -37,7 +37,7 @@ func buildRoster(prev *core.Table, in *Input) (roster []core.RosterNode, changed
 		case n.Weight < 1 || n.Weight > core.MaxWeight:
 			return nil, nil, fmt.Errorf("node %q has a weight of %d thousandths: must be 1 to %d", n.ID, n.Weight, core.MaxWeight)
 		}
-		entry := core.RosterNode{ID: n.ID, Share: n.Weight, Closed: core.AdminStateOf(n.Holds) >= core.AdminDraining, Zone: n.Zone}
+		entry := core.RosterNode{ID: n.ID, Weight: n.Weight, Closed: core.AdminStateOf(n.Holds) >= core.AdminDraining, Zone: n.Zone}
 		if ref, ok := refs[n.ID]; ok {
 			roster[ref] = entry
 		} else {
@@ -54,7 +54,7 @@ func buildRoster(prev *core.Table, in *Input) (roster []core.RosterNode, changed
 			roster[core.MaxNodes].ID, core.MaxNodes)
 	}
 	for ref := range roster {
-		if prev == nil || ref >= len(prev.Roster) || roster[ref].Share != prev.Roster[ref].Share {
+		if prev == nil || ref >= len(prev.Roster) || roster[ref].Weight != prev.Roster[ref].Weight {
 			changed = append(changed, core.NodeRef(ref))
 		}
 	}
@@ -83,7 +83,7 @@ func replaceForgotten(prev *core.Table, in *Input, roster, added []core.RosterNo
 }
 
 // forgettable returns the positions of the removed nodes that nothing refers to, earliest removal
-// first. They have no share in prev either, so a NodeRef in a row of prev keeps its meaning.
+// first. They have no weight in prev either, so a NodeRef in a row of prev keeps its meaning.
 func forgettable(prev *core.Table, in *Input, roster []core.RosterNode) (refs []int) {
 	named := map[core.NodeID]bool{}
 	for _, ex := range exceptionsOf(prev) {
@@ -99,7 +99,7 @@ func forgettable(prev *core.Table, in *Input, roster []core.RosterNode) (refs []
 	removedAt := make([]mono.Time, len(roster))
 	for ref, n := range roster {
 		removedAt[ref] = in.RemovedAt[n.ID]
-		if n.Share == 0 && prev.Roster[ref].Share == 0 && !named[n.ID] && removedAt[ref] != StillInUse {
+		if n.Weight == 0 && prev.Roster[ref].Weight == 0 && !named[n.ID] && removedAt[ref] != StillInUse {
 			refs = append(refs, ref)
 		}
 	}

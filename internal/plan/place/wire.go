@@ -39,11 +39,11 @@ func (w *writer) head(t *core.Table) {
 
 func (w *writer) node(n *core.RosterNode) {
 	w.text(string(n.ID))
-	share := uint64(n.Share) << 1
+	weight := uint64(n.Weight) << 1
 	if n.Closed {
-		share |= 1
+		weight |= 1
 	}
-	w.num(share)
+	w.num(weight)
 	w.text(n.Zone)
 }
 
@@ -158,8 +158,8 @@ func (d *decoder) head(t *core.Table) {
 
 func (d *decoder) node() core.RosterNode {
 	n := core.RosterNode{ID: core.NodeID(d.text())}
-	share := d.upTo("share", core.MaxWeight<<1|1)
-	n.Share, n.Closed, n.Zone = uint32(share>>1), share&1 == 1, d.text()
+	weight := d.upTo("share", core.MaxWeight<<1|1)
+	n.Weight, n.Closed, n.Zone = uint32(weight>>1), weight&1 == 1, d.text()
 	return n
 }
 

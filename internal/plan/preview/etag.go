@@ -29,7 +29,7 @@ func (t *Trial) ETag() string {
 		}
 		for i := range p.Nodes {
 			ref := core.NodeRef(i)
-			fmt.Fprintln(h, p.Nodes[i].AdminState, p.Nodes[i].Weight > 0, unhealthy(p, ref), p.Liveness.IsDead(ref))
+			fmt.Fprintln(h, p.Nodes[i].AdminState, p.Nodes[i].EffectiveWeight > 0, unhealthy(p, ref), p.Liveness.IsDead(ref))
 		}
 	}
 	return fmt.Sprintf(`"%d-%x"`, t.Edits.Rev, h.Sum(nil)[:8])

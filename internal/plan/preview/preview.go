@@ -206,7 +206,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	}
 	w := p.Table.Walk(k)
 	for {
-		if ref, _ := w.Next(); ref == core.NoNode || p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
+		if ref, _ := w.Next(); ref == core.NoNode || p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref) {
 			return ref
 		}
 	}
@@ -216,7 +216,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 // healthy.
 func unhealthy(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
-	relayed := n.Via != nil && (n.Weight > 0 || p.Table.Policy.Owner != core.Shared)
+	relayed := n.Via != nil && (n.EffectiveWeight > 0 || p.Table.Policy.Owner != core.Shared)
 	return p.Liveness.IsDead(ref) || n.Health == core.Unhealthy && !relayed
 }
 
@@ -234,7 +234,7 @@ func (c *comparison) startsRebalance() bool {
 		return false
 	}
 	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].AdminState != core.AdminUp ||
-		c.Before.Table.Roster[c.node].Share != c.After.Table.Roster[c.node].Share
+		c.Before.Table.Roster[c.node].Weight != c.After.Table.Roster[c.node].Weight
 }
 
 // returning returns the number of groups that return to a node that the change puts back into

@@ -29,7 +29,7 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 			n.Weight *= 2
 			fallthrough
 		default:
-			v.Weight = n.Weight
+			v.EffectiveWeight = n.Weight
 			p.ActiveNodes++
 		}
 		v.AdminState = core.AdminStateOf(n.Holds)

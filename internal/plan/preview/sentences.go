@@ -148,7 +148,7 @@ func (c *comparison) describeUnhealthy() string {
 	if ex := c.After.Table.Exception(c.keyHash()); c.key != "" && ex != nil && len(ex.Homes) > 0 {
 		ref = ex.Homes[0]
 	}
-	if ref == core.NoNode || c.After.Table.Roster[ref].Share == 0 {
+	if ref == core.NoNode || c.After.Table.Roster[ref].Weight == 0 {
 		return ""
 	}
 	if _, hold := c.Change.(core.SetHold); !hold && c.After.Table.Roster[ref].Closed {

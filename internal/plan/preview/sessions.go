@@ -11,9 +11,9 @@ import (
 // still serves its sessions.
 func holdsKeys(p *core.PoolView, ref core.NodeRef) bool {
 	if n := &p.Nodes[ref]; n.AdminState == core.AdminDraining && p.KeepsSessions() {
-		return p.Table.Roster[ref].Share > 0 && !unhealthy(p, ref)
+		return p.Table.Roster[ref].Weight > 0 && !unhealthy(p, ref)
 	}
-	return p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref)
+	return p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref)
 }
 
 // drainsSessions reports whether the change drains a node that keeps its sessions meanwhile.
@@ -37,14 +37,14 @@ func (c *comparison) describeSessions() []string {
 	switch {
 	case c.drainsSessions():
 		lines = append(lines, c.describeSessionDrain())
-	case c.node != core.NoNode && c.After.Nodes[c.node].Weight > 0 && !c.tookRequests():
+	case c.node != core.NoNode && c.After.Nodes[c.node].EffectiveWeight > 0 && !c.tookRequests():
 		lines = append(lines, fmt.Sprintf("%s gets its share of the new sessions.", c.name(c.node)))
 	}
 	return append(lines, c.describeStranded(), c.describePins())
 }
 
 func (c *comparison) tookRequests() bool {
-	return int(c.node) < len(c.Before.Nodes) && c.Before.Nodes[c.node].Weight > 0
+	return int(c.node) < len(c.Before.Nodes) && c.Before.Nodes[c.node].EffectiveWeight > 0
 }
 
 // endsSessions reports whether the node of the change stops serving its sessions.

@@ -63,13 +63,13 @@ func standings(t *core.Table) map[core.NodeID]standing {
 			hasSlots[home] = true
 		}
 	}
-	var shares uint64
+	var weights uint64
 	for _, n := range t.Roster {
-		shares += uint64(n.Share)
+		weights += uint64(n.Weight)
 	}
 	all := make(map[core.NodeID]standing, len(t.Roster))
 	for ref, n := range t.Roster {
-		all[n.ID] = standing{place.IsOpen(&n), hasSlots[ref], uint64(n.Share)*uint64(t.Slots()) >= shares}
+		all[n.ID] = standing{place.IsOpen(&n), hasSlots[ref], uint64(n.Weight)*uint64(t.Slots()) >= weights}
 	}
 	return all
 }
@@ -180,16 +180,16 @@ func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now 
 		return s
 	}
 	sessions := count(now.Sub(s.lastJoin))
-	var all, shares float64
+	var all, weights float64
 	for _, n := range s.table.Roster {
 		if place.IsOpen(&n) {
 			all += float64(sessions[n.ID])
-			shares += float64(n.Share)
+			weights += float64(n.Weight)
 		}
 	}
 	s.settled = map[core.NodeID]bool{}
 	for _, n := range s.table.Roster {
-		s.settled[n.ID] = float64(sessions[n.ID]) > all*float64(n.Share)/shares/2
+		s.settled[n.ID] = float64(sessions[n.ID]) > all*float64(n.Weight)/weights/2
 	}
 	return s
 }

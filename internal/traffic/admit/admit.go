@@ -125,14 +125,14 @@ func HomesOf(p *core.PoolView, k core.KeyHash, now mono.Time) (h Homes) {
 }
 
 // HasOpenSlot is like [pick.HasSlot], for a request that is not bound to the node. Such a request avoids
-// nodes that are unhealthy or on hold.
+// nodes that are unhealthy or in backoff.
 func HasOpenSlot(p *core.PoolView, ref core.NodeRef, promised int64, now mono.Time) bool {
 	return isOpen(p, ref, now) && pick.HasSlot(p, ref, promised)
 }
 
 func isOpen(p *core.PoolView, ref core.NodeRef, now mono.Time) bool {
 	n := &p.Nodes[ref]
-	return n.Weight > 0 && !p.Liveness.IsDead(ref) && (n.Via != nil || n.Live.HoldUntil.Load() <= now)
+	return n.EffectiveWeight > 0 && !p.Liveness.IsDead(ref) && (n.Via != nil || n.Live.BackoffUntil.Load() <= now)
 }
 
 // AwaitedHome returns the first home of a request that should wait for its full homes, or NoNode. A retry does not wait.

@@ -70,10 +70,10 @@ func TestHomesOmitNodesThatTheKeyCannotUse(t *testing.T) {
 		then func(*core.PoolView)
 		want []core.NodeRef
 	}{
-		"a healthy pool":      {func(*core.PoolView) {}, []core.NodeRef{0}},
-		"the home is out":     {func(p *core.PoolView) { p.Nodes[0].Weight = 0 }, []core.NodeRef{1}},
-		"the home is on hold": {func(p *core.PoolView) { p.Nodes[0].Live.HoldUntil.Store(now + 1) }, []core.NodeRef{1}},
-		"keys are remembered": {func(p *core.PoolView) { p.Settings.Remember = time.Minute }, nil},
+		"a healthy pool":         {func(*core.PoolView) {}, []core.NodeRef{0}},
+		"the home is out":        {func(p *core.PoolView) { p.Nodes[0].EffectiveWeight = 0 }, []core.NodeRef{1}},
+		"the home is in backoff": {func(p *core.PoolView) { p.Nodes[0].Live.BackoffUntil.Store(now + 1) }, []core.NodeRef{1}},
+		"keys are remembered":    {func(p *core.PoolView) { p.Settings.Remember = time.Minute }, nil},
 		"a burst": {func(p *core.PoolView) {
 			for range core.DefaultWalkFloor {
 				p.Live.Keys.Add(keyload.Tag(key))

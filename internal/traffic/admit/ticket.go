@@ -6,8 +6,8 @@ import "roost/internal/core"
 // counts nowhere.
 type Ticket struct{ node *core.Live }
 
-// Hold moves the ticket to the node for which a request must wait after RefusedFull. ref may be NoNode.
-func (t *Ticket) Hold(p *core.PoolView, ref core.NodeRef) {
+// WaitFor moves the ticket to the node for which a request must wait after RefusedFull. ref may be NoNode.
+func (t *Ticket) WaitFor(p *core.PoolView, ref core.NodeRef) {
 	var node *core.Live
 	if ref != core.NoNode {
 		node = p.Nodes[ref].Live

@@ -79,11 +79,11 @@ func Snapshot(set *Setup, nodes ...string) *core.Snapshot {
 		table.Pages = append(table.Pages, page)
 	}
 	pool := core.PoolView{ID: "pool", Table: table, Live: &core.PoolLive{}, Settings: set.Pool, Pace: set.Pace,
-		Weight: uint64(len(nodes)) * core.WeightOne, ActiveNodes: len(nodes)}
+		EffectiveWeight: uint64(len(nodes)) * core.WeightOne, ActiveNodes: len(nodes)}
 	for i, addr := range nodes {
 		id := core.NodeID(fmt.Sprintf("n%d", i+1))
-		table.Roster = append(table.Roster, core.RosterNode{ID: id, Share: core.WeightOne})
-		pool.Nodes = append(pool.Nodes, core.NodeView{ID: id, Addr: addr, Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}})
+		table.Roster = append(table.Roster, core.RosterNode{ID: id, Weight: core.WeightOne})
+		pool.Nodes = append(pool.Nodes, core.NodeView{ID: id, Addr: addr, EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}})
 	}
 	for i, ports := range set.Ports {
 		pool.Nodes[i].Ports = ports

@@ -36,7 +36,7 @@ type Kernel interface {
 	AckNow(fd int32)
 	LocalAddr(fd int32) netip.AddrPort // zero for a Unix socket
 	// Unacked reports whether the remote host has stopped acknowledging data. See package ack.
-	Unacked(fd int32, suspect bool) bool
+	Unacked(fd int32, reported bool) bool
 
 	Recv(fd int32, b []byte) (int, syscall.Errno)
 	Send(fd int32, b []byte) (int, syscall.Errno)

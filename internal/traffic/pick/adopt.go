@@ -15,7 +15,7 @@ func (s *search) adopter(from core.NodeRef) core.NodeRef {
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		if ref := core.NodeRef(i); n.Newcomer && s.available(ref) {
-			adopted := float64(n.Live.Adopted.Load()) / float64(p.Table.Roster[i].Share)
+			adopted := float64(n.Live.Adopted.Load()) / float64(p.Table.Roster[i].Weight)
 			if (best == core.NoNode || adopted < least) && s.belowLimit(ref) && (!p.KeepsSessions() || s.wants(ref) && load(p, ref, 1, s.now) < most) {
 				best = ref
 				least = adopted

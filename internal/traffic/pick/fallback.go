@@ -17,7 +17,7 @@ func fallbackOf(s *core.Snapshot, p *core.PoolView) *core.PoolView {
 		// An owner keeps its keys until all balancers agree that it has failed. So does a node that
 		// is reachable through a peer.
 		agreed := p.Table.Policy.Owner != core.Shared || p.Nodes[i].Via != nil
-		if takesRequests(p, ref) || agreed && i < len(p.Table.Roster) && p.Table.Roster[i].Share > 0 && !p.Table.Roster[i].Closed && !p.Liveness.IsDead(ref) {
+		if takesRequests(p, ref) || agreed && i < len(p.Table.Roster) && p.Table.Roster[i].Weight > 0 && !p.Table.Roster[i].Closed && !p.Liveness.IsDead(ref) {
 			return p
 		}
 	}

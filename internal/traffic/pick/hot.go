@@ -46,7 +46,7 @@ func SpreadOf(p *core.PoolView, k core.KeyHash) (s Spread) {
 func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load, confined bool) int {
 	homes := key.Homes
 	if floor := max(int(p.Table.Policy.WalkFloor), 1); key.InFlight >= max(homes, 1)*floor {
-		byShare := uint64(key.InFlight) * keyload.HomesPerNode * p.Weight / (uint64(max(total.own, 1)) * core.WeightOne)
+		byShare := uint64(key.InFlight) * keyload.HomesPerNode * p.EffectiveWeight / (uint64(max(total.own, 1)) * core.WeightOne)
 		homes = max(homes, 1+min(key.InFlight/floor, int(byShare)))
 	}
 	if confined {
@@ -163,5 +163,5 @@ func (o *order) span(p *core.PoolView, homes int) int {
 }
 
 func takesRequests(p *core.PoolView, ref core.NodeRef) bool {
-	return p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref)
+	return p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref)
 }

@@ -40,10 +40,10 @@ func nextLoad(p *core.PoolView) poolLoad {
 type limits struct{ loose, tight float64 }
 
 func limitsOf(p *core.PoolView, total poolLoad) limits {
-	if p.Weight == 0 {
+	if p.EffectiveWeight == 0 {
 		return limits{}
 	}
-	a := float64(total.own*1000+total.elsewhere) / float64(p.Weight)
+	a := float64(total.own*1000+total.elsewhere) / float64(p.EffectiveWeight)
 	floor, root := float64(max(p.Table.Policy.WalkFloor, uint32(p.Settings.Concurrency))), math.Sqrt(a)
 	return limits{max(floor, 1.5*a, a+5*root), max(floor, 1.25*a, a+root)}
 }
@@ -53,7 +53,7 @@ func (l limits) of(n *core.NodeView, concurrent bool, now mono.Time) int64 {
 	if concurrent && n.Live.Overloaded.Load() {
 		base = l.tight
 	}
-	limit := math.Ceil(base * float64(n.Weight) / core.WeightOne)
+	limit := math.Ceil(base * float64(n.EffectiveWeight) / core.WeightOne)
 	if pressure := n.Live.Pressure(now); pressure > 0 {
 		limit *= 1 - pressure
 	}
@@ -65,7 +65,7 @@ func (l limits) of(n *core.NodeView, concurrent bool, now mono.Time) int64 {
 func (s *search) belowLimit(ref core.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
 	in := n.Live.InFlight.Load()*1000 + n.Live.PeerInFlight.Load()
-	if n.Live.Pressure(s.now) == 0 && in < int64(s.pool.Table.Policy.WalkFloor)*int64(n.Weight) {
+	if n.Live.Pressure(s.now) == 0 && in < int64(s.pool.Table.Policy.WalkFloor)*int64(n.EffectiveWeight) {
 		return true
 	}
 	return in < limitsOf(s.pool, s.total).of(n, s.key.Concurrent(), s.now)*1000
@@ -84,7 +84,7 @@ func (s *search) full(ref core.NodeRef) bool {
 	if (s.tried.QueuedAt == 0 || !s.pool.WaitsForNodes()) && s.tried.Attempts == 0 && s.tried.Kind != core.Query {
 		in += n.Live.Waiting.Load() // their event loops may not have woken up yet
 	}
-	return atHardLimit(s.pool, in-s.reserve(), s.pool.Table.Roster[ref].Share) || s.tried.Kind == core.Generation && s.mustLeaveSlot(n)
+	return atHardLimit(s.pool, in-s.reserve(), s.pool.Table.Roster[ref].Weight) || s.tried.Kind == core.Generation && s.mustLeaveSlot(n)
 }
 
 // queryReserve is the number of requests by which queries may exceed a node's hard limit.
@@ -112,7 +112,7 @@ func claim(p *core.PoolView, ref core.NodeRef, reserve int64) bool {
 	}
 	for {
 		in := n.Live.InFlight.Load()
-		if atHardLimit(p, in-reserve, max(n.Weight, p.Table.Roster[ref].Share)) {
+		if atHardLimit(p, in-reserve, max(n.EffectiveWeight, p.Table.Roster[ref].Weight)) {
 			return false
 		}
 		if n.Live.InFlight.CompareAndSwap(in, in+1) {
@@ -130,7 +130,7 @@ func load(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) flo
 	if r := refusals(n.Live.Refusals.Load()); r.weight() >= refusing {
 		in += r.load(p, n, now)
 	}
-	weight := float64(max(n.Weight, 1))
+	weight := float64(max(n.EffectiveWeight, 1))
 	pressure := n.Live.Pressure(now)
 	if pressure == 0 {
 		return in / weight // the usual case, with one division
@@ -141,7 +141,7 @@ func load(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) flo
 // cautiousLoad is like load, for a choice that ignores [Admits]. A reduced share adds load instead.
 func cautiousLoad(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) float64 {
 	l := load(p, ref, others, now)
-	if weight, share := p.Nodes[ref].Weight, p.Table.Roster[ref].Share; weight < share {
+	if weight, share := p.Nodes[ref].EffectiveWeight, p.Table.Roster[ref].Weight; weight < share {
 		l += 1/float64(max(weight, 1)) - 1/float64(share)
 	}
 	return l
@@ -160,6 +160,6 @@ func HasRoom(p *core.PoolView) bool {
 
 // HasSlot reports whether a node stays below its hard limit if promised more requests go to it.
 func HasSlot(p *core.PoolView, ref core.NodeRef, promised int64) bool {
-	share := p.Table.Roster[ref].Share
+	share := p.Table.Roster[ref].Weight
 	return p.Settings.MaxInFlight == 0 || share > 0 && !atHardLimit(p, p.Nodes[ref].Live.InFlight.Load()+promised, share)
 }

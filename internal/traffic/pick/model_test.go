@@ -38,7 +38,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		return p.Settings.MaxInFlight > 0 && in(ref) >= math.Ceil(float64(p.Settings.MaxInFlight)*float64(weight)/1000)
 	}
 	tried := func(ref core.NodeRef) bool { return slices.Contains(t.Refs[:t.N], ref) }
-	open := keep(all, func(r core.NodeRef) bool { return !p.Table.Roster[r].Closed && p.Table.Roster[r].Share > 0 })
+	open := keep(all, func(r core.NodeRef) bool { return !p.Table.Roster[r].Closed && p.Table.Roster[r].Weight > 0 })
 
 	if p.Table.Policy.Owner != core.Shared {
 		owners := keep(open, func(r core.NodeRef) bool { return !p.Liveness.IsDead(r) })
@@ -59,19 +59,19 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		}
 		n := &p.Nodes[owners[0]]
 		again := tried(owners[0]) && t.Via == n.Via // over the same path
-		held := n.Via == nil && n.Live.HoldUntil.Load() > now
+		held := n.Via == nil && n.Live.BackoffUntil.Load() > now
 		switch {
 		case (again || held) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
 			return core.NoNode, 0, core.RefusedOwnerInDoubt
 		case again:
 			return core.NoNode, 0, core.RefusedOwner
-		case hard(owners[0], p.Table.Roster[owners[0]].Share):
+		case hard(owners[0], p.Table.Roster[owners[0]].Weight):
 			return core.NoNode, 0, core.RefusedFull
 		}
 		return owners[0], why, core.NotRefused
 	}
 
-	taking := keep(all, func(r core.NodeRef) bool { return p.Nodes[r].Weight > 0 && !p.Liveness.IsDead(r) })
+	taking := keep(all, func(r core.NodeRef) bool { return p.Nodes[r].EffectiveWeight > 0 && !p.Liveness.IsDead(r) })
 	panics := len(taking) == 0
 	if panics {
 		taking = open
@@ -82,13 +82,13 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 	}
 	fresh := keep(taking, func(r core.NodeRef) bool { return !tried(r) || !panics && hasNewPath(r) })
 	held := keep(fresh, func(r core.NodeRef) bool {
-		return !panics && p.Nodes[r].Via == nil && p.Nodes[r].Live.HoldUntil.Load() > now
+		return !panics && p.Nodes[r].Via == nil && p.Nodes[r].Live.BackoffUntil.Load() > now
 	})
 	fresh = keep(fresh, func(r core.NodeRef) bool { return !slices.Contains(held, r) })
-	room := keep(fresh, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Share) })
+	room := keep(fresh, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Weight) })
 	relays := keep(open, func(r core.NodeRef) bool {
 		n := &p.Nodes[r]
-		return n.Via != nil && n.Weight == 0 && !p.Liveness.IsDead(r) && (!tried(r) || hasNewPath(r)) && !hard(r, p.Table.Roster[r].Share)
+		return n.Via != nil && n.EffectiveWeight == 0 && !p.Liveness.IsDead(r) && (!tried(r) || hasNewPath(r)) && !hard(r, p.Table.Roster[r].Weight)
 	})
 	if len(relays) > 0 && (panics || len(fresh) == 0) {
 		if t.N > 0 {
@@ -100,7 +100,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 	case len(room) == 0 && len(fresh) > 0:
 		return core.NoNode, 0, core.RefusedFull
 	case len(room) == 0 && len(held) > 0:
-		if held = keep(held, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Share) }); len(held) == 0 {
+		if held = keep(held, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Weight) }); len(held) == 0 {
 			return core.NoNode, 0, core.RefusedFull
 		}
 		return held[0], core.WhyPanic, core.NotRefused
@@ -112,17 +112,17 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		return room[0], core.WhyPanic, core.NotRefused
 	}
 
-	a := float64(p.Live.InFlight.Load()+1) / (float64(p.Weight) / 1000)
+	a := float64(p.Live.InFlight.Load()+1) / (float64(p.EffectiveWeight) / 1000)
 	below := func(r core.NodeRef) bool {
 		n := &p.Nodes[r]
-		limit := math.Ceil(float64(n.Weight) / 1000 * max(float64(p.Table.Policy.WalkFloor), 1.5*a, a+5*math.Sqrt(a)))
+		limit := math.Ceil(float64(n.EffectiveWeight) / 1000 * max(float64(p.Table.Policy.WalkFloor), 1.5*a, a+5*math.Sqrt(a)))
 		if pressure := n.Live.Pressure(now); pressure > 0 {
 			limit = math.Floor(limit * (1 - pressure))
 		}
 		return in(r) < limit
 	}
 	admitted := func(r core.NodeRef) bool {
-		return float64(uint32(p.Table.Hash.Sum(k.Bytes)))/(1<<32) < float64(p.Nodes[r].Weight)/float64(p.Table.Roster[r].Share)
+		return float64(uint32(p.Table.Hash.Sum(k.Bytes)))/(1<<32) < float64(p.Nodes[r].EffectiveWeight)/float64(p.Table.Roster[r].Weight)
 	}
 	if !slices.ContainsFunc(room, admitted) {
 		admitted = func(core.NodeRef) bool { return true }
@@ -134,7 +134,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		ref = slices.MinFunc(room, func(x, y core.NodeRef) int {
 			busy := func(r core.NodeRef) float64 {
 				n := &p.Nodes[r]
-				return (in(r)+1)/max(1, float64(n.Weight)*(1-n.Live.Pressure(now))) - 1/float64(p.Table.Roster[r].Share)
+				return (in(r)+1)/max(1, float64(n.EffectiveWeight)*(1-n.Live.Pressure(now))) - 1/float64(p.Table.Roster[r].Weight)
 			}
 			if busy(x) < busy(y) {
 				return -1
@@ -204,12 +204,12 @@ func TestBeginAgreesWithModel(t *testing.T) {
 			case r < 0:
 				out(p, ref)
 			case r == 0:
-				n.Live.HoldUntil.Store(now + 1)
+				n.Live.BackoffUntil.Store(now + 1)
 			case r == 1:
 				table.Roster[i].Closed = true
 				out(p, ref)
 			case r == 2:
-				n.Weight, p.Weight = n.Weight/2, p.Weight-uint64(n.Weight/2)
+				n.EffectiveWeight, p.EffectiveWeight = n.EffectiveWeight/2, p.EffectiveWeight-uint64(n.EffectiveWeight/2)
 			}
 		}
 		for i := range 50 {

@@ -24,7 +24,7 @@ func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
 		case "relayed":
 			n.Via = &core.RelayPath{Member: "lb2"}
 		case "held":
-			n.Live.HoldUntil.Store(now + 1)
+			n.Live.BackoffUntil.Store(now + 1)
 		case "in grace":
 			n.InGrace = true
 		case "draining":
@@ -38,7 +38,7 @@ func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
 			n.AdminState = core.AdminDown
 		case "removed":
 			out(p, ref)
-			listed.Share = 0
+			listed.Weight = 0
 		case "unannounced":
 			out(p, ref)
 			n.Unannounced = true
@@ -234,7 +234,7 @@ func TestTicketCountsAtOneNode(t *testing.T) {
 		ref  core.NodeRef
 		want [2]int64
 	}{{0, [2]int64{1, 0}}, {0, [2]int64{1, 0}}, {1, [2]int64{0, 1}}, {core.NoNode, [2]int64{}}, {1, [2]int64{0, 1}}} {
-		ticket.Hold(p, c.ref)
+		ticket.WaitFor(p, c.ref)
 		if got := [2]int64{p.Nodes[0].Live.Waiting.Load(), p.Nodes[1].Live.Waiting.Load()}; got != c.want {
 			t.Fatalf("Waiting after Hold(%d) = %v, want %v", c.ref, got, c.want)
 		}
@@ -261,7 +261,7 @@ func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
 	refused(t, p, k, &core.Tried{}, core.RefusedEmpty)
 }
 
-func TestOwnerOnHoldIsInDoubtUnlessRelayed(t *testing.T) {
+func TestOwnerInBackoffIsInDoubtUnlessRelayed(t *testing.T) {
 	p, k := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: time.Second}, 1, 1), key("room")
 	owner := order(p, k)[0]
 	p.Settings.MaxInFlight = 1

@@ -59,14 +59,14 @@ func TestOnlyAnUnhealthyNodeThatRefusesAGenerationIsLoading(t *testing.T) {
 		x.a = begin(t, p, k, &x.tried, o[0], core.WhyPanic)
 		change(&x)
 		step := pick.Finish(p, &x.a, &x.o, x.replay, &x.tried, now)
-		held, want := x.a.Live.HoldUntil.Load() > now, name == "loading"
+		held, want := x.a.Live.BackoffUntil.Load() > now, name == "loading"
 		if (step == core.StepRetry) != want || held != want || (p.Live.Retries.Load() == 1) != want || !x.a.Ended {
-			t.Errorf("%s: step %v, on hold %t, %d retries, ended %t; want an ended attempt, with a retry and a hold = %t", name, step, held, p.Live.Retries.Load(), x.a.Ended, want)
+			t.Errorf("%s: step %v, in backoff %t, %d retries, ended %t; want an ended attempt, with a retry and a backoff = %t", name, step, held, p.Live.Retries.Load(), x.a.Ended, want)
 		}
 	}
 }
 
-func TestGenerationRestsUntilAHoldEnds(t *testing.T) {
+func TestGenerationRestsUntilABackoffEnds(t *testing.T) {
 	for _, state := range []string{"up", "dead"} {
 		p, k, o := conversations(t, 2)
 		tried := generation(0)
@@ -87,8 +87,8 @@ func TestGenerationRestsUntilAHoldEnds(t *testing.T) {
 			t.Errorf("nodes %s: Rest = %v, want a pause", state, pause)
 		}
 		refused(t, p, k, tried, core.RefusedEmpty)
-		if _, got := pick.Begin(p, k, tried, 1, mono.Time(now+int64(pick.HoldFor))); got != core.NotRefused {
-			t.Errorf("nodes %s: refusal after the hold = %v, want a node", state, got)
+		if _, got := pick.Begin(p, k, tried, 1, mono.Time(now+int64(pick.Backoff))); got != core.NotRefused {
+			t.Errorf("nodes %s: refusal after the backoff = %v, want a node", state, got)
 		}
 	}
 }

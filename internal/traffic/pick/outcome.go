@@ -12,10 +12,10 @@ import (
 // node. It is therefore short and has no backoff, and a recovered node is avoided for at most a
 // second. In an exclusive pool, the hold lasts as long as keys may wait for their owner
 // (Policy.HoldFor), and package control clears it when the node recovers.
-const HoldFor = time.Second
+const Backoff = time.Second
 
 // Finish completes an attempt and returns the next step. It records the outcome for health
-// tracking, puts the node on hold after a failed connect, stores the load that the node reported,
+// tracking, puts the node in backoff after a failed connect, stores the load that the node reported,
 // and calls Release.
 //
 // A request is retried only if it is known not to have been processed or is idempotent (RFC 9110,
@@ -135,7 +135,7 @@ func mayResend(p *core.PoolView, replay core.Replay, sent bool) bool {
 }
 
 func hold(p *core.PoolView, l *core.Live, now mono.Time) {
-	l.HoldUntil.Store(now.Add(max(HoldFor, p.Table.Policy.HoldFor)))
+	l.BackoffUntil.Store(now.Add(max(Backoff, p.Table.Policy.HoldFor)))
 }
 
 // CountUnacked records that the host of an ongoing attempt is not acknowledging data. For health

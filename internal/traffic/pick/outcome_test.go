@@ -308,8 +308,8 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 	if !a.Fresh || a.Try != 1 {
 		t.Errorf("second attempt: Fresh = %v, Try = %d; want true, 1", a.Fresh, a.Try)
 	}
-	if l := p.Nodes[o[0]].Live; l.Broken.Load() != 0 || l.Requests.Load() != 0 || l.HoldUntil.Load() != 0 {
-		t.Errorf("after a stale connection: Broken = %d, Requests = %d, HoldUntil = %d; want all 0", l.Broken.Load(), l.Requests.Load(), l.HoldUntil.Load())
+	if l := p.Nodes[o[0]].Live; l.Broken.Load() != 0 || l.Requests.Load() != 0 || l.BackoffUntil.Load() != 0 {
+		t.Errorf("after a stale connection: Broken = %d, Requests = %d, BackoffUntil = %d; want all 0", l.Broken.Load(), l.Requests.Load(), l.BackoffUntil.Load())
 	}
 	// A second stale connection sends the request to the next node, and that retry is charged to the budget.
 	if step := pick.Finish(p, &a, &stale, replays[get], &tried, now); step != core.StepRetry {
@@ -328,7 +328,7 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 	begin(t, p, k, &tried, o[0], core.WhyRetry)
 }
 
-func TestFailedConnectionPutsNodeOnHold(t *testing.T) {
+func TestFailedConnectionPutsNodeInBackoff(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
 	o := order(p, k)
 	var tried core.Tried
@@ -336,7 +336,7 @@ func TestFailedConnectionPutsNodeOnHold(t *testing.T) {
 	refused := core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}
 	pick.Finish(p, &a, &refused, replays[get], &tried, now)
 	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
-	for after, want := range map[time.Duration]core.NodeRef{pick.HoldFor - 1: o[1], pick.HoldFor: o[0]} {
+	for after, want := range map[time.Duration]core.NodeRef{pick.Backoff - 1: o[1], pick.Backoff: o[0]} {
 		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, mono.Time(now+int64(after))); a.Node != want {
 			t.Errorf("Begin %v after a refused connection chose node %d, want %d", after, a.Node, want)
 		}
@@ -382,8 +382,8 @@ func TestOutcomesUpdateNodeCounters(t *testing.T) {
 		if l.Pressure(now) != 1 {
 			t.Errorf("%s: Pressure = %v, want 1 as the node reported", name, l.Pressure(now))
 		}
-		if held := l.HoldUntil.Load() > now; held != (c.want.connect > 0) {
-			t.Errorf("%s: node on hold = %v, want %v", name, held, !held)
+		if held := l.BackoffUntil.Load() > now; held != (c.want.connect > 0) {
+			t.Errorf("%s: node in backoff = %v, want %v", name, held, !held)
 		}
 	}
 }
@@ -409,7 +409,7 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		{"one node, and another path to it", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) { p.Nodes[at].Via = path }, true},
 		{"another path to a node that the request fills", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) { p.Settings.MaxInFlight, p.Nodes[at].Via = 1, path }, true},
 		{"the other node is out", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { out(p, other) }, false},
-		{"the other node is on hold", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Nodes[other].Live.HoldUntil.Store(now + 1) }, false},
+		{"the other node is in backoff", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Nodes[other].Live.BackoffUntil.Store(now + 1) }, false},
 		{"the other node is full", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Settings.MaxInFlight = 1; load(p, other, 1) }, false},
 		{"exclusive pool", get, owned, 2, nil, false},
 		{"the owner is agreed to be dead", get, owned, 2, func(p *core.PoolView, at, _ core.NodeRef) { kill(p, at) }, true},
@@ -490,8 +490,8 @@ func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 		a, _ := pick.Begin(p, nil, &core.Tried{}, 1, now)
 		a.Live.RecoveredAt.Store(c.back)
 		pick.CountUnacked(p, &a, now, now+2)
-		if got := a.Live.ConnectFail.Load(); got != c.want || (a.Live.HoldUntil.Load() > now+2) != (got > 0) || a.Live.InFlight.Load() != 1 {
-			t.Errorf("%s: ConnectFail = %d, HoldUntil = %d, InFlight = %d; want %d, a hold only after a failure, and 1", name, got, a.Live.HoldUntil.Load(), a.Live.InFlight.Load(), c.want)
+		if got := a.Live.ConnectFail.Load(); got != c.want || (a.Live.BackoffUntil.Load() > now+2) != (got > 0) || a.Live.InFlight.Load() != 1 {
+			t.Errorf("%s: ConnectFail = %d, BackoffUntil = %d, InFlight = %d; want %d, a backoff only after a failure, and 1", name, got, a.Live.BackoffUntil.Load(), a.Live.InFlight.Load(), c.want)
 		}
 	}
 }

@@ -25,8 +25,8 @@ func pool(t testing.TB, policy core.Policy, weights ...int) *core.PoolView {
 	p := &core.PoolView{ID: "p", Table: table, Liveness: &core.Liveness{Dead: make([]uint64, len(weights)/64+1)},
 		Live: &core.PoolLive{}, Settings: core.PoolSettings{MaxTries: core.MaxTries}}
 	for _, n := range table.Roster {
-		p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: n.Share, Live: &core.Live{}})
-		p.Weight += uint64(n.Share)
+		p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", EffectiveWeight: n.Weight, Live: &core.Live{}})
+		p.EffectiveWeight += uint64(n.Weight)
 		p.ActiveNodes++
 	}
 	return p
@@ -39,9 +39,9 @@ var shared = core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}
 // out stops nodes from taking requests, as package control does when it ejects them. The table does not change.
 func out(p *core.PoolView, refs ...core.NodeRef) {
 	for _, ref := range refs {
-		p.Weight -= uint64(p.Nodes[ref].Weight)
+		p.EffectiveWeight -= uint64(p.Nodes[ref].EffectiveWeight)
 		p.ActiveNodes--
-		p.Nodes[ref].Weight = 0
+		p.Nodes[ref].EffectiveWeight = 0
 	}
 }
 
@@ -188,9 +188,9 @@ func TestNoNodeExceedsLimitWhileOthersAreBelow(t *testing.T) {
 	}
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		fair := 4000 * float64(n.Weight) / float64(p.Weight)
+		fair := 4000 * float64(n.EffectiveWeight) / float64(p.EffectiveWeight)
 		if got := float64(n.Live.InFlight.Load()); got > 1.5*fair+1 {
-			t.Errorf("node %d of weight %d has %v in flight, want at most %v (1.5 times its share, plus 1)", i, n.Weight, got, 1.5*fair+1)
+			t.Errorf("node %d of weight %d has %v in flight, want at most %v (1.5 times its share, plus 1)", i, n.EffectiveWeight, got, 1.5*fair+1)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func TestLimitFollowsTheFormula(t *testing.T) {
 		p := pool(t, core.Policy{Homes: 1, WalkFloor: c.floor}, equal(c.nodes)...)
 		p.Live.InFlight.Store(int64(c.inFlight))
 		n := &p.Nodes[0]
-		n.Weight = c.weight
+		n.EffectiveWeight = c.weight
 		n.Live.Report(core.Load{Has: true, Pressure: c.pressure}, now)
 		if got := pick.Limit(p, n, 0, now); got != c.want {
 			t.Errorf("Limit for %+v = %d, want %d", c, got, c.want)
@@ -288,15 +288,15 @@ func TestFirstSuccessorServesWithoutHealthyHome(t *testing.T) {
 	}
 }
 
-func TestNodeOnHoldIsSkipped(t *testing.T) {
+func TestNodeInBackoffIsSkipped(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
-	p.Nodes[o[0]].Live.HoldUntil.Store(now + 1)
+	p.Nodes[o[0]].Live.BackoffUntil.Store(now + 1)
 	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
-	p.Nodes[o[0]].Live.HoldUntil.Store(now)
+	p.Nodes[o[0]].Live.BackoffUntil.Store(now)
 	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
-	for i := range p.Nodes { // if all nodes are on hold, they are tried anyway
-		p.Nodes[i].Live.HoldUntil.Store(now + 1)
+	for i := range p.Nodes { // if all nodes are in backoff, they are tried anyway
+		p.Nodes[i].Live.BackoffUntil.Store(now + 1)
 	}
 	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
 	if got := p.Live.Panics.Load(); got != 1 {
@@ -373,7 +373,7 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 	for name, k := range map[string]*core.Key{"keyed": key("k"), "balanced": nil} {
 		p := pool(t, shared, 1, 2, 3)
 		p.Settings.MaxInFlight = 2
-		p.Nodes[1].Weight, p.Weight = 1500, p.Weight-500 // a share selects keys, and leaves the limit
+		p.Nodes[1].EffectiveWeight, p.EffectiveWeight = 1500, p.EffectiveWeight-500 // a share selects keys, and leaves the limit
 		var attempts []core.Attempt
 		for range 2 + 4 + 6 {
 			a, refusal := pick.Begin(p, k, &core.Tried{}, rand.Uint64(), now)
@@ -406,12 +406,12 @@ func TestHardLimitHoldsInPanicMode(t *testing.T) {
 	refused(t, p, k, &core.Tried{}, core.RefusedFull)
 }
 
-func TestHardLimitHoldsForNodesOnHold(t *testing.T) {
+func TestHardLimitHoldsForNodesInBackoff(t *testing.T) {
 	p, k := pool(t, shared, equal(2)...), key("k")
 	p.Settings.MaxInFlight = 1
 	o := order(p, k)
 	for _, ref := range o {
-		p.Nodes[ref].Live.HoldUntil.Store(now + 1)
+		p.Nodes[ref].Live.BackoffUntil.Store(now + 1)
 	}
 	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
 	begin(t, p, k, &core.Tried{}, o[1], core.WhyPanic)
@@ -458,7 +458,7 @@ func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
 	p, k := pool(t, owned, equal(5)...), key("group")
 	o := order(p, k)
 	load(p, o[0], 100_000) // the owner keeps its key under any load
-	p.Nodes[o[0]].Live.HoldUntil.Store(now + 1e9)
+	p.Nodes[o[0]].Live.BackoffUntil.Store(now + 1e9)
 	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
 	out(p, o[0]) // and when only this balancer has ejected it
 	var tried core.Tried
@@ -546,7 +546,7 @@ func TestRequestsWithoutAKeyPreferTheBetterOfTwo(t *testing.T) {
 		"busy":           func(p *core.PoolView) { load(p, 0, 1) },
 		"under pressure": func(p *core.PoolView) { p.Nodes[0].Live.Report(core.Load{Has: true, Pressure: 20000}, now) },
 		"dead":           func(p *core.PoolView) { kill(p, 0) },
-		"on hold":        func(p *core.PoolView) { p.Nodes[0].Live.HoldUntil.Store(now + 1) },
+		"in backoff":     func(p *core.PoolView) { p.Nodes[0].Live.BackoffUntil.Store(now + 1) },
 	} {
 		p := pool(t, shared, 1, 1)
 		worsen(p)
@@ -597,7 +597,7 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 					if refusal != core.NotRefused {
 						break
 					}
-					if got := a.Live.InFlight.Load(); got > hard*int64(p.Nodes[a.Node].Weight)/core.WeightOne {
+					if got := a.Live.InFlight.Load(); got > hard*int64(p.Nodes[a.Node].EffectiveWeight)/core.WeightOne {
 						t.Errorf("node %d has %d in flight, want at most %d per unit of weight", a.Node, got, hard)
 					}
 					step = pick.Finish(p, &a, &outcomes[rnd.IntN(len(outcomes))], core.Replay{Idempotent: true, Replayable: true}, &tried, at)

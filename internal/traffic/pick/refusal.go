@@ -53,7 +53,7 @@ func (r refusals) count(now mono.Time) bool { return r.weight() >= refusing && r
 // load returns the number of requests in flight that stands for the refusals of n. It begins at twice
 // the mean, so that one refusal is enough however busy the other nodes are.
 func (r refusals) load(p *core.PoolView, n *core.NodeView, now mono.Time) float64 {
-	mean := float64(p.Live.InFlight.Load()) * float64(n.Weight) / float64(max(p.Weight, 1))
+	mean := float64(p.Live.InFlight.Load()) * float64(n.EffectiveWeight) / float64(max(p.EffectiveWeight, 1))
 	return 2 * (mean + 1) * r.left(now)
 }
 

@@ -121,11 +121,11 @@ func (s *search) leastBusy(o *order, few int) core.NodeRef {
 // busyness returns a node's load, with the keys that it has just taken.
 func (s *search) busyness(ref core.NodeRef) float64 {
 	n := &s.pool.Nodes[ref]
-	busy := load(s.pool, ref, 0, s.now) + float64(n.Live.NewBytes.Load())/bytesPerRequest/float64(n.Weight)
+	busy := load(s.pool, ref, 0, s.now) + float64(n.Live.NewBytes.Load())/bytesPerRequest/float64(n.EffectiveWeight)
 	if s.pool.KeepsSessions() {
 		return busy + s.pool.SessionLoad(n, s.now)
 	} else if s.total.own > 1 {
-		busy += s.newKeys(n) / (2 * maxNewKeys) / float64(n.Weight)
+		busy += s.newKeys(n) / (2 * maxNewKeys) / float64(n.EffectiveWeight)
 	}
 	return busy
 }

@@ -38,9 +38,9 @@ type search struct {
 	ending *core.Live // the node of an attempt that would end first and free its slot, or nil
 
 	sawAvailable bool         // some candidate accepts new requests
-	sawFull      bool         // some such candidate is at its hard limit, and not on hold
-	sawFullHeld  bool         // some such candidate is at its hard limit, and on hold
-	onHold       core.NodeRef // first such candidate that is on hold and below its hard limit
+	sawFull      bool         // some such candidate is at its hard limit, and not in backoff
+	sawFullHeld  bool         // some such candidate is at its hard limit, and in backoff
+	onHold       core.NodeRef // first such candidate that is in backoff and below its hard limit
 }
 
 // choice is either a node and the reason for choosing it, or a refusal.
@@ -103,7 +103,7 @@ func (s *search) wasTried(ref core.NodeRef) bool {
 }
 
 // available reports whether a node can be chosen: it accepts requests, has not been tried, is not
-// on hold, and is below its hard limit.
+// in backoff, and is below its hard limit.
 func (s *search) available(ref core.NodeRef) bool {
 	if !takesRequests(s.pool, ref) {
 		return false
@@ -127,10 +127,10 @@ func (s *search) available(ref core.NodeRef) bool {
 	return false
 }
 
-// isHeld reports whether a node is on hold. A hold does not apply to a relayed path.
+// isHeld reports whether a node is in backoff. A hold does not apply to a relayed path.
 func (s *search) isHeld(ref core.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
-	return n.Via == nil && n.Live.HoldUntil.Load() > s.now
+	return n.Via == nil && n.Live.BackoffUntil.Load() > s.now
 }
 
 // chooseHome chooses one of a hot key's homes, or else the node of a session or by the pool's memory,
@@ -273,7 +273,7 @@ func (s *search) chooseOwner(k core.KeyHash) choice {
 		if ref == core.NoNode {
 			break
 		}
-		if n := &p.Table.Roster[ref]; n.Share == 0 || n.Closed {
+		if n := &p.Table.Roster[ref]; n.Weight == 0 || n.Closed {
 			continue
 		}
 		if !p.Liveness.IsDead(ref) {
@@ -291,7 +291,7 @@ func (s *search) chooseOwner(k core.KeyHash) choice {
 	tried := s.tried.Has(last) && s.tried.Via == n.Via
 	tried = tried || n.Unannounced || n.Addr == "" // its keys wait for the next table, or for its address
 	switch {
-	case lastWhy != core.WhyPanic && p.Table.Policy.HoldFor > 0 && (tried || n.Via == nil && n.Live.HoldUntil.Load() > s.now):
+	case lastWhy != core.WhyPanic && p.Table.Policy.HoldFor > 0 && (tried || n.Via == nil && n.Live.BackoffUntil.Load() > s.now):
 		return choice{refusal: core.RefusedOwnerInDoubt}
 	case tried:
 		return choice{refusal: core.RefusedOwner}
@@ -311,14 +311,14 @@ func (s *search) firstRelayed(k core.KeyHash) core.NodeRef {
 			return ref
 		}
 		n, r := &p.Nodes[ref], &p.Table.Roster[ref]
-		if n.Via != nil && n.Weight == 0 && !n.Unannounced && r.Share > 0 && !r.Closed && !p.Liveness.IsDead(ref) && !s.wasTried(ref) && !s.full(ref) {
+		if n.Via != nil && n.EffectiveWeight == 0 && !n.Unannounced && r.Weight > 0 && !r.Closed && !p.Liveness.IsDead(ref) && !s.wasTried(ref) && !s.full(ref) {
 			return ref
 		}
 	}
 }
 
 // lastResort handles a search that found no available node. It prefers a node that is reachable
-// through a peer, and then a node on hold. If no node accepts requests at all, the health data may
+// through a peer, and then a node in backoff. If no node accepts requests at all, the health data may
 // be wrong about all of them (Envoy calls this panic mode). Unless the pool forbids it, the nodes
 // are then tried in the key's order, except for those that are draining or down.
 func (s *search) lastResort(k core.KeyHash) choice {
@@ -349,7 +349,7 @@ func (s *search) lastResort(k core.KeyHash) choice {
 		}
 		n := &p.Table.Roster[ref]
 		switch {
-		case n.Share == 0 || n.Closed || p.Nodes[ref].Unannounced:
+		case n.Weight == 0 || n.Closed || p.Nodes[ref].Unannounced:
 		case s.avoidsHeld() && (s.tried.Has(ref) || s.isHeld(ref)):
 		case s.tried.Has(ref):
 			if end.refusal == core.RefusedEmpty {

@@ -118,13 +118,13 @@ func (s *search) isUnknown(ref core.NodeRef, age time.Duration) bool {
 		// A long roster may have forgotten the node, and then no table will bring it back.
 		return age < tableLag || len(s.pool.Nodes) <= core.MinRemovedNodes
 	}
-	return s.pool.Table.Roster[ref].Share > 0 && s.pool.Nodes[ref].Addr == ""
+	return s.pool.Table.Roster[ref].Weight > 0 && s.pool.Nodes[ref].Addr == ""
 }
 
 // isListed reports whether a node is up or draining.
 func (s *search) isListed(ref core.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
-	return s.pool.Table.Roster[ref].Share > 0 && n.Addr != "" && n.AdminState != core.AdminDown && !n.Unannounced
+	return s.pool.Table.Roster[ref].Weight > 0 && n.Addr != "" && n.AdminState != core.AdminDown && !n.Unannounced
 }
 
 // hasSessions reports whether the sessions of a node can be served there.

@@ -140,7 +140,7 @@ func TestIdlePoolSpreadsNewSessionsByWeight(t *testing.T) {
 					counts[visit(t, p, k, rnd.Uint64(), mono.Time(now+int64(i)*int64(gap)))]++
 				}
 				for i, got := range counts {
-					if want := sessions * float64(p.Nodes[i].Weight) / float64(p.Weight); math.Abs(got-want) > want/4 {
+					if want := sessions * float64(p.Nodes[i].EffectiveWeight) / float64(p.EffectiveWeight); math.Abs(got-want) > want/4 {
 						t.Errorf("weights %v, a session every %v, keyed %t: node %d got %.0f, want about %.0f", weights, gap, keyed, i, got, want)
 					}
 				}
@@ -171,8 +171,8 @@ func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
 	}{
 		"slightly busier": {func(p *core.PoolView) { load(p, newcomer, 1) }, true},
 		"unhealthy":       {func(p *core.PoolView) { kill(p, newcomer) }, false},
-		"in slow start":   {func(p *core.PoolView) { p.Nodes[newcomer].Weight = 1 }, false},
-		"on hold":         {func(p *core.PoolView) { p.Nodes[newcomer].Live.HoldUntil.Store(now + 1) }, false},
+		"in slow start":   {func(p *core.PoolView) { p.Nodes[newcomer].EffectiveWeight = 1 }, false},
+		"in backoff":      {func(p *core.PoolView) { p.Nodes[newcomer].Live.BackoffUntil.Store(now + 1) }, false},
 		"much busier": {func(p *core.PoolView) {
 			load(p, newcomer, 20)
 			load(p, 2, 10)
@@ -190,15 +190,15 @@ func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
 	}
 }
 
-func TestSessionLeavesANodeInGraceThatIsOnHold(t *testing.T) {
+func TestSessionLeavesANodeInGraceThatIsInBackoff(t *testing.T) {
 	const own = 2
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	kill(p, own)
 	p.Nodes[own].InGrace = true
 	begin(t, p, cookieOf(p, own, 1), &core.Tried{}, own, core.WhyCookie)
-	p.Nodes[own].Live.HoldUntil.Store(now + 1)
+	p.Nodes[own].Live.BackoffUntil.Store(now + 1)
 	if got := visit(t, p, cookieOf(p, own, 1), 0, now); got == own {
-		t.Errorf("the session went to node %d, which is on hold; want another node", got)
+		t.Errorf("the session went to node %d, which is in backoff; want another node", got)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 func Admits(p *core.PoolView, ref core.NodeRef, k core.KeyHash) bool {
 	// The upper half of the hash selects the slot, and so says little among the keys of one node.
 	n := &p.Nodes[ref]
-	return uint64(uint32(k))*uint64(p.Table.Roster[ref].Share)>>32 < uint64(n.Weight) && !n.Avoids.Has(k)
+	return uint64(uint32(k))*uint64(p.Table.Roster[ref].Weight)>>32 < uint64(n.EffectiveWeight) && !n.Avoids.Has(k)
 }
 
 // wants reports whether a node admits the key. A retry also passes nodes that refuse requests.

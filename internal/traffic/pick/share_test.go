@@ -15,8 +15,8 @@ import (
 )
 
 func setShare(p *core.PoolView, ref core.NodeRef, thousandths uint32) {
-	p.Weight += uint64(thousandths) - uint64(p.Nodes[ref].Weight)
-	p.Nodes[ref].Weight = thousandths
+	p.EffectiveWeight += uint64(thousandths) - uint64(p.Nodes[ref].EffectiveWeight)
+	p.Nodes[ref].EffectiveWeight = thousandths
 }
 
 // nodesOfKeys sends one request for each of n keys.

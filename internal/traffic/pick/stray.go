@@ -36,7 +36,7 @@ func StrayWithoutKey(p *core.PoolView, at core.NodeRef) Urgency {
 	}
 	for i := 0; i < len(p.Nodes) && !p.Pace.Paused; i++ {
 		ref := core.NodeRef(i)
-		if p.Table.Roster[i].Share > 0 && !draining(p, ref) && !p.Liveness.IsDead(ref) && reachable(&p.Nodes[i]) {
+		if p.Table.Roster[i].Weight > 0 && !draining(p, ref) && !p.Liveness.IsDead(ref) && reachable(&p.Nodes[i]) {
 			return MovePaced
 		}
 	}
@@ -47,7 +47,7 @@ func StrayWithoutKey(p *core.PoolView, at core.NodeRef) Urgency {
 // by a binary upgrade receives no admin states.
 func draining(p *core.PoolView, ref core.NodeRef) bool {
 	listed := &p.Table.Roster[ref]
-	return p.Nodes[ref].AdminState == core.AdminDraining || listed.Closed && listed.Share > 0
+	return p.Nodes[ref].AdminState == core.AdminDraining || listed.Closed && listed.Weight > 0
 }
 
 func reachable(n *core.NodeView) bool {

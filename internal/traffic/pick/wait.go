@@ -95,7 +95,7 @@ func (s *search) mustLeaveSlot(n *core.NodeView) bool {
 func (s *search) hasShortestQueue(n *core.NodeView) bool {
 	queue := func(n *core.NodeView) float64 {
 		requests := float64(n.Live.Waiting.Load()) + s.newKeys(n)
-		return requests * core.WeightOne / float64(max(n.Weight, 1))
+		return requests * core.WeightOne / float64(max(n.EffectiveWeight, 1))
 	}
 	if s.queueBound == 0 {
 		s.queueBound = math.Inf(1)

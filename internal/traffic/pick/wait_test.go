@@ -81,7 +81,7 @@ func TestRequestPassesAnotherQueueOnlyIfItHasWaitedLonger(t *testing.T) {
 	a := begin(t, p, other, generation(20*time.Second), o[1], core.WhyRemembered)
 	pick.Release(&a)
 	var ticket admit.Ticket
-	ticket.Hold(p, o[1])
+	ticket.WaitFor(p, o[1])
 
 	waitsFor(t, p, k, generation(22*time.Second), o[0])
 	begin(t, p, k, generation(23*time.Second), o[1], core.WhyLeastBusy)
@@ -97,10 +97,10 @@ func TestNewConversationJoinsTheShortestQueue(t *testing.T) {
 		load(p, ref, 1)
 	}
 	tickets := make([]admit.Ticket, len(o))
-	tickets[0].Hold(p, o[0])
+	tickets[0].WaitFor(p, o[0])
 	waitsFor(t, p, k, generation(time.Second), core.NoNode)
 	for i, ref := range o {
-		tickets[i].Hold(p, ref)
+		tickets[i].WaitFor(p, ref)
 	}
 	begin(t, p, k, generation(time.Second), o[0], core.WhyLeastBusy)
 }
@@ -113,7 +113,7 @@ func TestRecentNewConversationsCountAsQueued(t *testing.T) {
 	turn(t, p, key("between turns"), o[0], core.WhyLeastBusy)
 	tickets := make([]admit.Ticket, len(o))
 	for i, ref := range o {
-		tickets[i].Hold(p, ref)
+		tickets[i].WaitFor(p, ref)
 	}
 	waitsFor(t, p, k, generation(time.Second), core.NoNode)
 }
@@ -156,11 +156,11 @@ func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
 	}
 	refused(t, p, k, tried, core.RefusedEmpty)
 	out(p, o...)
-	refused(t, p, k, generation(time.Second), core.RefusedEmpty) // all nodes are on hold
+	refused(t, p, k, generation(time.Second), core.RefusedEmpty) // all nodes are in backoff
 
 	p.Nodes = up
 	for _, n := range p.Nodes {
-		n.Live.HoldUntil.Store(0)
+		n.Live.BackoffUntil.Store(0)
 	}
 	begin(t, p, k, generation(2*time.Second), o[2], core.WhyRemembered)
 }

@@ -160,7 +160,7 @@ func TestRequestThatTheOnlyNodeDroppedWaitsOnlyIfThatNodeIsOut(t *testing.T) {
 		p.Settings.QueueLen = 1
 		w.request(lines("GET / HTTP/1.1", "Host: h"))
 		if out {
-			p.Nodes[0].Weight = 0
+			p.Nodes[0].EffectiveWeight = 0
 			p.ActiveNodes = 0
 		}
 		w.x.Sent = true

@@ -28,7 +28,7 @@ type world struct {
 
 func newWorld(t testing.TB) *world {
 	table := &core.Table{Pool: "p", Hash: core.Hash{Algo: core.SipHash13}, Policy: core.Policy{Homes: 1, WalkFloor: 100},
-		SlotBits: core.MinSlotBits, Stride: []uint32{1}, Roster: []core.RosterNode{{ID: "n1", Share: core.WeightOne}}}
+		SlotBits: core.MinSlotBits, Stride: []uint32{1}, Roster: []core.RosterNode{{ID: "n1", Weight: core.WeightOne}}}
 	page := &core.Page{}
 	for s := range page.Rows {
 		page.Rows[s] = core.Row{0, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
@@ -36,9 +36,9 @@ func newWorld(t testing.TB) *world {
 	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
-	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{}, Weight: core.WeightOne, ActiveNodes: 1,
+	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{}, EffectiveWeight: core.WeightOne, ActiveNodes: 1,
 		Settings: core.PoolSettings{MaxTries: 3, ReplayBody: 1 << 16},
-		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}}
+		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}}
 	rt := &core.Route{Name: "r", PoolID: "p", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}}}}
 	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &core.Snapshot{
 		Listeners: []core.ListenerView{{Name: "main", Routes: []*core.Route{rt}, FieldNames: []string{"x-tenant"},

@@ -17,7 +17,7 @@ func (w *world) next() *core.Snapshot {
 	old := &w.snap.Pools[0]
 	table := *old.Table
 	table.Hash.Key[0] = 1
-	table.Roster = append([]core.RosterNode{{ID: "new", Share: core.WeightOne}}, table.Roster...)
+	table.Roster = append([]core.RosterNode{{ID: "new", Weight: core.WeightOne}}, table.Roster...)
 	page := &core.Page{}
 	for s := range page.Rows {
 		page.Rows[s] = core.Row{1, 0, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
@@ -27,8 +27,8 @@ func (w *world) next() *core.Snapshot {
 		table.Pages = append(table.Pages, page)
 	}
 	pool := *old
-	pool.Table, pool.ActiveNodes, pool.Weight = &table, 2, 2*core.WeightOne
-	pool.Nodes = append([]core.NodeView{{ID: "new", Addr: "10.0.0.9:80", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}, old.Nodes...)
+	pool.Table, pool.ActiveNodes, pool.EffectiveWeight = &table, 2, 2*core.WeightOne
+	pool.Nodes = append([]core.NodeView{{ID: "new", Addr: "10.0.0.9:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}, old.Nodes...)
 	return &core.Snapshot{Listeners: w.snap.Listeners, Pools: []core.PoolView{{ID: "other"}, pool}}
 }
 
@@ -67,7 +67,7 @@ func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 	for range 2 { // the tried node is missing from two snapshots in a row
 		next := w.next()
 		p := &next.Pools[1]
-		p.Nodes[1] = core.NodeView{ID: "n2", Addr: "10.0.0.2:80", Weight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
+		p.Nodes[1] = core.NodeView{ID: "n2", Addr: "10.0.0.2:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
 		w.x.Refresh(next)
 	}
 	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n2" {

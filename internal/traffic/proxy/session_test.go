@@ -45,10 +45,10 @@ func newSiteOf(t testing.TB, onMissing core.OnMissing, ids ...core.NodeID) *site
 	s.pool.Table = table
 	s.pool.Nodes = nil
 	for _, n := range table.Roster {
-		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", Weight: core.WeightOne, Live: &core.Live{}, Tag: table.CookieTag(n.ID)})
+		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", EffectiveWeight: core.WeightOne, Live: &core.Live{}, Tag: table.CookieTag(n.ID)})
 	}
 	s.pool.ActiveNodes = len(ids)
-	s.pool.Weight = uint64(len(ids)) * core.WeightOne
+	s.pool.EffectiveWeight = uint64(len(ids)) * core.WeightOne
 	s.snap.Listeners[0].FieldNames = []string{"cookie"}
 	rt := s.route()
 	rt.Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "s"}}}}
@@ -107,9 +107,9 @@ func (s *site) setNode(ref core.NodeRef, state core.AdminState, health core.Heal
 	n := &s.pool.Nodes[ref]
 	n.AdminState = state
 	n.Health = health
-	n.Weight = 0
+	n.EffectiveWeight = 0
 	if state == core.AdminUp && health != core.Unhealthy {
-		n.Weight = core.WeightOne
+		n.EffectiveWeight = core.WeightOne
 	}
 }
 
@@ -200,7 +200,7 @@ func TestSessionSurvivesAnOutageOfAllNodes(t *testing.T) {
 		s.begin(cookie)
 		for s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) == core.StepRetry && s.choose() == core.NotRefused {
 		}
-		s.wantVisit(cookie, node) // all nodes are on hold
+		s.wantVisit(cookie, node) // all nodes are in backoff
 		for ref := range core.NodeRef(3) {
 			s.setNode(ref, core.AdminUp, core.Unhealthy)
 		}

@@ -100,7 +100,7 @@ func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rate
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
 func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Refusal {
 	r := x.choose(rnd, now)
-	if x.awaitsNodes(r) && now.Sub(x.began) >= pick.HoldFor {
+	if x.awaitsNodes(r) && now.Sub(x.began) >= pick.Backoff {
 		pick.Rest(&x.tried) // the connection has rested already
 	}
 	return r

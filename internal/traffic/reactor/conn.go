@@ -339,11 +339,11 @@ func (l *loop) shutdownWrite(c *conn) {
 }
 
 // unacked reports whether the remote host has stopped acknowledging the data sent to it.
-func (l *loop) unacked(c *conn, suspect bool) bool {
+func (l *loop) unacked(c *conn, reported bool) bool {
 	if c = c.socket(); c != nil && c.bridged {
-		return l.bridges[c.index].unacked(suspect)
+		return l.bridges[c.index].unacked(reported)
 	}
-	return c != nil && l.kernel.Unacked(c.fd, suspect)
+	return c != nil && l.kernel.Unacked(c.fd, reported)
 }
 
 // close closes a connection gracefully. The caller must end its exchange or tunnel.

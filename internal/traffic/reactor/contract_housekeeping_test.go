@@ -22,7 +22,7 @@ func (p *proxy) CutNodes(refs ...int) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
 	for _, i := range refs {
-		nodes[i].Cut, nodes[i].Weight = true, 0
+		nodes[i].Cut, nodes[i].EffectiveWeight = true, 0
 	}
 	next.Pools[0].Nodes = nodes
 	p.Snap.Store(next)
@@ -67,7 +67,7 @@ func (engine subject) TestOnlyTunnelsToCutNodeCloseGracefully(t *testing.T) {
 		io.WriteString(c, "something for the node")
 		next := Successor(p.Snap.Load())
 		next.Pools[0].Nodes = append([]core.NodeView(nil), next.Pools[0].Nodes...)
-		next.Pools[0].Nodes[0].Weight = 0
+		next.Pools[0].Nodes[0].EffectiveWeight = 0
 		p.Snap.Store(next) // drain the node: new tunnels go to the other one, and this tunnel stays
 		other, otherBr := open()
 

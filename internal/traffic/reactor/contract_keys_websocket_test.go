@@ -129,7 +129,7 @@ func (engine subject) TestKeysInFragmentsWaitForSuspectOwner(t *testing.T) {
 	io.WriteString(c, shortFrame(0x01, acmeMessage[:9])+shortFrame(0x89, "hi"))
 	want("\x8a\x02hi")
 	io.WriteString(c, shortFrame(0x80, acmeMessage[9:]))
-	waittest.For(t, "the dial to the owner fails", func() bool { return p.First.Pools[0].Nodes[0].Live.HoldUntil.Load() != 0 })
+	waittest.For(t, "the dial to the owner fails", func() bool { return p.First.Pools[0].Nodes[0].Live.BackoffUntil.Load() != 0 })
 	io.WriteString(c, shortFrame(0x81, "next"))
 	p.AgreeDead(0)
 	want("\x8a\x02hi\x81\x0e" + acmeMessage + "\x81\x04next")

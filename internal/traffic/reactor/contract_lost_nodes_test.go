@@ -20,7 +20,7 @@ import (
 func (p *proxy) Lose(ref int, since time.Time) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
-	nodes[ref].Health, nodes[ref].Weight = core.Unhealthy, 0
+	nodes[ref].Health, nodes[ref].EffectiveWeight = core.Unhealthy, 0
 	nodes[ref].Live.Lost.Store(mono.Of(since))
 	next.Pools[0].Nodes = nodes
 	p.Snap.Store(next)

@@ -51,6 +51,6 @@ func (p *proxy) AgreeDead(ref int) {
 			next.Rev += was.Rev
 			next.Dead[0] |= was.Dead[0]
 		}
-		v.Liveness, v.Nodes[ref].Health, v.Nodes[ref].Weight = next, core.Unhealthy, 0
+		v.Liveness, v.Nodes[ref].Health, v.Nodes[ref].EffectiveWeight = next, core.Unhealthy, 0
 	})
 }

@@ -48,7 +48,7 @@ func (engine subject) TestMissingNamedPortIsNotANodeFault(t *testing.T) {
 			s.Ports = []*core.NodePorts{nil, {Addrs: map[string]string{"web": Node(t, func(http.ResponseWriter, *http.Request) {})}}}
 		}, refusing(t), refusing(t))
 		status, _ := p.getOnce()
-		if l := p.First.Pools[0].Nodes[0].Live; status != 200 || l.Requests.Load() != 0 || l.HoldUntil.Load() != 0 {
+		if l := p.First.Pools[0].Nodes[0].Live; status != 200 || l.Requests.Load() != 0 || l.BackoffUntil.Load() != 0 {
 			t.Errorf("%s: status %d, and the node without the port counts %d requests; want 200, 0 requests and no hold", name, status, l.Requests.Load())
 		}
 	}

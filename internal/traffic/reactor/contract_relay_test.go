@@ -135,8 +135,8 @@ func (engine subject) TestRelayFailureIsNotANodeFault(t *testing.T) {
 		if owned && (status != 502 || r.Reason != "relay_unreachable" || r.Fault != core.FaultRelay || r.Cause != "relay through lb2: it has no such node") {
 			t.Errorf("key with an owner: got %d %q, record %+v; want 502 relay_unreachable, FaultRelay and the relay's error as the cause", status, body, r)
 		}
-		if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 0 || l.HoldUntil.Load() != 0 {
-			t.Error("the relay's failure was counted as a connect failure of the node, or put it on hold")
+		if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 0 || l.BackoffUntil.Load() != 0 {
+			t.Error("the relay's failure was counted as a connect failure of the node, or put it in backoff")
 		}
 		p.Close()
 	}
@@ -256,7 +256,7 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 		body := strings.Repeat("b", 1000)
 		_, br := p.Send(CRLF("POST /x HTTP/1.1", "Host: h", "Content-Length: 1000") + body)
 		live := p.First.Pools[0].Nodes[0].Live
-		waittest.For(t, "the dial to the owner fails", func() bool { return live.HoldUntil.Load() != 0 })
+		waittest.For(t, "the dial to the owner fails", func() bool { return live.BackoffUntil.Load() != 0 })
 		if follows != nil {
 			p.turn(follows)
 			p.Engine.Advance(time.Second / 10)

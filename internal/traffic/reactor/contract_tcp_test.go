@@ -220,8 +220,8 @@ func (engine subject) TestRawConnectionFailsOverWithoutDataLoss(t *testing.T) {
 	if r := p.Wait(1); r.Node != "n2" || r.Tries != 2 || r.Reason != "" || r.Aborted {
 		t.Errorf("record = %+v, want node n2 and 2 tries, without a reason or an abort", r)
 	}
-	if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 1 || l.HoldUntil.Load() == 0 {
-		t.Errorf("the refusing node has %d connect failures and HoldUntil %d, want 1 and a hold", l.ConnectFail.Load(), l.HoldUntil.Load())
+	if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 1 || l.BackoffUntil.Load() == 0 {
+		t.Errorf("the refusing node has %d connect failures and BackoffUntil %d, want 1 and a backoff", l.ConnectFail.Load(), l.BackoffUntil.Load())
 	}
 	if l := p.First.Pools[0].Nodes[1].Live; l.Requests.Load() != 1 {
 		t.Errorf("the second node counts %d attempts, want 1", l.Requests.Load())

@@ -161,8 +161,8 @@ func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 			if r := alone.Wait(1); r.Fault != core.FaultTLS || r.Reason != "node_tls" || !strings.Contains(r.Cause, want) {
 				t.Errorf("record has fault %v, reason %s and cause %q; want FaultTLS, node_tls and a cause with %q", r.Fault, r.Reason, r.Cause, want)
 			}
-			if l := alone.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 1 || l.HoldUntil.Load() == 0 {
-				t.Errorf("%s: the node has %d connect failures and HoldUntil %d, want 1 and a hold", want, l.ConnectFail.Load(), l.HoldUntil.Load())
+			if l := alone.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 1 || l.BackoffUntil.Load() == 0 {
+				t.Errorf("%s: the node has %d connect failures and BackoffUntil %d, want 1 and a backoff", want, l.ConnectFail.Load(), l.BackoffUntil.Load())
 			}
 			alone.Close()
 		}

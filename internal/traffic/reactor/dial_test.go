@@ -232,7 +232,7 @@ func TestWaitingForAnOwnerHasLimits(t *testing.T) {
 		s.changePool(func(p *core.PoolView) {
 			p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 2*time.Second
 		})
-		s.live().HoldUntil.Store(never)
+		s.live().BackoffUntil.Store(never)
 		want := func(when string, parked, ended int) {
 			if s.loop.parked != parked || len(s.records) != ended {
 				t.Fatalf("%s, %s: %d clients are parked and %d have ended, want %d and %d", name, when, s.loop.parked, len(s.records), parked, ended)
@@ -251,7 +251,7 @@ func TestWaitingForAnOwnerHasLimits(t *testing.T) {
 		s.run(1200*time.Millisecond, nil)
 		want("after HoldFor", 0, maxParked+1)
 		s.client(1<<20, getRequest)
-		s.live().HoldUntil.Store(0)
+		s.live().BackoffUntil.Store(0)
 		if s.run(2*queueCheckEvery, nil); !bytes.HasPrefix(s.node(0).out, []byte("GET /k")) {
 			t.Errorf("%s: the recovered owner received %q, want GET /k", name, s.node(0).out)
 		}

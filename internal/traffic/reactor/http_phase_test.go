@@ -75,7 +75,7 @@ func phaseCases() map[phase]phaseCase {
 		phaseParked: {status: 503, reason: "owner_unreachable", prepare: func(s waitLoop) {
 			s.pool.Table.Policy.Owner = core.Available
 			s.pool.Table.Policy.HoldFor = shortTimeout
-			s.live().HoldUntil.Store(never)
+			s.live().BackoffUntil.Store(never)
 		}},
 		phaseThrottled: {request: deviceHello, after: maxThrottleWait, reason: "rate_limited", prepare: func(s waitLoop) {
 			s.pool.Settings.Moves = core.MoveSettings{Rate: 1, LimitsNew: true}
@@ -221,7 +221,7 @@ func TestAbortReleasesAWaitingAuthSubrequest(t *testing.T) {
 	s.pool.Settings.QueueTimeout = time.Hour
 	s.pool.Settings.RefuseUnhealthy = true
 	for i := range s.pool.Nodes {
-		s.pool.Nodes[i].Weight = 0
+		s.pool.Nodes[i].EffectiveWeight = 0
 		s.pool.Nodes[i].Health = core.Unhealthy
 	}
 	s.pool.ActiveNodes = 0

@@ -17,7 +17,7 @@ func TestWaitingRequestIsDroppedOnlyIfItsClientGaveUp(t *testing.T) {
 	const early, late = closeAtOnce - 100*time.Millisecond, closeAtOnce + 100*time.Millisecond
 	waits := map[string]struct{ begin, end func(waitLoop) }{
 		"queued": {phaseCases()[phaseQueued].prepare, func(s waitLoop) { s.node(0).receive(withLength(nil)) }},
-		"parked": {phaseCases()[phaseParked].prepare, func(s waitLoop) { s.live().HoldUntil.Store(0) }},
+		"parked": {phaseCases()[phaseParked].prepare, func(s waitLoop) { s.live().BackoffUntil.Store(0) }},
 	}
 	for name, c := range map[string]struct {
 		first, second int           // bytes of the body

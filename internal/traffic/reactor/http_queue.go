@@ -131,7 +131,7 @@ func (e *queued) noteRefusal(refusal core.Refusal, rest time.Duration) {
 		e.key = e.ex.KeyHash()
 		e.homes = admit.HomesOf(p, e.key, e.loop.now)
 	}
-	e.ticket.Hold(e.ex.Pool, e.waitsFor)
+	e.ticket.WaitFor(e.ex.Pool, e.waitsFor)
 }
 
 // dequeue removes an exchange from its queue, and returns the reason for which it last waited.
@@ -214,7 +214,7 @@ func (l *loop) makeOffers(q *poolQueue, from int, probe queueProbe) {
 		case takesAny && free < end:
 			l.offer(e, free, probeNone)
 			if !p.KeepsConversations() { // there, a ticket would also keep this request from the slot
-				e.ticket.Hold(p, free)
+				e.ticket.WaitFor(p, free)
 			}
 		case hasOwn && probe == probeEach && q.offers[e.waitsFor] == 0, !hasOwn && probe != probeNone && len(q.offers) == 0:
 			l.offer(e, e.waitsFor, probe)

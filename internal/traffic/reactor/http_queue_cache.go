@@ -23,7 +23,7 @@ func (l *loop) offerToBest(q *poolQueue, probe queueProbe) {
 			return
 		}
 		l.offer(e, slot, probeNone)
-		e.ticket.Hold(p, slot)
+		e.ticket.WaitFor(p, slot)
 	}
 	if probe != probeNone && len(q.offers) == 0 {
 		if i := slices.IndexFunc(q.entries, l.mayOffer); i >= 0 {

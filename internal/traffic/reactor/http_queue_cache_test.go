@@ -117,7 +117,7 @@ func TestNewestRequestGoesFirstWhileClientsGiveUpAtTheNodes(t *testing.T) {
 	wantAtNodes(t, "below a tenth of wasted requests", s.respondTo("/a0"), "/a1", "/a2")
 	l := s.loop.engine.loops[2]
 	l.forceAbort(l.slab.find(clients[2].token))
-	p.Nodes[0].Live.HoldUntil.Store(math.MaxInt64) // leaves one slot
+	p.Nodes[0].Live.BackoffUntil.Store(math.MaxInt64) // leaves one slot
 	if got := s.respondTo("/a1"); !slices.Contains(got, "/a4") || slices.Contains(got, "/a3") {
 		t.Errorf("with %d millionths wasted, the nodes have %v, want /a4 and not /a3", p.Live.Wasted.Load(), got)
 	}

@@ -28,7 +28,7 @@ func moveCause(pool *core.PoolView, live *core.Live, key string, rekeyed bool) c
 	switch {
 	case node.Cut:
 		return core.MovedByDown
-	case node.AdminState == core.AdminDown || listed.Share == 0:
+	case node.AdminState == core.AdminDown || listed.Weight == 0:
 		return core.MovedByRemoval
 	case pool.Liveness.IsDead(at):
 		return core.MovedByFailure

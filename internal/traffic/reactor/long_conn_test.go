@@ -91,7 +91,7 @@ func TestRecordHasTheCauseOfAMove(t *testing.T) {
 		"rebalance": giveAway("/k", core.MovedGroup),
 		"pin":       giveAway("/k", core.Pin),
 		"failure":   func(v *core.PoolView) { v.Liveness = &core.Liveness{Dead: []uint64{1}} },
-		"removed":   func(v *core.PoolView) { v.Nodes[0].AdminState, v.Table.Roster[0].Share = core.AdminDown, 0 },
+		"removed":   func(v *core.PoolView) { v.Nodes[0].AdminState, v.Table.Roster[0].Weight = core.AdminDown, 0 },
 		"down": func(v *core.PoolView) {
 			v.Nodes[0].AdminState, v.Nodes[0].Cut, v.Table.Roster[0].Closed, v.Pace.Paused = core.AdminDown, true, true, true
 		},
@@ -183,12 +183,12 @@ func withoutKey(set *setup) { set.key = core.KeyOp{From: core.FromQuery, Name: "
 
 // drainKeyless opens n connections at n1, and drains that node.
 func (s ownerLoop) drainKeyless(n int, open func() (c, n *fakeFD)) {
-	s.change(func(v *core.PoolView) { v.Nodes[1].Weight = 0 })
+	s.change(func(v *core.PoolView) { v.Nodes[1].EffectiveWeight = 0 })
 	for range n {
 		open()
 	}
 	s.change(func(v *core.PoolView) {
-		v.Nodes[0].AdminState, v.Nodes[0].Weight, v.Nodes[1].Weight = core.AdminDraining, 0, core.WeightOne
+		v.Nodes[0].AdminState, v.Nodes[0].EffectiveWeight, v.Nodes[1].EffectiveWeight = core.AdminDraining, 0, core.WeightOne
 	})
 }
 

@@ -58,7 +58,7 @@ func forEachQueue(t *testing.T, test func(*testing.T, *testLoop)) {
 		"any node":    func(*core.PoolView) {},
 		"owner":       func(p *core.PoolView) { p.Table.Policy.Owner = core.Available },
 		"sessions":    func(p *core.PoolView) { p.Settings.Keeps = core.KeepsSessions },
-		"last resort": func(p *core.PoolView) { p.Nodes[0].Weight = 0 },
+		"last resort": func(p *core.PoolView) { p.Nodes[0].EffectiveWeight = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestLoops(t, 16, func(set *setup) {

@@ -254,7 +254,7 @@ func (w *world) reload(s *core.Snapshot) {
 			w.wasCut = true
 		}
 		if w.mayCut && w.rnd.IntN(8) == 0 {
-			n.Cut, n.Weight, n.AdminState = true, 0, core.AdminDown
+			n.Cut, n.EffectiveWeight, n.AdminState = true, 0, core.AdminDown
 			w.logf("%s is cut", n.ID)
 			w.wasCut = true
 		}

@@ -161,7 +161,7 @@ func TestStormThrottleSkipsRequestsAndUnthrottledPools(t *testing.T) {
 func TestStormOfThousandsWaitsForTheSuccessor(t *testing.T) {
 	t.Parallel()
 	inStorms(t, 0, func(t *testing.T, s stormLoop) {
-		s.live().HoldUntil.Store(never)
+		s.live().BackoffUntil.Store(never)
 		s.clients(3000, deviceHello)
 		s.ownerDies()
 		if s.run(time.Second, nil); len(s.dials[otherNode]) != 3000 {

@@ -54,9 +54,9 @@ func (l *loop) armHeadTimeout(ex *exchange, after time.Duration) {
 }
 
 // retryIfUnacked retries a request elsewhere if the node's host has stopped acknowledging data.
-// suspect is true if the node is already reported as unreachable.
-func (l *loop) retryIfUnacked(ex *exchange, suspect bool) {
-	if !l.unacked(ex.node, suspect) {
+// reported is true if the node is already reported as unreachable.
+func (l *loop) retryIfUnacked(ex *exchange, reported bool) {
+	if !l.unacked(ex.node, reported) {
 		l.armHeadTimeout(ex, firstAckCheck)
 		return
 	}

@@ -110,8 +110,8 @@ func (b *bridge) rawConn() net.Conn {
 	}
 }
 
-func (b *bridge) unacked(suspect bool) (unacked bool) {
-	b.control(func(fd int) { unacked = ack.Unacked(fd, suspect) })
+func (b *bridge) unacked(reported bool) (unacked bool) {
+	b.control(func(fd int) { unacked = ack.Unacked(fd, reported) })
 	return unacked
 }
 

@@ -147,11 +147,11 @@ func (p *pool) preferredNode(v *visit, since mono.Time) core.NodeRef {
 func (p *pool) unavailableCause(ref core.NodeRef, since mono.Time) Cause {
 	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
 	switch {
-	case listed.Share == 0:
+	case listed.Weight == 0:
 		return Removed
 	case listed.Closed || n.AdminState >= core.AdminDraining:
 		return Drained
-	case n.Weight == 0 || p.view.Liveness.IsDead(ref) || n.Via == nil && n.Live.HoldUntil.Load() > since:
+	case n.EffectiveWeight == 0 || p.view.Liveness.IsDead(ref) || n.Via == nil && n.Live.BackoffUntil.Load() > since:
 		return Failed
 	}
 	return ""

@@ -128,7 +128,7 @@ func (t *Tracker) follow(s *core.Snapshot) {
 // meaning in both tables. They do not after this balancer joins another cluster and adopts its table.
 func continues(was, is *core.Table) bool {
 	return was == is || was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
-		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID || a.Share == 0 })
+		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID || a.Weight == 0 })
 }
 
 // forgetReplaced drops the data of removed nodes whose NodeRefs belong to other nodes in next.

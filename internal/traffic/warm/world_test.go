@@ -66,19 +66,19 @@ func (w *world) build() {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		p.Table, p.Nodes, p.Weight, p.ActiveNodes = table, nil, 0, len(table.Roster)
+		p.Table, p.Nodes, p.EffectiveWeight, p.ActiveNodes = table, nil, 0, len(table.Roster)
 		for _, n := range table.Roster {
 			if n.Closed {
-				n.Share = 0
+				n.Weight = 0
 			}
-			p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Weight: n.Share, Live: new(core.Live)})
-			p.Weight += uint64(n.Share)
+			p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Live: new(core.Live)})
+			p.EffectiveWeight += uint64(n.Weight)
 		}
 	})
 }
 
 func (w *world) kill(node int) {
-	w.change(func(p *core.PoolView) { p.Nodes[node].Weight, p.Nodes[node].Health = 0, core.Unhealthy })
+	w.change(func(p *core.PoolView) { p.Nodes[node].EffectiveWeight, p.Nodes[node].Health = 0, core.Unhealthy })
 }
 
 func (w *world) addPools(n int) {
