@@ -117,8 +117,8 @@ scenes: ## generated scenes in which the tree is worse or better than BASE: rele
 	@bin/scenes -base '$(BASE)' -scenes '$(SCENES)' $(ARGS)
 
 .PHONY: mutate
-mutate: ## plant faults in the rules for nodes, and fail if their tests catch under 85 %: about 10 minutes
-	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/plan/health internal/plan/outlier internal/plan/rollout internal/core/keyload
+mutate: ## plant faults in the rules for nodes, and fail if their tests catch under 90 %: about 10 minutes
+	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/retry internal/plan/health internal/plan/outlier internal/plan/rollout internal/core/keyload
 
 .PHONY: faults
 faults: ## three real balancers under random faults, with each store: about 5 minutes; needs root; SEED=n repeats a run

@@ -268,9 +268,8 @@ func (r *Router) publish(table *core.Table, nodes []routerNode) {
 		pool.Nodes[i] = core.NodeView{ID: table.Roster[i].ID, Addr: n.addr, Health: n.health.State, Live: n.live}
 		if n.health.State != core.Unhealthy {
 			pool.Nodes[i].EffectiveWeight = table.Roster[i].Weight
-			pool.EffectiveWeight += uint64(table.Roster[i].Weight)
-			pool.ActiveNodes++
 		}
 	}
+	pool.Seal()
 	r.current.Store(&routerView{pool, nodes})
 }

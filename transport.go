@@ -123,7 +123,7 @@ type exchange struct {
 	base   http.RoundTripper
 	view   *routerView
 	key    *core.Key // nil if the request has none
-	tried  core.Tried
+	tried  pick.Request
 	unread io.ReadCloser // req.Body while it is unread and not lent to an attempt
 }
 

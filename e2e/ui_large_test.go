@@ -43,11 +43,11 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := core.PoolView{ID: "web", Live: new(core.PoolLive), Table: table, ActiveNodes: nodes}
+	pool := core.PoolView{ID: "web", Live: new(core.PoolLive), Table: table}
 	for _, n := range table.Roster {
 		pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Health: core.Healthy, Live: new(core.Live)})
-		pool.EffectiveWeight += uint64(n.Weight)
 	}
+	pool.Seal()
 	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 
 	file := filepath.Join(t.TempDir(), "admin.token")
@@ -102,6 +102,7 @@ func (l *largePool) kill(node int) {
 	pool := l.snapshot.Load().Pools[0]
 	pool.Nodes = slices.Clone(pool.Nodes)
 	pool.Nodes[node].EffectiveWeight, pool.Nodes[node].Health = 0, core.Unhealthy
+	pool.Seal()
 	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 }
 
@@ -111,7 +112,7 @@ func (l *largePool) round(keys int) {
 	for key := range keys {
 		now := time.Now().UnixNano()
 		record.Key = strconv.AppendInt(record.Key[:0], int64(key), 10)
-		a, _ := pick.Begin(pool, &core.Key{Hash: l.input.Hash.Sum(record.Key)}, new(core.Tried), 0, mono.Time(now))
+		a, _ := pick.Begin(pool, &core.Key{Hash: l.input.Hash.Sum(record.Key)}, new(pick.Request), 0, mono.Time(now))
 		pick.Release(&a)
 		l.tracker.Observe(&a, &record, rand.Uint64(), mono.Time(now))
 		pool.Nodes[a.Node].Live.Requests.Add(1)

@@ -145,7 +145,7 @@ func (f *fleet) takesDevices(b *balancer) bool {
 	if !b.serves() {
 		return false
 	}
-	a, refusal := pick.Begin(b.devicePool(), &f.groups[0].key, &core.Tried{}, 0, b.clock())
+	a, refusal := pick.Begin(b.devicePool(), &f.groups[0].key, &pick.Request{}, 0, b.clock())
 	if refusal == core.NotRefused {
 		pick.Release(&a)
 	}

@@ -21,7 +21,7 @@ func (sim *simulation) sendRequest(c *client) {
 		return
 	}
 	p := &b.snap.Pools[c.pool]
-	var tried core.Tried
+	var tried pick.Request
 	for range p.Settings.MaxTries {
 		k := c.key
 		b.hadRequest = true

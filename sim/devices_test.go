@@ -76,7 +76,7 @@ func (f *fleet) wake(g *group) {
 		f.after(time.Second, func() { f.wake(g) })
 		return
 	}
-	if a, refusal := pick.Begin(b.devicePool(), &g.key, &core.Tried{}, 0, b.clock()); refusal == core.NotRefused {
+	if a, refusal := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock()); refusal == core.NotRefused {
 		pick.Release(&a)
 		if ok, _ := f.probe(b, f.node(a.ID)); ok {
 			a.Pool.NoteUse(a.Key)
@@ -101,7 +101,7 @@ func (f *fleet) connect(d *batch) {
 }
 
 func (f *fleet) dial(b *balancer, d *batch) bool {
-	a, refusal := pick.Begin(b.devicePool(), &d.group.key, &core.Tried{}, 0, b.clock())
+	a, refusal := pick.Begin(b.devicePool(), &d.group.key, &pick.Request{}, 0, b.clock())
 	if refusal != core.NotRefused {
 		return false
 	}

@@ -31,7 +31,7 @@ func (sim *simulation) sendLongRequests() {
 		return
 	}
 	b.hadRequest = true
-	a, refusal := pick.Begin(&b.snap.Pools[0], &core.Key{Bytes: []byte(hotKey)}, &core.Tried{}, sim.loadRnd.Uint64(), b.clock())
+	a, refusal := pick.Begin(&b.snap.Pools[0], &core.Key{Bytes: []byte(hotKey)}, &pick.Request{}, sim.loadRnd.Uint64(), b.clock())
 	if refusal == core.NotRefused {
 		sim.after(time.Duration(sim.loadRnd.Int64N(int64(longRequest))), func() { pick.Release(&a) })
 	}

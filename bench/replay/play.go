@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/admit"
+	"roost/internal/traffic/pick"
 )
 
 // request is one request of a scene. Times are in seconds.
@@ -22,7 +23,7 @@ type request struct {
 
 	balancer, node int
 	attempt        core.Attempt
-	tried          core.Tried
+	tried          pick.Request
 	ticket         admit.Ticket
 }
 

@@ -90,11 +90,10 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 
 // serve makes the first nodes take requests.
 func (m *member) serve(nodes int) {
-	m.pool.ActiveNodes = nodes
-	m.pool.EffectiveWeight = uint64(nodes) * core.WeightOne
 	for i := range nodes {
 		m.pool.Nodes[i].EffectiveWeight = core.WeightOne
 	}
+	m.pool.Seal()
 	views := []core.PoolView{*m.pool}
 	m.loads.Follow(views)
 	m.choices.Follow(views)
@@ -177,7 +176,7 @@ func (c *roostCluster) begin(r *request) int {
 		return int(r.attempt.Node)
 	case core.RefusedFull, core.RefusedFailingKey:
 		r.tried.QueuedAt = mono.Time(max(int64(r.at*1e9), 1))
-		r.ticket.WaitFor(pool, r.tried.Full)
+		r.ticket.WaitFor(pool, r.tried.Awaited)
 		return mustWait
 	}
 	panic("a healthy pool refused a request: " + refusal.String())

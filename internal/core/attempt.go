@@ -1,12 +1,9 @@
 package core
 
 import (
-	"math"
 	"net/netip"
-	"slices"
 
 	"roost/internal/core/keyload"
-	"roost/internal/core/mono"
 )
 
 // Why is the reason why a node was chosen for an attempt. Logs, metrics and roost explain use the
@@ -58,41 +55,6 @@ type Attempt struct {
 	KeyCounter *keyload.Counter // counter in Pool that includes this attempt for Key, or nil
 }
 
-// Tried is the history of a request, which decides its retries. The zero value is empty.
-type Tried struct {
-	Via *RelayPath // relaying peer of the last attempt, or nil
-	// Refs[:N] are the nodes that the next attempt avoids. They become eligible again when the request
-	// rests during an outage. The facts below are kept.
-	Refs [MaxTries]NodeRef
-	// QueuedAt is when the request began to wait in the queue, or 0.
-	QueuedAt mono.Time
-	// Full is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
-	Full    NodeRef
-	N       uint8
-	Session bool // the request belongs to a session, which another node does not have
-	Binds   bool // the key moves to the node of the last attempt if that accepts the request
-	Kind    RequestKind
-
-	Attempts  uint8   // all attempts, up to 255
-	Failures  uint8   // attempts that count toward PoolSettings.MaxTries
-	Unacked   uint8   // attempts that the node's host did not acknowledge
-	Down      bool    // an attempt has found its node down
-	Redial    bool    // a connection has broken, so later attempts do not reuse one
-	Drop      Drop    // the surest drop so far
-	DroppedBy NodeRef // the node of that drop
-}
-
-// Drop describes a connection that broke after the request was sent, and before its response began.
-// The request may have crashed the node.
-type Drop uint8
-
-const (
-	NoDrop Drop = iota
-	// StaleDrop is a drop of a reused connection, which the node may have closed while it was idle.
-	StaleDrop
-	CertainDrop
-)
-
 // RequestKind decides how a request waits in a pool that keeps conversations.
 type RequestKind uint8
 
@@ -109,31 +71,6 @@ const (
 // MaxTries is the maximum number of nodes that an exchange tries in a row. More would only add
 // latency, because four failed nodes are a matter for health checking.
 const MaxTries = 4
-
-// Has reports whether r was tried.
-func (t *Tried) Has(r NodeRef) bool {
-	for _, x := range t.Refs[:t.N] {
-		if x == r {
-			return true
-		}
-	}
-	return false
-}
-
-// Add records an attempt at r. If Refs is full, r replaces the oldest entry.
-func (t *Tried) Add(r NodeRef) {
-	if t.N == MaxTries {
-		t.Allow(t.Refs[0])
-	}
-	t.Refs[t.N] = r
-	t.N++
-	t.Attempts = min(t.Attempts, math.MaxUint8-1) + 1
-}
-
-// Allow makes r eligible for the next attempt again.
-func (t *Tried) Allow(r NodeRef) {
-	t.N = uint8(len(slices.DeleteFunc(t.Refs[:t.N], func(x NodeRef) bool { return x == r })))
-}
 
 // Stage is how far an attempt progressed.
 type Stage uint8
@@ -173,6 +110,9 @@ func (f Fault) String() string {
 		"client_gone", "client_slow", "client_framing", "local", "relay"}[f]
 }
 
+// CausedByNode reports whether f was caused by the node, rather than by the client, a relaying peer or this balancer.
+func (f Fault) CausedByNode() bool { return f >= FaultRefused && f <= FaultTooLarge }
+
 // Outcome describes how an attempt ended.
 type Outcome struct {
 	Stage           Stage
@@ -187,6 +127,13 @@ type Outcome struct {
 	CallFailed      bool // a gRPC call has ended with a status that blames the server
 	NoKey           bool // the request had no key of its own
 	Client          netip.Addr
+}
+
+// ClosedWhileIdle reports whether the node probably closed a pooled connection before it was
+// reused. This is a heuristic: the connection broke before any response arrived.
+func (o *Outcome) ClosedWhileIdle() bool {
+	beforeResponse := o.Status == 0 && (o.Stage == StageSend || o.Stage == StageHead)
+	return o.Reused && o.Fault == FaultReset && beforeResponse
 }
 
 // Load is the load that a node reported in a response. The zero value means no report.

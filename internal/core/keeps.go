@@ -23,13 +23,14 @@ type PoolBasis struct {
 }
 
 // KeepsSessions reports whether the keys of p are sessions. An owner takes precedence.
-func (p *PoolView) KeepsSessions() bool {
-	return p.Settings.Keeps == KeepsSessions && p.Table.Policy.Owner == Shared
-}
+func (p *PoolView) KeepsSessions() bool { return p.Kind == SessionPool }
+
+// HasOwners reports whether each key of p has one owner on all balancers.
+func (p *PoolView) HasOwners() bool { return p.Kind == RoomPool }
 
 // KeepsConversations reports whether the requests of p are generations. An owner takes precedence.
 func (p *PoolView) KeepsConversations() bool {
-	return p.Settings.Keeps == KeepsConversations && p.Table.Policy.Owner == Shared
+	return p.Settings.Keeps == KeepsConversations && !p.HasOwners()
 }
 
 // RemembersKeys reports whether p remembers the nodes of keys that, unlike sessions, may move for load.
@@ -37,7 +38,7 @@ func (p *PoolView) RemembersKeys() bool { return p.Settings.Remember > 0 && !p.K
 
 // WaitsForNodes reports whether a queued request of p may be waiting for one particular node.
 func (p *PoolView) WaitsForNodes() bool {
-	return p.Settings.Keeps != KeepsCache || p.Settings.KeepsClients || p.Table.Policy.Owner != Shared
+	return p.Settings.Keeps != KeepsCache || p.Settings.KeepsClients || p.HasOwners()
 }
 
 // CookieTag identifies a node in Roost's own cookie. It has CookieTagBits bits.

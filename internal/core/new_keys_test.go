@@ -10,6 +10,7 @@ import (
 func TestNewKeysHalveEachPeriod(t *testing.T) {
 	for keeps, period := range map[Keeps]int64{KeepsSessions: 1 << 34, KeepsConversations: 1 << 31} {
 		p := PoolView{Table: &Table{}, Settings: PoolSettings{Keeps: keeps}}
+		p.Seal()
 		start := mono.Time(100_000_000 << 34)
 		var node Live
 		for range 8 {

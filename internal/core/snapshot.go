@@ -126,11 +126,9 @@ type PoolView struct {
 	Table    *Table
 	Liveness *Liveness // nodes that the balancers agree are dead
 	// Nodes is indexed by NodeRef and has the same length as Table.Roster.
-	Nodes           []NodeView
-	EffectiveWeight uint64 // sum over the nodes, in thousandths
-	ActiveNodes     int    // number of nodes that take new requests
-	Live            *PoolLive
-	Settings        PoolSettings
+	Nodes    []NodeView
+	Live     *PoolLive
+	Settings PoolSettings
 
 	Pace     Pace
 	Minority bool // ownership is Strict, and this side of a partition must not route keys
@@ -140,6 +138,11 @@ type PoolView struct {
 	// RecentlyUp is set while the pool has a working node, and for NodeWait afterwards. Requests that
 	// reach no node wait meanwhile, because the nodes may be restarting.
 	RecentlyUp bool
+
+	// Seal computes these fields.
+	Kind            PoolKind
+	ActiveNodes     int    // number of nodes with an effective weight
+	EffectiveWeight uint64 // sum over the nodes, in thousandths
 }
 
 // NodeWait is how long PoolView.RecentlyUp outlasts a pool's last working node.
@@ -150,7 +153,7 @@ const MajorityWait = 3 * time.Second
 
 // Spreads reports whether hot keys get extra homes and balancers exchange node loads.
 func (p *PoolView) Spreads() bool {
-	return !p.Settings.NoSpread && p.Table.Policy.Owner == Shared && len(p.Nodes) > 1
+	return !p.Settings.NoSpread && !p.HasOwners() && len(p.Nodes) > 1
 }
 
 // NodeView is the request path's view of a node.
@@ -172,6 +175,8 @@ type NodeView struct {
 	Via             *RelayPath // the relaying peer; nil for direct connections
 	Ports           *NodePorts // nil if Addr is the only address
 	Tag             CookieTag  // set if the pool keeps sessions
+
+	NodeUses // computed by PoolView.Seal
 }
 
 // RelayPath identifies the peer that relays connections to a node that this balancer cannot reach

@@ -84,6 +84,9 @@ type RosterNode struct {
 	Zone   string
 }
 
+// IsOpen reports whether the node is neither removed nor closed.
+func (n *RosterNode) IsOpen() bool { return n.Weight > 0 && !n.Closed }
+
 // Cause is the reason why a key is placed separately from its slot.
 type Cause uint8
 
@@ -389,8 +392,7 @@ func (w *Walk) firstServing(dead *Liveness) NodeRef {
 
 // serves reports whether a node can be a home, given the agreed dead nodes.
 func (t *Table) serves(dead *Liveness, r NodeRef) bool {
-	n := &t.Roster[r]
-	return n.Weight > 0 && !n.Closed && !dead.IsDead(r)
+	return t.Roster[r].IsOpen() && !dead.IsDead(r)
 }
 
 // Liveness records which of a table's nodes the balancers agree are dead, as a bitmap indexed by

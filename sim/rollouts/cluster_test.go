@@ -245,7 +245,7 @@ func (c *cluster) sweep() {
 	c.sweeps++
 	for i, last := range c.keys {
 		p := c.balancers[(i+c.sweeps)%len(c.balancers)].pool
-		var tried core.Tried
+		var tried pick.Request
 		a, refusal := pick.Begin(p, &core.Key{Hash: c.hashOf(i)}, &tried, scramble(i+c.sweeps), c.now)
 		if refusal != core.NotRefused {
 			c.t.Fatalf("Begin(key %d) = %v, want a node", i, refusal)

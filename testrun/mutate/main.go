@@ -24,7 +24,7 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	least := flag.Float64("least", 85, "fail if the tests catch a smaller `percentage` of all mutants")
+	least := flag.Float64("least", 90, "fail if the tests catch a smaller `percentage` of all mutants")
 	flag.Parse()
 	var all, caught int
 	for _, dir := range flag.Args() {

@@ -55,7 +55,6 @@ func busy(t *testing.T) *core.Snapshot {
 	snap := snapshot(t)
 	p := &snap.Pools[0]
 	p.Live.InFlight.Store(30)
-	p.EffectiveWeight, p.ActiveNodes = 2*core.WeightOne, 2
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		n.Health = core.Healthy
@@ -67,6 +66,7 @@ func busy(t *testing.T) *core.Snapshot {
 			p.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1 << i}}
 		}
 	}
+	p.Seal()
 	return snap
 }
 
@@ -186,7 +186,7 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 	snap := snapshot(t)
 	p := &snap.Pools[0]
 	for range 5 {
-		pick.Begin(p, &core.Key{Bytes: []byte("app/hello")}, &core.Tried{}, 0, 0)
+		pick.Begin(p, &core.Key{Bytes: []byte("app/hello")}, &pick.Request{}, 0, 0)
 	}
 	p.Live.PeerInFlight.Store(2500)
 	p.Nodes[0].Live.PeerInFlight.Store(2500)

@@ -47,9 +47,9 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		if ref == core.NoNode {
 			break
 		}
-		if n := &t.Roster[ref]; n.Weight > 0 && !n.Closed && !p.Liveness.IsDead(ref) && !slices.Contains(refs, ref) {
+		if p.Nodes[ref].MayOwn && !slices.Contains(refs, ref) {
 			refs = append(refs, ref)
-			a.Next = append(a.Next, n.ID)
+			a.Next = append(a.Next, t.Roster[ref].ID)
 		}
 	}
 	return a, nil

@@ -37,7 +37,7 @@ func remembered(p *core.PoolView, key *core.Key, now mono.Time) (*api.Remembered
 	}
 	n := &p.Nodes[c.Node]
 	r := &api.Remembered{State: "remembered", Node: n.ID, Text: fmt.Sprintf("the key went to %s %s ago", n.ID, human.AgeShort(c.Age))}
-	if n.EffectiveWeight == 0 || p.Liveness.IsDead(c.Node) {
+	if !n.TakesKeys {
 		r.State = "by_table"
 		r.Text += ", but that node takes no requests now"
 		if !byTable {

@@ -17,12 +17,12 @@ import (
 // describeSession is like remembered, for a pool that keeps sessions. The node is the one that pick
 // chooses, or that the request would wait for.
 func describeSession(p *core.PoolView, k *core.Key, now mono.Time) (*api.Remembered, core.NodeRef) {
-	var tried core.Tried
+	var tried pick.Request
 	attempt, refusal := pick.Begin(copyPool(p, k.Hash), k, &tried, 0, now)
 	chosen := core.NoNode
 	switch {
 	case refusal == core.RefusedFull:
-		chosen = tried.Full
+		chosen = tried.Awaited
 	case attempt.Why == core.WhyHot:
 		return nil, core.NoNode
 	case refusal == core.NotRefused:

@@ -99,13 +99,14 @@ func TestExplainAndWhereFindTheNodeOfASession(t *testing.T) {
 				pick.Bind(p, p.Table.Hash.Sum([]byte(key)), b, mono.Of(now.Add(-c.idle)))
 			}
 			c.change(&p.Nodes[b])
+			p.Seal()
 
 			a, text := explainText(t, snap, q)
 			where, err := explain.Key(snap, "web", key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			want, _ := pick.Begin(p, &core.Key{Bytes: []byte(key), Cookie: own, CookieAge: int32(c.idle.Seconds())}, &core.Tried{}, 0, mono.Of(now))
+			want, _ := pick.Begin(p, &core.Key{Bytes: []byte(key), Cookie: own, CookieAge: int32(c.idle.Seconds())}, &pick.Request{}, 0, mono.Of(now))
 			if a.Choice != want.ID || where.Homes[0] != want.ID || (want.ID == "b") != c.stays || where.Keeps != "sessions" {
 				t.Errorf("%s, own cookie %v: pick chose %s, Explain %s, Key %+v; want all to agree, on node b: %t", c.name, own, want.ID, a.Choice, where, c.stays)
 			}

@@ -10,7 +10,7 @@ import (
 func Spread(p *core.PoolView, k core.KeyHash) (api.Spread, []core.NodeRef) {
 	s, ex := pick.SpreadOf(p, k), p.Table.Exception(k)
 	switch {
-	case p.Table.Policy.Owner != core.Shared:
+	case p.HasOwners():
 		return api.Spread{Homes: 1, Reason: "owner", Text: "keys of this pool have one owner"}, nil
 	case ex != nil:
 		return api.Spread{Homes: len(ex.Homes), Reason: "pin", Text: "the key is pinned"}, nil

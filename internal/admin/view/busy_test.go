@@ -62,8 +62,6 @@ func TestConcurrencyIsSuggestedOnlyForAnIdleCacheWhoseKeysSpread(t *testing.T) {
 	} {
 		inWorld(t, 1, 8, func(t *testing.T, w *world) {
 			p := w.pool(0)
-			p.ActiveNodes = 8
-			p.EffectiveWeight = 8 * core.WeightOne
 			p.Live.InFlight.Store(2)
 			p.Live.Keys.Add(4)
 			p.Live.Keys.Add(4)

@@ -104,6 +104,7 @@ func TestHomesSkipNodesWithoutWeight(t *testing.T) {
 				t.Errorf("homes after %d nodes lost their weight = %s, want %s", i, got, want)
 			}
 			w.pool(0).Nodes[i%4].EffectiveWeight = 0
+			w.pool(0).Seal()
 		}
 	})
 }

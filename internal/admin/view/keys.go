@@ -90,11 +90,11 @@ func keyName(k *warm.BusyKey, show core.ShowKeys) (name string, masked bool) {
 // takes over.
 func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
 	ids, most := []core.NodeID{}, maxHomes
-	if p.Table.Policy.Owner != core.Shared {
+	if p.HasOwners() {
 		most = 1
 	}
 	for _, ref := range p.Table.Homes(p.Liveness, key, nil) {
-		if len(ids) < most && (p.Nodes[ref].EffectiveWeight > 0 || p.Table.Policy.Owner != core.Shared) { // in an exclusive pool, keys wait for their owner
+		if len(ids) < most && (p.Nodes[ref].EffectiveWeight > 0 || p.HasOwners()) { // in an exclusive pool, keys wait for their owner
 			ids = append(ids, p.Nodes[ref].ID)
 		}
 	}
@@ -103,7 +103,7 @@ func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
 		if ref == core.NoNode {
 			break
 		}
-		if p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref) {
+		if p.Nodes[ref].TakesKeys {
 			ids = append(ids, p.Nodes[ref].ID)
 		}
 	}

@@ -89,6 +89,7 @@ func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 				pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Live: new(core.Live)})
 				status.Nodes = append(status.Nodes, core.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Verdict: "well", Duty: "up", Since: time.Now().UTC()})
 			}
+			pool.Seal()
 			s.Pools, w.status.Pools, w.outcomes[id] = append(s.Pools, pool), append(w.status.Pools, status), new(core.Outcomes)
 		}
 		w.current.Store(s)

@@ -163,7 +163,7 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	switch {
 	case addr == "":
 		return errNoPort
-	case pool.Table != nil && pool.Table.Policy.Owner != core.Shared && r.addOwned(1):
+	case pool.HasOwners() && r.addOwned(1):
 		defer r.addOwned(-1)
 	case crowded:
 		return errOverloaded

@@ -303,7 +303,8 @@ func TestPoolsWithOwnersHaveASeparateLimit(t *testing.T) {
 	const places = 20
 	h := open(t)
 	h.opts.Descriptors = places * descriptorsPerOwned
-	h.snap.Load().Pools[1].Table = &core.Table{Policy: core.Policy{Owner: core.Available}}
+	h.snap.Load().Pools[1].Table = &core.Table{Policy: core.Policy{Owner: core.Available}, Roster: make([]core.RosterNode, 3)}
+	h.snap.Load().Pools[1].Seal()
 	for _, step := range []struct {
 		pool core.PoolID
 		n    int

@@ -23,6 +23,7 @@ func sessionOptions(t *testing.T, state string) (Options, choices.Memory) {
 	o, _ := newOptions(t, state)
 	pool := &o.Snapshot.Load().Pools[0]
 	pool.Settings.Keeps = core.KeepsSessions
+	pool.Seal()
 	m, _ := choices.Of(pool)
 	return o, m
 }

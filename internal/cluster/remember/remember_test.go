@@ -28,6 +28,7 @@ const (
 func newOptions(t *testing.T, state string) (Options, choices.Memory) {
 	s := &core.Snapshot{Pools: []core.PoolView{{ID: "chat", Settings: core.PoolSettings{Remember: time.Hour}, Live: new(core.PoolLive),
 		Table: &core.Table{Roster: []core.RosterNode{{ID: "a"}, {ID: "b"}}}}}}
+	s.Pools[0].Seal()
 	choices.Configure(s.Pools[0].Live, time.Hour, true, 0)
 	o := Options{Snapshot: new(atomic.Pointer[core.Snapshot]), Peers: peers.New(peers.Options{Config: &core.Config{}}),
 		Older: new(upgrade.OlderProcesses), ReachesAll: func() bool { return true }, State: state, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}

@@ -27,6 +27,7 @@ func newPool(inCluster bool, nodes ...core.NodeID) *core.PoolView {
 		p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: id})
 	}
 	p.Settings.Remember = lifetime
+	p.Seal()
 	Configure(p.Live, lifetime, inCluster, start)
 	return p
 }

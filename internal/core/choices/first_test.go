@@ -12,6 +12,7 @@ import (
 func newSessionPool(inCluster bool) *core.PoolView {
 	p := newPool(inCluster, "a", "b", "c", "d")
 	p.Settings.Keeps = core.KeepsSessions
+	p.Seal()
 	return p
 }
 

@@ -85,7 +85,7 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 	out.Seq, out.Pools = seq, slices.Clone(s.Pools)
 	for i := range out.Pools {
 		p := &out.Pools[i]
-		p.Nodes, p.EffectiveWeight, p.ActiveNodes = slices.Clone(p.Nodes), 0, 0
+		p.Nodes = slices.Clone(p.Nodes)
 		dead := &core.Liveness{Rev: p.Liveness.Rev + seq, Dead: make([]uint64, (len(p.Nodes)+63)/64)}
 		p.Liveness = dead
 		for j := range p.Nodes {
@@ -107,11 +107,8 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 			if r.Agreed {
 				dead.Dead[j>>6] |= 1 << (j & 63)
 			}
-			if n.EffectiveWeight > 0 {
-				p.EffectiveWeight += uint64(n.EffectiveWeight)
-				p.ActiveNodes++
-			}
 		}
+		p.Seal()
 	}
 	return &out
 }

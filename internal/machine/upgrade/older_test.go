@@ -22,6 +22,7 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 			change(&n)
 			p.Nodes = append(p.Nodes, n)
 		}
+		p.Seal()
 		return &core.Snapshot{Seq: 7, Pools: []core.PoolView{p}}
 	}
 	latest := snapshot(func(n *core.NodeView) {
@@ -52,6 +53,7 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 		want.Live = older.Pools[0].Nodes[i].Live
 		if n.ID == "removed" { // in both states a node gets no new work and keeps its connections
 			want.AdminState = core.AdminDraining
+			want.Listed, want.KeepsSessions, want.Draining = true, true, true
 		}
 		if n != want {
 			t.Errorf("node after applyNodeStates = %+v\nwant %+v", n, want)

@@ -70,7 +70,7 @@ type sentPool struct {
 func (p *olderProcess) placements(s *core.Snapshot, open *Open, all []Open, tables Tables, now time.Time) (updates []Placement) {
 	for _, has := range open.Pools {
 		i := poolIndex(s, has.Pool)
-		if i < 0 || !has.Owners && !hasOwners(&s.Pools[i]) {
+		if i < 0 || !has.Owners && !s.Pools[i].HasOwners() {
 			continue
 		}
 		view := s.Pools[i]
@@ -149,8 +149,6 @@ func placementOf(view *core.PoolView) Placement {
 	}
 	return p
 }
-
-func hasOwners(p *core.PoolView) bool { return p.Table.Policy.Owner != core.Shared }
 
 func poolIndex(s *core.Snapshot, id core.PoolID) int {
 	for i := range s.Pools {

@@ -47,6 +47,7 @@ func fleet(nodes string) *core.Snapshot {
 	for _, r := range p.Table.Roster {
 		p.Nodes = append(p.Nodes, core.NodeView{ID: r.ID, Addr: string(r.ID) + ":1", Live: &core.Live{}})
 	}
+	p.Seal()
 	return &core.Snapshot{Pools: []core.PoolView{p}}
 }
 
@@ -154,6 +155,8 @@ func TestAPoolIsPlacedIfEitherProcessHasOwners(t *testing.T) {
 		own, latest := fleet("a"), fleet("ab")
 		own.Pools[0].Nodes[0].Live.Conns.Store(1)
 		own.Pools[0].Table.Policy.Owner, latest.Pools[0].Table.Policy.Owner = c[0], c[1]
+		own.Pools[0].Seal()
+		latest.Pools[0].Seal()
 		if updates := pairOf(own).updates(latest); (updates != nil) != (c[0] != c[1]) {
 			t.Errorf("placements with ownerships %v = %+v, want some unless both are shared", c, updates)
 		}

@@ -137,8 +137,8 @@ func StillOpen(s *core.Snapshot, ls []core.ListenerStatus, census []core.Census)
 	for i := range s.Pools {
 		p, before := &s.Pools[i], len(open.Nodes)
 		open.addNodes(p.ID, p.Nodes)
-		if hasOwners(p) || len(open.Nodes) > before { // the latest process may have made the pool exclusive
-			open.Pools = append(open.Pools, OpenPool{Pool: p.ID, Owners: hasOwners(p), Table: p.Table.Digest, Moved: p.Live.Moved.Load()})
+		if p.HasOwners() || len(open.Nodes) > before { // the latest process may have made the pool exclusive
+			open.Pools = append(open.Pools, OpenPool{Pool: p.ID, Owners: p.HasOwners(), Table: p.Table.Digest, Moved: p.Live.Moved.Load()})
 		}
 	}
 	return open

@@ -477,7 +477,7 @@ func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 	}
 	c.run(20)
 	if n := len(c.balancers["a"].w.cluster.reported); n != 1 {
-		t.Fatalf("after the failed probes, %d nodes are suspected, want 1", n)
+		t.Fatalf("after the failed probes, %d nodes are reported, want 1", n)
 	}
 	c.configure(map[core.MemberID][]string{"a": {"n0"}, "b": {"n0"}})
 	c.run(20)
@@ -485,7 +485,7 @@ func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 		w := c.balancers[id].w
 		for _, p := range w.cluster.peers {
 			if len(w.cluster.reported)+len(p.reports) > 0 {
-				t.Errorf("after n1 was removed, %s has the suspects %v and from %s the reports %v; want none", id, w.cluster.reported, p.member.ID, p.reports)
+				t.Errorf("after n1 was removed, %s has the reported nodes %v and from %s the reports %v; want none", id, w.cluster.reported, p.member.ID, p.reports)
 			}
 		}
 	}

@@ -215,7 +215,7 @@ func (w *World) takeStep(now mono.Time, p *pool) bool {
 	// A new table is also needed once the last group has left a draining node.
 	return slices.ContainsFunc(p.nodes, func(n *node) bool {
 		r := &p.table.Roster[n.ref]
-		return n.listed && core.AdminStateOf(n.conf.Holds) == core.AdminDraining && r.Weight > 0 && !r.Closed && !m.DelaysDrain(r.ID)
+		return n.listed && core.AdminStateOf(n.conf.Holds) == core.AdminDraining && r.IsOpen() && !m.DelaysDrain(r.ID)
 	})
 }
 
@@ -234,7 +234,7 @@ func (w *World) awaitsCensus(now mono.Time, conf *core.Pool, t *core.Table) bool
 		w.censusBy = now.Add(censusWait)
 	}
 	unusable := func(r core.RosterNode) bool {
-		return r.Weight > 0 && !r.Closed && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.AdminStateOf(n.Holds) != core.AdminDown })
+		return r.IsOpen() && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.AdminStateOf(n.Holds) != core.AdminDown })
 	}
 	if now >= w.censusBy || slices.ContainsFunc(t.Roster, unusable) {
 		return false

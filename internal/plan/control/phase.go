@@ -5,7 +5,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
 )
 
 // phase returns the place of a node in its life cycle. u is nil unless the node's source lists it as
@@ -29,7 +28,7 @@ func (p *pool) phase(now mono.Time, n *node, u *core.UnreadyNode) core.Phase {
 		return core.PhaseStarting
 	case n.dead || n.health.State == core.Unhealthy && n.via == nil:
 		return core.PhaseFailed
-	case !place.IsOpen(placed) || p.rollout.IsWaiting(n.conf.ID):
+	case !placed.IsOpen() || p.rollout.IsWaiting(n.conf.ID):
 		return core.PhaseWaiting
 	case p.weight(now, n) >= placed.Weight && n.outlier.Steady():
 		return core.PhaseServing

@@ -418,7 +418,7 @@ func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
 // takes none.
 func (p *pool) weight(now mono.Time, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
-	if r.Closed || r.Weight == 0 || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
+	if !r.IsOpen() || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
 		return 0
 	}
 	if p.hasExactLists() && (!n.listed || core.AdminStateOf(n.conf.Holds) >= core.AdminDraining) {
@@ -467,9 +467,6 @@ func (p *pool) buildView(now mono.Time) {
 		case !p.table.Roster[i].Closed:
 			open++
 		}
-		if v.KeepsSessions() {
-			x.Tag = p.table.CookieTag(x.ID)
-		}
 		x.EffectiveWeight = p.weight(now, n)
 		x.InGrace = p.inGrace(n)
 		x.Avoids = n.outlier.Avoids()
@@ -478,19 +475,21 @@ func (p *pool) buildView(now mono.Time) {
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns
 		}
-		if x.EffectiveWeight > 0 {
-			v.EffectiveWeight += uint64(x.EffectiveWeight)
-			v.ActiveNodes++
-		}
 		if n.listed && n.dead {
 			dead[i>>6] |= 1 << (i & 63)
 		}
 		v.Nodes[i] = x
 	}
+	v.Liveness = nextLiveness(p.view.Liveness, dead)
+	v.Seal()
+	if v.KeepsSessions() {
+		for i := range v.Nodes {
+			v.Nodes[i].Tag = p.table.CookieTag(v.Nodes[i].ID)
+		}
+	}
 	if slices.Equal(v.Nodes, p.view.Nodes) {
 		v.Nodes = p.view.Nodes
 	}
-	v.Liveness = nextLiveness(p.view.Liveness, dead)
 	p.inPanic = open > 0 && v.ActiveNodes == 0
 	p.view, p.viewedAt, p.stale, p.urgent, p.facts = v, now, false, false, nil
 }

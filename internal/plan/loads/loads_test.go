@@ -56,13 +56,12 @@ func (b *balancer) change(change func(*core.PoolView)) {
 	b.pools = slices.Clone(b.pools)
 	for i := range b.pools {
 		p := &b.pools[i]
-		p.Nodes, p.Table, p.EffectiveWeight, p.ActiveNodes = slices.Clone(p.Nodes), &core.Table{}, 0, 0
+		p.Nodes, p.Table = slices.Clone(p.Nodes), &core.Table{}
 		change(p)
 		for _, n := range p.Nodes {
 			p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: n.ID, Weight: core.WeightOne})
-			p.EffectiveWeight += uint64(n.EffectiveWeight)
-			p.ActiveNodes += min(int(n.EffectiveWeight), 1)
 		}
+		p.Seal()
 	}
 	b.Follow(b.pools)
 }

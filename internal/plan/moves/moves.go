@@ -164,7 +164,7 @@ func (p *Planner) observeNodes() {
 		}
 		wasThere, weight := n.serves && !n.Draining, n.weight
 		n.Node, n.ref, n.weight = p.pool.Nodes[i], core.NodeRef(i), r.Weight
-		n.serves = r.Weight > 0 && !r.Closed && !p.pool.Dead.IsDead(n.ref)
+		n.serves = r.IsOpen() && !p.pool.Dead.IsDead(n.ref)
 		if !n.serves || n.Doubted || n.Draining {
 			n.healthyAt = p.now
 		}

@@ -319,7 +319,7 @@ func (p *Planner) Keep(next *core.Table) Step {
 	}
 	halvings := next.SlotBits - t.SlotBits
 	p.eachOccupied(dead, func(u *unit, n *node) {
-		if r := &next.Roster[n.ref]; r.Weight == 0 || r.Closed {
+		if !next.Roster[n.ref].IsOpen() {
 			return
 		}
 		if u.key != 0 {

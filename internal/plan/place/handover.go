@@ -41,19 +41,16 @@ func (v *Vacancy) Slots(bits uint8) iter.Seq[uint32] {
 	}
 }
 
-// IsOpen reports whether a node takes new keys.
-func IsOpen(n *core.RosterNode) bool { return n.Weight > 0 && !n.Closed }
-
 // Vacated returns the vacancies of the nodes that are open in prev, but not in roster. They exclude
 // slots that such a node only held for one of the earlier vacancies.
 func Vacated(prev *core.Table, roster []core.RosterNode, earlier []Vacancy) (out []Vacancy) {
 	open := make(map[core.NodeID]bool, len(roster))
 	for i := range roster {
-		open[roster[i].ID] = IsOpen(&roster[i])
+		open[roster[i].ID] = roster[i].IsOpen()
 	}
 	place := make([]int, len(prev.Roster)) // by NodeRef: 1-based index into out
 	for ref, n := range prev.Roster {
-		if IsOpen(&n) && !open[n.ID] {
+		if n.IsOpen() && !open[n.ID] {
 			out = append(out, Vacancy{Node: n.ID, Weight: n.Weight, bits: prev.SlotBits})
 			place[ref] = len(out)
 		}
@@ -82,7 +79,7 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 	refs := make(map[core.NodeID]core.NodeRef, len(d.nodes))
 	serving := false // an open node has slots
 	for _, c := range d.nodes {
-		if n := &d.roster[c.ref]; IsOpen(n) {
+		if n := &d.roster[c.ref]; n.IsOpen() {
 			refs[n.ID] = c.ref
 			serving = serving || d.slots[c.ref] > 0
 		}
@@ -95,7 +92,7 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 		}
 	}
 	for _, c := range d.nodes {
-		if int(c.ref) >= len(prev.Roster) || !IsOpen(&prev.Roster[c.ref]) {
+		if int(c.ref) >= len(prev.Roster) || !prev.Roster[c.ref].IsOpen() {
 			heirs = append(heirs, c.ref)
 			d.settled[c.ref] = serving && h.ReservesNew && d.slots[c.ref] == 0
 		}
@@ -131,7 +128,7 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 
 // lend gives the slots of a node that was removed after a drain to the nodes that already serve them.
 func (d *draft) lend(prev *core.Table, v *Vacancy) {
-	isOpen := func(ref core.NodeRef) bool { return ref != core.NoNode && IsOpen(&d.roster[ref]) }
+	isOpen := func(ref core.NodeRef) bool { return ref != core.NoNode && d.roster[ref].IsOpen() }
 	for slot := range v.Slots(d.bits) {
 		if d.homes[slot] != core.NoNode {
 			continue

@@ -198,7 +198,7 @@ func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 // firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In an
 // exclusive pool, an owner keeps its keys until all balancers agree that it is dead.
 func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
-	if p.Table.Policy.Owner != core.Shared {
+	if p.HasOwners() {
 		return p.Table.Owner(p.Liveness, k)
 	}
 	if p.ActiveNodes == 0 {
@@ -206,7 +206,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	}
 	w := p.Table.Walk(k)
 	for {
-		if ref, _ := w.Next(); ref == core.NoNode || p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref) {
+		if ref, _ := w.Next(); ref == core.NoNode || p.Nodes[ref].TakesKeys {
 			return ref
 		}
 	}
@@ -216,7 +216,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 // healthy.
 func unhealthy(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
-	relayed := n.Via != nil && (n.EffectiveWeight > 0 || p.Table.Policy.Owner != core.Shared)
+	relayed := n.Via != nil && (n.EffectiveWeight > 0 || p.HasOwners())
 	return p.Liveness.IsDead(ref) || n.Health == core.Unhealthy && !relayed
 }
 

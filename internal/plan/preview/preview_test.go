@@ -30,7 +30,6 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 			fallthrough
 		default:
 			v.EffectiveWeight = n.Weight
-			p.ActiveNodes++
 		}
 		v.AdminState = core.AdminStateOf(n.Holds)
 		in.Nodes, p.Nodes = append(in.Nodes, n), append(p.Nodes, v)
@@ -40,6 +39,7 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 	if err != nil {
 		t.Fatal(err)
 	}
+	p.Seal()
 	return p
 }
 

@@ -13,7 +13,7 @@ func holdsKeys(p *core.PoolView, ref core.NodeRef) bool {
 	if n := &p.Nodes[ref]; n.AdminState == core.AdminDraining && p.KeepsSessions() {
 		return p.Table.Roster[ref].Weight > 0 && !unhealthy(p, ref)
 	}
-	return p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref)
+	return p.Nodes[ref].TakesKeys
 }
 
 // drainsSessions reports whether the change drains a node that keeps its sessions meanwhile.

@@ -35,6 +35,7 @@ func TestPreviewTextDescribesSessions(t *testing.T) {
 		for _, p := range []*core.PoolView{&trial.Before, &trial.After} {
 			p.Settings.Keeps = core.KeepsSessions
 			p.Settings.Remember = 30 * time.Minute
+			p.Seal()
 			for i := range p.Nodes {
 				p.Nodes[i].ID = p.Table.Roster[i].ID
 			}

@@ -69,7 +69,7 @@ func standings(t *core.Table) map[core.NodeID]standing {
 	}
 	all := make(map[core.NodeID]standing, len(t.Roster))
 	for ref, n := range t.Roster {
-		all[n.ID] = standing{place.IsOpen(&n), hasSlots[ref], uint64(n.Weight)*uint64(t.Slots()) >= weights}
+		all[n.ID] = standing{n.IsOpen(), hasSlots[ref], uint64(n.Weight)*uint64(t.Slots()) >= weights}
 	}
 	return all
 }
@@ -182,7 +182,7 @@ func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now 
 	sessions := count(now.Sub(s.lastJoin))
 	var all, weights float64
 	for _, n := range s.table.Roster {
-		if place.IsOpen(&n) {
+		if n.IsOpen() {
 			all += float64(sessions[n.ID])
 			weights += float64(n.Weight)
 		}

@@ -37,12 +37,12 @@ const (
 )
 
 // Observe records how an attempt has ended. Concurrent calls may count as one.
-func Observe(p *core.PoolView, why core.Why, t *core.Tried, o *core.Outcome) {
+func Observe(p *core.PoolView, why core.Why, r *pick.Request, o *core.Outcome) {
 	l := p.Live
 	switch wasted := l.Wasted.Load(); {
 	case p.Settings.MaxInFlight == 0:
 		return
-	case o.Status == 0 && o.Fault == core.FaultClientGone && t.QueuedAt != 0:
+	case o.Status == 0 && o.Fault == core.FaultClientGone && r.QueuedAt != 0:
 		l.Wasted.Store(wasted + (1e6-wasted)/recentResponses)
 	case o.Status != 0 && wasted >= recentResponses:
 		l.Wasted.Store(wasted - wasted/recentResponses)
@@ -82,7 +82,9 @@ func missCost(p *core.PoolView) int64 {
 // queue is nearly full, so that no request is refused beside an idle slot.
 func Patience(p *core.PoolView) time.Duration {
 	wait := time.Duration(missFactor * missCost(p))
-	if wait < leastPatience || p.Settings.MaxInFlight == 0 || p.WaitsForNodes() || 4*p.Live.Waiting.Load() >= 3*int64(p.Settings.QueueLen) {
+	limitedCache := p.Settings.MaxInFlight > 0 && !p.WaitsForNodes()
+	queueNearlyFull := 4*p.Live.Waiting.Load() >= 3*int64(p.Settings.QueueLen)
+	if !limitedCache || wait < leastPatience || queueNearlyFull {
 		return 0
 	}
 	return bounded(p, wait)
@@ -110,13 +112,19 @@ func (h *Homes) All() []core.NodeRef { return h.refs[:h.n] }
 
 // HomesOf returns the homes of a key. It has none if it is 0, pinned or remembered, or if it is outgrowing them.
 func HomesOf(p *core.PoolView, k core.KeyHash, now mono.Time) (h Homes) {
+	if k == 0 || p.Settings.Remember > 0 || p.Table.Exception(k) != nil {
+		return h
+	}
 	load := p.Live.Keys.Get(keyload.Tag(k))
 	want := max(load.Homes, 1)
-	if k == 0 || p.Settings.Remember > 0 || want > core.RowLen || load.InFlight >= want*core.DefaultWalkFloor || p.Table.Exception(k) != nil {
+	if want > core.RowLen || load.InFlight >= want*core.DefaultWalkFloor {
 		return h
 	}
 	for _, ref := range p.Table.Row(p.Table.SlotOf(k)) {
-		if int(h.n) < want && ref != core.NoNode && pick.Admits(p, ref, k) && isOpen(p, ref, now) {
+		if int(h.n) == want {
+			break
+		}
+		if ref != core.NoNode && p.Nodes[ref].InService(now) && pick.Admits(p, ref, k) {
 			h.refs[h.n] = ref
 			h.n++
 		}
@@ -127,17 +135,12 @@ func HomesOf(p *core.PoolView, k core.KeyHash, now mono.Time) (h Homes) {
 // HasOpenSlot is like [pick.HasSlot], for a request that is not bound to the node. Such a request avoids
 // nodes that are unhealthy or in backoff.
 func HasOpenSlot(p *core.PoolView, ref core.NodeRef, promised int64, now mono.Time) bool {
-	return isOpen(p, ref, now) && pick.HasSlot(p, ref, promised)
-}
-
-func isOpen(p *core.PoolView, ref core.NodeRef, now mono.Time) bool {
-	n := &p.Nodes[ref]
-	return n.EffectiveWeight > 0 && !p.Liveness.IsDead(ref) && (n.Via != nil || n.Live.BackoffUntil.Load() <= now)
+	return p.Nodes[ref].InService(now) && pick.HasSlot(p, ref, promised)
 }
 
 // AwaitedHome returns the first home of a request that should wait for its full homes, or NoNode. A retry does not wait.
-func AwaitedHome(p *core.PoolView, k *core.Key, t *core.Tried, now mono.Time) core.NodeRef {
-	if t.Attempts > 0 || now.Sub(cmp.Or(t.QueuedAt, now)) >= Patience(p) {
+func AwaitedHome(p *core.PoolView, k *core.Key, r *pick.Request, now mono.Time) core.NodeRef {
+	if r.History.Attempts() > 0 || now.Sub(cmp.Or(r.QueuedAt, now)) >= Patience(p) {
 		return core.NoNode
 	}
 	homes := HomesOf(p, pick.HashOf(p, k), now)

@@ -10,6 +10,7 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/traffic/admit"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/pick"
 )
 
 const (
@@ -26,7 +27,7 @@ func pool() *core.PoolView {
 
 func respond(p *core.PoolView, times int, why core.Why, status uint16, took time.Duration) {
 	for range times {
-		admit.Observe(p, why, &core.Tried{}, &core.Outcome{Status: status, Nanos: int64(took)})
+		admit.Observe(p, why, &pick.Request{}, &core.Outcome{Status: status, Nanos: int64(took)})
 	}
 }
 
@@ -54,6 +55,7 @@ func TestPatienceFollowsTheCostOfAMiss(t *testing.T) {
 		"the pool keeps sessions": {func(p *core.PoolView) {
 			respond(p, 200, core.WhySpill, 200, time.Second)
 			p.Settings.Keeps = core.KeepsSessions
+			p.Seal()
 		}, 0, 0},
 	} {
 		p := pool()
@@ -82,6 +84,7 @@ func TestHomesOmitNodesThatTheKeyCannotUse(t *testing.T) {
 	} {
 		p := pool()
 		c.then(p)
+		p.Seal()
 		if got := admit.HomesOf(p, key, now); !slices.Equal(got.All(), c.want) {
 			t.Errorf("%s: homes = %v, want %v", name, got.All(), c.want)
 		}
@@ -91,16 +94,18 @@ func TestHomesOmitNodesThatTheKeyCannotUse(t *testing.T) {
 func TestOnlyAFirstAttemptWaitsForItsHome(t *testing.T) {
 	p, k := pool(), &core.Key{Hash: key}
 	p.Live.AwayTime.Store(int64(100 * ms))
-	if got := admit.AwaitedHome(p, k, &core.Tried{}, now); got != core.NoNode {
+	if got := admit.AwaitedHome(p, k, &pick.Request{}, now); got != core.NoNode {
 		t.Errorf("AwaitedHome = %d while the home has a slot, want none", got)
 	}
 	p.Nodes[0].Live.InFlight.Store(2)
-	for tried, want := range map[core.Tried]core.NodeRef{{}: 0, {QueuedAt: now.Add(-299 * ms)}: 0, {QueuedAt: now.Add(-300 * ms)}: core.NoNode, {Attempts: 1}: core.NoNode} {
+	var retried pick.Request
+	retried.History.Add(1, nil)
+	for tried, want := range map[pick.Request]core.NodeRef{{}: 0, {QueuedAt: now.Add(-299 * ms)}: 0, {QueuedAt: now.Add(-300 * ms)}: core.NoNode, retried: core.NoNode} {
 		if got := admit.AwaitedHome(p, k, &tried, now); got != want {
 			t.Errorf("AwaitedHome after %+v = %d, want %d", tried, got, want)
 		}
 	}
-	if n := testing.AllocsPerRun(10, func() { admit.AwaitedHome(p, k, &core.Tried{}, now) }); n != 0 {
+	if n := testing.AllocsPerRun(10, func() { admit.AwaitedHome(p, k, &pick.Request{}, now) }); n != 0 {
 		t.Errorf("AwaitedHome allocates %v times, want 0", n)
 	}
 }
@@ -109,7 +114,7 @@ func TestOrderReversesOnlyWhileQueuedRequestsAreWasted(t *testing.T) {
 	p := pool()
 	abandon := func(queuedAt mono.Time) {
 		for range 4 {
-			admit.Observe(p, core.WhyHome, &core.Tried{QueuedAt: queuedAt}, &core.Outcome{Fault: core.FaultClientGone})
+			admit.Observe(p, core.WhyHome, &pick.Request{QueuedAt: queuedAt}, &core.Outcome{Fault: core.FaultClientGone})
 		}
 	}
 	if abandon(0); admit.NewestFirst(p) {

@@ -78,8 +78,7 @@ func Snapshot(set *Setup, nodes ...string) *core.Snapshot {
 	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
-	pool := core.PoolView{ID: "pool", Table: table, Live: &core.PoolLive{}, Settings: set.Pool, Pace: set.Pace,
-		EffectiveWeight: uint64(len(nodes)) * core.WeightOne, ActiveNodes: len(nodes)}
+	pool := core.PoolView{ID: "pool", Table: table, Live: &core.PoolLive{}, Settings: set.Pool, Pace: set.Pace}
 	for i, addr := range nodes {
 		id := core.NodeID(fmt.Sprintf("n%d", i+1))
 		table.Roster = append(table.Roster, core.RosterNode{ID: id, Weight: core.WeightOne})
@@ -88,6 +87,7 @@ func Snapshot(set *Setup, nodes ...string) *core.Snapshot {
 	for i, ports := range set.Ports {
 		pool.Nodes[i].Ports = ports
 	}
+	pool.Seal()
 	return &core.Snapshot{Seq: 1, Listeners: []core.ListenerView{set.listenerView()}, Pools: []core.PoolView{pool}}
 }
 
@@ -120,6 +120,9 @@ func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy
 	p.First = Snapshot(set, nodes...)
 	if set.Edit != nil {
 		set.Edit(p.First)
+		for i := range p.First.Pools {
+			p.First.Pools[i].Seal()
+		}
 	}
 	p.Snap.Store(p.First)
 	p.Engine = open(t, Options{Snapshot: p.Snap, Record: p.record, Relay: set.Relay, Log: slog.New(slog.NewTextHandler(testWriter{t}, nil))})

@@ -1,27 +1,30 @@
 package pick
 
-import "roost/internal/core"
+import (
+	"roost/internal/core"
+)
 
-// adopter returns the node for a session or conversation whose node was drained or removed, or NoNode.
-// An old node may be the next to leave, so it is the newcomer that has adopted the fewest. from is NoNode
-// if the table no longer has the node.
-func (s *search) adopter(from core.NodeRef) core.NodeRef {
-	p := s.pool
-	best := core.NoNode
-	if from != core.NoNode && s.isListed(from) && !draining(p, from) {
-		return best
+// chooseAdopter chooses for a session or conversation whose node was drained or removed. An old node may be the next to
+// leave, so it takes the newcomer that has adopted the fewest. from is NoNode if the table no longer has the node.
+func (s *search) chooseAdopter(from core.NodeRef) (_ choice, ok bool) {
+	if from != core.NoNode && s.node(from).Listed && !s.node(from).Draining {
+		return choice{}, false // the node has failed, which is no sign of a rollout
 	}
-	least, most := 0.0, limitsOf(p, s.total).tight/core.WeightOne // a session cannot leave a busy node later
-	for i := range p.Nodes {
-		n := &p.Nodes[i]
-		if ref := core.NodeRef(i); n.Newcomer && s.available(ref) {
-			adopted := float64(n.Live.Adopted.Load()) / float64(p.Table.Roster[i].Weight)
-			if (best == core.NoNode || adopted < least) && s.belowLimit(ref) && (!p.KeepsSessions() || s.wants(ref) && load(p, ref, 1, s.now) < most) {
-				best = ref
-				least = adopted
-			}
+	var fewest leastLoaded
+	for i := range s.pool.Nodes {
+		n, ref := &s.pool.Nodes[i], core.NodeRef(i)
+		if n.Newcomer && s.available(ref) && s.hasRoomToAdopt(ref) {
+			adopted := float64(n.Live.Adopted.Load()) / float64(s.pool.Table.Roster[i].Weight)
+			fewest.offer(choice{node: ref, why: core.WhyLeastBusy, adopted: true}, adopted)
 		}
 	}
-	s.adopts = best != core.NoNode
-	return best
+	return fewest.choice, fewest.found
+}
+
+func (s *search) hasRoomToAdopt(ref core.NodeRef) bool {
+	if !s.pool.KeepsSessions() {
+		return s.belowLimit(ref)
+	}
+	// A session cannot leave a busy node later, so the tight limit applies.
+	return s.welcomes(ref) && load(s.pool, ref, 1, s.now) < limitsOf(s.pool, s.total).tight/core.WeightOne
 }

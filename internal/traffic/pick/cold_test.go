@@ -25,7 +25,7 @@ func nodesThatPull(t *testing.T, seed uint64, calls func(at time.Duration, rnd *
 	tracker.Follow([]core.PoolView{*p})
 	ending, pulled := map[time.Duration][]call{}, map[core.NodeRef]time.Duration{}
 	start := func(name string, at time.Duration) call {
-		a, _ := pick.Begin(p, key(name), &core.Tried{}, rnd.Uint64(), mono.Time(now+int64(at)))
+		a, _ := pick.Begin(p, key(name), &pick.Request{}, rnd.Uint64(), mono.Time(now+int64(at)))
 		return call{a, at}
 	}
 	for at := -30 * time.Second; at < 20*time.Second; at += step {

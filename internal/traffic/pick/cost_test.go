@@ -29,7 +29,7 @@ func BenchmarkRequestOnAllCores(b *testing.B) {
 				ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
 				open, k := make([]core.Attempt, c.inFlight), new(core.Key)
 				for i := 0; pb.Next(); i = (i + 1) % len(open) {
-					var tried core.Tried
+					var tried pick.Request
 					if open[i].Live != nil {
 						pick.Finish(p, &open[i], &ok, core.Replay{}, &tried, now)
 					}

@@ -19,49 +19,60 @@ func countOutcome(p *core.PoolView, a *core.Attempt, o *core.Outcome, now mono.T
 	if a.Port != "" && a.Addr == "" { // the node lacks the port and was not contacted
 		return
 	}
-	l := a.Live
-	l.Report(o.Load, now)
-	// After a fault, only the engine has the time of the last byte. A raw TCP connection proves
-	// nothing yet, because the kernel accepts connections even for a hung program.
-	if o.Fault == core.NoFault && o.Status != 0 {
-		l.NoteData(now)
-	}
+	a.Live.Report(o.Load, now)
 	// An attempt that began before the node last recovered went to the failed process. Its timeout
 	// must not eject the recovered node again.
-	late := now.Add(-time.Duration(o.Nanos)) < l.RecoveredAt.Load()
+	late := now.Add(-time.Duration(o.Nanos)) < a.Live.RecoveredAt.Load()
 	switch {
-	// A raw TCP connection was established.
-	case o.Status == 0 && o.Fault == core.NoFault && o.Stage == core.StageDone:
-		noteGood(a, o.Nanos)
-	case o.Status == 0 && o.Fault == core.FaultClientGone && o.Stage == core.StageHead && !late:
-		noteBad(a, o, core.Abandoned)
-		return
-	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
-		return
 	case o.Status != 0:
-		noteResponse(a, o, now)
-		if isServerError(o) && !late {
-			noteBad(a, o, core.Failed)
-			l.Errors.Add(1)
-		}
+		countResponse(a, o, late, now)
+	case o.Fault == core.NoFault && o.Stage == core.StageDone: // a raw TCP connection was established
+		noteGood(a, o.Nanos)
+		countAnswer(a.Live, o.Nanos)
+	case late:
+	case o.Fault == core.FaultClientGone && o.Stage == core.StageHead:
+		noteBad(a, o, core.Abandoned)
+	case !o.Fault.CausedByNode() || o.ClosedWhileIdle():
 	case o.Stage == core.StageConnect || o.Fault == core.FaultConnect:
-		l.ConnectFail.Add(1)
-		hold(p, l, now)
+		a.Live.ConnectFail.Add(1)
+		beginBackoff(p, a.Live, now)
+		a.Live.Requests.Add(1)
 	default:
 		noteBad(a, o, core.Failed)
-		l.Broken.Add(1)
+		a.Live.Broken.Add(1)
+		a.Live.Requests.Add(1)
 	}
-	if o.Status != 0 || o.Fault == core.NoFault {
-		l.Latency.Add(o.Nanos)
-		l.Nanos.Add(uint64(max(0, o.Nanos))) // last, because it shares a cache line with Requests and InFlight
+}
+
+// countResponse counts an attempt that has received at least the head of a response.
+func countResponse(a *core.Attempt, o *core.Outcome, late bool, now mono.Time) {
+	// After a fault, only the engine has the time of the last byte. Unlike a response, a raw TCP connection
+	// proves nothing yet, because the kernel accepts connections even for a hung program.
+	if o.Fault == core.NoFault {
+		a.Live.NoteData(now)
 	}
+	noteResponse(a, o, now)
+	if isServerError(o) && !late {
+		noteBad(a, o, core.Failed)
+		a.Live.Errors.Add(1)
+	}
+	countAnswer(a.Live, o.Nanos)
+}
+
+// countAnswer counts an attempt that the node has answered after the given time.
+func countAnswer(l *core.Live, nanos int64) {
+	l.Latency.Add(nanos)
+	l.Nanos.Add(uint64(max(0, nanos))) // last, because it shares a cache line with Requests and InFlight
 	l.Requests.Add(1)
 }
 
-// isServerError reports whether a response may be the node's fault. Statuses above 599 are defined by
-// applications, and 501 and 505 mean that the client used an unsupported method or HTTP version.
+// isServerError reports whether a response may be the node's fault. Statuses above 599 are defined by applications.
 func isServerError(o *core.Outcome) bool {
-	return o.CallFailed || o.Status/100 == 5 && o.Status != 501 && o.Status != 505 && !o.Busy
+	if o.CallFailed {
+		return true
+	}
+	unsupported := o.Status == 501 || o.Status == 505 // the client's method or HTTP version
+	return o.Status/100 == 5 && !unsupported && !o.Busy
 }
 
 // HeadArrived must be called at the head of each final response, with the time since the attempt began.

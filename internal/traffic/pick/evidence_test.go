@@ -14,7 +14,7 @@ import (
 // sampled returns the samples that one attempt leaves at the only node of a pool.
 func sampled(t *testing.T, p *core.PoolView, k *core.Key, o core.Outcome) []core.Sample {
 	t.Helper()
-	var tried core.Tried
+	var tried pick.Request
 	a, refusal := pick.Begin(p, k, &tried, 1, now)
 	if refusal != core.NotRefused {
 		t.Fatalf("Begin refused with %v, want a node", refusal)
@@ -88,11 +88,11 @@ func TestAvoidedKeyGoesToItsNextHome(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Avoids[0] = keyload.Tag(k.Hash) + 1
-	a := begin(t, p, k, new(core.Tried), o[0], core.WhyHome)
+	a := begin(t, p, k, new(pick.Request), o[0], core.WhyHome)
 	pick.Release(&a)
 	p.Nodes[o[0]].Avoids[2] = keyload.Tag(k.Hash)
 	for i := range 30 { // it also becomes hot
-		if a, _ := pick.Begin(p, k, new(core.Tried), uint64(i)*0x9e3779b97f4a7c15, now); a.Node == o[0] && i < 8 {
+		if a, _ := pick.Begin(p, k, new(pick.Request), uint64(i)*0x9e3779b97f4a7c15, now); a.Node == o[0] && i < 8 {
 			t.Fatalf("request %d went to the node that avoids its key", i)
 		}
 	}

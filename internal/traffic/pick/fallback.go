@@ -13,11 +13,11 @@ func Pool(s *core.Snapshot, rt *core.Route) *core.PoolView {
 
 func fallbackOf(s *core.Snapshot, p *core.PoolView) *core.PoolView {
 	for i := range p.Nodes {
-		ref := core.NodeRef(i)
+		n := &p.Nodes[i]
 		// An owner keeps its keys until all balancers agree that it has failed. So does a node that
 		// is reachable through a peer.
-		agreed := p.Table.Policy.Owner != core.Shared || p.Nodes[i].Via != nil
-		if takesRequests(p, ref) || agreed && i < len(p.Table.Roster) && p.Table.Roster[i].Weight > 0 && !p.Table.Roster[i].Closed && !p.Liveness.IsDead(ref) {
+		needsAgreement := p.HasOwners() || n.Via != nil
+		if n.TakesKeys || needsAgreement && n.MayOwn {
 			return p
 		}
 	}

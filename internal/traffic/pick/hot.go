@@ -1,8 +1,6 @@
 package pick
 
 import (
-	"slices"
-
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 )
@@ -21,9 +19,18 @@ type Spread struct {
 	Burst bool
 }
 
-// loadOf returns the load by which a key is spread.
+// loadOf looks up the spreadingLoad of a key.
 func loadOf(p *core.PoolView, k core.KeyHash) keyload.Load {
-	return ownLoad(p, p.Live.Keys.Get(keyload.Tag(k)))
+	return spreadingLoad(p, p.Live.Keys.Get(keyload.Tag(k)))
+}
+
+// spreadingLoad returns the load by which a key is spread. A remembered key is hot only while it has many
+// requests in flight, because an agent sends requests for titles and summaries beside its turns.
+func spreadingLoad(p *core.PoolView, key keyload.Load) keyload.Load {
+	if p.RemembersKeys() && key.InFlight < max(int(p.Table.Policy.WalkFloor), 2) {
+		key.Homes = 0
+	}
+	return key
 }
 
 // SpreadOf returns the spread of a key, for display to operators.
@@ -33,7 +40,7 @@ func SpreadOf(p *core.PoolView, k core.KeyHash) (s Spread) {
 		s.Burst = homes > key.Homes
 		o := orderOf(p.Table, k)
 		for i := range o.span(p, homes) {
-			if ref := o.at(i); takesRequests(p, ref) {
+			if ref := o.at(i); p.Nodes[ref].TakesKeys {
 				s.Homes = append(s.Homes, ref)
 			}
 		}
@@ -55,37 +62,34 @@ func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load, confined bool)
 	return min(homes, p.ActiveNodes)
 }
 
-// chooseHot returns the first of a hot key's homes that is below the stated concurrency. Otherwise it draws
-// one from each quarter of the list, and returns the least loaded, or NoNode if that is at its limit. Ties go
+// chooseHot chooses the first of a hot key's homes that is below the stated concurrency. Otherwise it draws
+// one from each quarter of the list, and chooses the least loaded. ok is false if that is at its limit. Ties go
 // to the earliest, so that a key uses few of its homes while they are idle.
-func (s *search) chooseHot(o *order, homes int, rnd uint64) core.NodeRef {
-	p := s.pool
+func (s *search) chooseHot(homes int) (_ choice, ok bool) {
+	p, o := s.pool, orderOf(s.pool.Table, s.hash)
 	span, others := o.span(p, homes), othersWeight(s.total)
-	for i := 0; p.Settings.Concurrency > 0 && i < min(span, core.RowLen); i++ {
-		if ref := o.row[i]; s.available(ref) && s.wants(ref) && load(p, ref, 1, s.now) < float64(p.Settings.Concurrency)/core.WeightOne {
-			return ref
+	if concurrency := float64(p.Settings.Concurrency) / core.WeightOne; concurrency > 0 {
+		for _, ref := range o.row[:min(span, core.RowLen)] {
+			if s.available(ref) && s.wants(ref) && load(p, ref, 1, s.now) < concurrency {
+				return choice{node: ref, why: core.WhyHot}, true
+			}
 		}
 	}
-	best, least := core.NoNode, 0.0
+	var least leastLoaded
 	for d := range draws {
 		// Rounded up, so that the first quarter is never empty.
 		from, to := (d*span+draws-1)/draws, ((d+1)*span+draws-1)/draws
-		ref := s.drawHome(o, from, to, uint16(rnd>>(16*d)))
+		ref := s.drawHome(&o, from, to, uint16(s.rnd>>(16*d)))
 		if ref == core.NoNode {
 			continue
 		}
-		l := cautiousLoad(p, ref, others, s.now)
+		c, l := choice{node: ref, why: core.WhyHot}, cautiousLoad(p, ref, others, s.now)
 		if l == 0 {
-			return ref
+			return c, true
 		}
-		if best == core.NoNode || l < least {
-			best, least = ref, l
-		}
+		least.offer(c, l)
 	}
-	if best == core.NoNode || !s.confined && !s.belowLimit(best) {
-		return core.NoNode
-	}
-	return best
+	return least.choice, least.found && (s.confined || s.belowLimit(least.choice.node))
 }
 
 // drawHome returns an available node from the positions [from, to) of an order, or NoNode.
@@ -108,60 +112,4 @@ func (s *search) drawHome(o *order, from, to int, rnd uint16) core.NodeRef {
 // than this one, and each corrects only its own share.
 func othersWeight(total poolLoad) float64 {
 	return min(float64(total.own*1000)/float64(total.elsewhere), 1) // own is never 0
-}
-
-// order is a key's ordering of the nodes: the row of its slot, followed by the rest of the roster.
-// Unlike a [core.Walk], it contains each node exactly once and supports random access.
-type order struct {
-	table *core.Table
-	row   *core.Row
-	slot  uint32
-}
-
-func orderOf(t *core.Table, k core.KeyHash) order {
-	slot := t.SlotOf(k)
-	return order{t, t.Row(slot), slot}
-}
-
-// at returns the node at position i, which must be less than the result of span.
-func (o *order) at(i int) core.NodeRef {
-	if i < core.RowLen {
-		return o.row[i]
-	}
-	// A stride that is coprime to the roster's length permutes the roster. If the permutation
-	// yields a node that is already in the row, use the node that it yields at that node's row
-	// position instead.
-	n, strides := uint32(len(o.table.Roster)), o.table.Stride
-	stride := strides[o.slot%uint32(len(strides))]
-	for {
-		ref := core.NodeRef((o.slot/core.MaxStrides%n + uint32(i)*stride) % n)
-		if i = slices.Index(o.row[:], ref); i < 0 {
-			return ref
-		}
-	}
-}
-
-// span returns the number of positions needed to include the given number of homes that accept
-// requests. Beyond the row the result is an estimate, because an exact count would take time
-// proportional to the number of homes.
-func (o *order) span(p *core.PoolView, homes int) int {
-	if p.ActiveNodes == len(p.Nodes) {
-		return homes
-	}
-	active := p.ActiveNodes
-	for i, ref := range o.row {
-		if homes == 0 || ref == core.NoNode {
-			return i
-		}
-		if takesRequests(p, ref) {
-			homes--
-			active--
-		}
-	}
-	rest, active := len(p.Nodes)-core.RowLen, max(active, 1)
-	return core.RowLen + min(rest, (homes*rest+active-1)/active)
-}
-
-func takesRequests(p *core.PoolView, ref core.NodeRef) bool {
-	return p.Nodes[ref].EffectiveWeight > 0 && !p.Liveness.IsDead(ref)
 }

@@ -18,7 +18,7 @@ func open(t testing.TB, p *core.PoolView, k *core.Key, n int) []core.Attempt {
 	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]core.Attempt, n)
 	for i := range attempts {
 		var refusal core.Refusal
-		attempts[i], refusal = pick.Begin(p, k, &core.Tried{}, rnd.Uint64(), now)
+		attempts[i], refusal = pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
 		if refusal != core.NotRefused {
 			t.Fatalf("Begin refused request %d with %v, want a node", i, refusal)
 		}
@@ -77,7 +77,7 @@ func TestKeyIsNotHotBelowAnEighthOfMeanNodeLoad(t *testing.T) {
 	if got := nodesOf(open(t, p, k, 21)); len(got) != 1 {
 		t.Errorf("21 requests with 160 in flight at each node went to %v, want a single node", got)
 	}
-	begin(t, p, k, &core.Tried{}, order(p, k)[1], core.WhyHot)
+	begin(t, p, k, &pick.Request{}, order(p, k)[1], core.WhyHot)
 }
 
 // Homes beyond the row of the key's slot are computed, so the test includes pools that are larger than a row.
@@ -158,7 +158,7 @@ func TestBusyConversationStaysOnItsFirstHome(t *testing.T) {
 	}
 	load(p, home, 10) // between the tight and the loose limit
 	for range 30 {
-		a := begin(t, p, k, &core.Tried{}, home, core.WhyHome)
+		a := begin(t, p, k, &pick.Request{}, home, core.WhyHome)
 		pass(10)
 		pick.Release(&a)
 	}
@@ -174,15 +174,15 @@ func TestConcurrentKeyLeavesAnOverloadedNode(t *testing.T) {
 		load(p, ref, 8)
 	}
 	load(p, o[0], 15)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
-	second := begin(t, p, k, &core.Tried{}, o[0], core.WhyHome) // the overload is too recent to count
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
+	second := begin(t, p, k, &pick.Request{}, o[0], core.WhyHome) // the overload is too recent to count
 	pick.Release(&second)
 	control(p)(3)
 	n := &p.Nodes[o[0]]
 	if loose, tight := pick.Limit(p, n, k.Hash+1, now), pick.Limit(p, n, k.Hash, now); loose != 24 || tight != 12 { // the mean load, a in Limit's formula, is 8.9
 		t.Errorf("Limit = %d for another key and %d for this one, want 24 and 12", loose, tight)
 	}
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
 }
 
 func setElsewhere(p *core.PoolView, ref core.NodeRef, requests int64) {
@@ -195,7 +195,7 @@ func TestRequestsOfOtherBalancersCountTowardsTheLimit(t *testing.T) {
 	p.Settings.MaxInFlight = 1 // hard limits count only this balancer's requests
 	setElsewhere(p, o[0], 30)
 	setElsewhere(p, o[1], 3)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
 }
 
 func TestBalancerCorrectsOnlyItsShareOfAnImbalance(t *testing.T) {
@@ -211,7 +211,7 @@ func TestRefusalIsNotCountedForItsKey(t *testing.T) {
 	p, k := pool(t, shared, 1, 1), key("k")
 	p.Settings.MaxInFlight = 1
 	attempts := open(t, p, k, 2)
-	refused(t, p, k, &core.Tried{}, core.RefusedFull)
+	refused(t, p, k, &pick.Request{}, core.RefusedFull)
 	pick.Release(&attempts[0])
 	pick.Release(&attempts[1])
 	if p.Live.Keys.Get(keyload.Tag(k.Hash)).Concurrent() {
@@ -243,6 +243,6 @@ func TestStatedConcurrencyCountsWeightsAndOtherBalancers(t *testing.T) {
 	p.Settings.Concurrency = 30
 	o := order(p, k)
 	setElsewhere(p, o[0], 59)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
 }

@@ -68,7 +68,7 @@ func (s *search) belowLimit(ref core.NodeRef) bool {
 	if n.Live.Pressure(s.now) == 0 && in < int64(s.pool.Table.Policy.WalkFloor)*int64(n.EffectiveWeight) {
 		return true
 	}
-	return in < limitsOf(s.pool, s.total).of(n, s.key.Concurrent(), s.now)*1000
+	return in < limitsOf(s.pool, s.total).of(n, s.keyLoad.Concurrent(), s.now)*1000
 }
 
 // full reports whether a node is at its hard limit, or its free slots belong to queued requests.
@@ -81,10 +81,20 @@ func (s *search) full(ref core.NodeRef) bool {
 	if n.Live == s.ending {
 		in--
 	}
-	if (s.tried.QueuedAt == 0 || !s.pool.WaitsForNodes()) && s.tried.Attempts == 0 && s.tried.Kind != core.Query {
+	if s.yieldsToQueue() {
 		in += n.Live.Waiting.Load() // their event loops may not have woken up yet
 	}
-	return atHardLimit(s.pool, in-s.reserve(), s.pool.Table.Roster[ref].Weight) || s.tried.Kind == core.Generation && s.mustLeaveSlot(n)
+	if atHardLimit(s.pool, in-s.reserve(), s.pool.Table.Roster[ref].Weight) {
+		return true
+	}
+	return s.request.Kind == core.Generation && s.mustLeaveSlot(n)
+}
+
+// yieldsToQueue reports whether the requests that wait for a node go before this one.
+func (s *search) yieldsToQueue() bool {
+	r := s.request
+	hasItsTurn := r.QueuedAt != 0 && s.pool.WaitsForNodes()
+	return !hasItsTurn && r.History.Attempts() == 0 && r.Kind != core.Query
 }
 
 // queryReserve is the number of requests by which queries may exceed a node's hard limit.
@@ -92,7 +102,7 @@ const queryReserve = 16
 
 // reserve returns the number of requests by which this request may exceed a hard limit.
 func (s *search) reserve() int64 {
-	if s.tried.Kind == core.Query {
+	if s.request.Kind == core.Query {
 		return queryReserve
 	}
 	return 0
@@ -127,7 +137,7 @@ func claim(p *core.PoolView, ref core.NodeRef, reserve int64) bool {
 func load(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) float64 {
 	n := &p.Nodes[ref]
 	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.PeerInFlight.Load())
-	if r := refusals(n.Live.Refusals.Load()); r.weight() >= refusing {
+	if r := refusalsOf(n.Live); r.weight() >= refusing {
 		in += r.load(p, n, now)
 	}
 	weight := float64(max(n.EffectiveWeight, 1))
@@ -141,8 +151,8 @@ func load(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) flo
 // cautiousLoad is like load, for a choice that ignores [Admits]. A reduced share adds load instead.
 func cautiousLoad(p *core.PoolView, ref core.NodeRef, others float64, now mono.Time) float64 {
 	l := load(p, ref, others, now)
-	if weight, share := p.Nodes[ref].EffectiveWeight, p.Table.Roster[ref].Weight; weight < share {
-		l += 1/float64(max(weight, 1)) - 1/float64(share)
+	if effective, weight := p.Nodes[ref].EffectiveWeight, p.Table.Roster[ref].Weight; effective < weight {
+		l += 1/float64(max(effective, 1)) - 1/float64(weight)
 	}
 	return l
 }
@@ -160,6 +170,6 @@ func HasRoom(p *core.PoolView) bool {
 
 // HasSlot reports whether a node stays below its hard limit if promised more requests go to it.
 func HasSlot(p *core.PoolView, ref core.NodeRef, promised int64) bool {
-	share := p.Table.Roster[ref].Weight
-	return p.Settings.MaxInFlight == 0 || share > 0 && !atHardLimit(p, p.Nodes[ref].Live.InFlight.Load()+promised, share)
+	weight := p.Table.Roster[ref].Weight
+	return p.Settings.MaxInFlight == 0 || weight > 0 && !atHardLimit(p, p.Nodes[ref].Live.InFlight.Load()+promised, weight)
 }

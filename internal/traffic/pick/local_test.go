@@ -22,7 +22,7 @@ func instances(t *testing.T, n int) *core.PoolView {
 }
 
 func beginPath(p *core.PoolView, path string) core.Attempt {
-	a, _ := pick.Begin(p, &core.Key{Bytes: []byte(path), Loose: true}, new(core.Tried), 1, now)
+	a, _ := pick.Begin(p, &core.Key{Bytes: []byte(path), Loose: true}, new(pick.Request), 1, now)
 	return a
 }
 

@@ -14,7 +14,8 @@ import (
 )
 
 // model is a simple, slow implementation of Begin for requests with a key, written from its documentation.
-func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why, core.Refusal) {
+// earlier lists the nodes of the earlier attempts, and via is the path of the last one.
+func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.RelayPath) (core.NodeRef, core.Why, core.Refusal) {
 	w := p.Table.Walk(p.Table.Hash.Sum(k.Bytes))
 	var all, homes []core.NodeRef
 	for ref, home := w.Next(); ref != core.NoNode; ref, home = w.Next() {
@@ -37,7 +38,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 	hard := func(ref core.NodeRef, weight uint32) bool {
 		return p.Settings.MaxInFlight > 0 && in(ref) >= math.Ceil(float64(p.Settings.MaxInFlight)*float64(weight)/1000)
 	}
-	tried := func(ref core.NodeRef) bool { return slices.Contains(t.Refs[:t.N], ref) }
+	tried := func(ref core.NodeRef) bool { return slices.Contains(earlier, ref) }
 	open := keep(all, func(r core.NodeRef) bool { return !p.Table.Roster[r].Closed && p.Table.Roster[r].Weight > 0 })
 
 	if p.Table.Policy.Owner != core.Shared {
@@ -51,17 +52,17 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 				why = core.WhyHome
 			}
 		}
-		if t.N > 0 && why != core.WhyPanic {
+		if len(earlier) > 0 && why != core.WhyPanic {
 			why = core.WhyRetry
 		}
 		if len(owners) == 0 {
 			return core.NoNode, 0, core.RefusedEmpty
 		}
 		n := &p.Nodes[owners[0]]
-		again := tried(owners[0]) && t.Via == n.Via // over the same path
-		held := n.Via == nil && n.Live.BackoffUntil.Load() > now
+		again := tried(owners[0]) && via == n.Via // over the same path
+		inBackoff := n.Via == nil && n.Live.BackoffUntil.Load() > now
 		switch {
-		case (again || held) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
+		case (again || inBackoff) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
 			return core.NoNode, 0, core.RefusedOwnerInDoubt
 		case again:
 			return core.NoNode, 0, core.RefusedOwner
@@ -77,21 +78,21 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 		taking = open
 	}
 	hasNewPath := func(r core.NodeRef) bool {
-		last := t.N > 0 && t.Refs[t.N-1] == r
-		return t.Via != p.Nodes[r].Via && (last || t.Via == nil)
+		last := len(earlier) > 0 && earlier[len(earlier)-1] == r
+		return via != p.Nodes[r].Via && (last || via == nil)
 	}
 	fresh := keep(taking, func(r core.NodeRef) bool { return !tried(r) || !panics && hasNewPath(r) })
-	held := keep(fresh, func(r core.NodeRef) bool {
+	inBackoff := keep(fresh, func(r core.NodeRef) bool {
 		return !panics && p.Nodes[r].Via == nil && p.Nodes[r].Live.BackoffUntil.Load() > now
 	})
-	fresh = keep(fresh, func(r core.NodeRef) bool { return !slices.Contains(held, r) })
+	fresh = keep(fresh, func(r core.NodeRef) bool { return !slices.Contains(inBackoff, r) })
 	room := keep(fresh, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Weight) })
 	relays := keep(open, func(r core.NodeRef) bool {
 		n := &p.Nodes[r]
 		return n.Via != nil && n.EffectiveWeight == 0 && !p.Liveness.IsDead(r) && (!tried(r) || hasNewPath(r)) && !hard(r, p.Table.Roster[r].Weight)
 	})
 	if len(relays) > 0 && (panics || len(fresh) == 0) {
-		if t.N > 0 {
+		if len(earlier) > 0 {
 			return relays[0], core.WhyRetry, core.NotRefused
 		}
 		return relays[0], core.WhySuccessor, core.NotRefused
@@ -99,11 +100,11 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 	switch {
 	case len(room) == 0 && len(fresh) > 0:
 		return core.NoNode, 0, core.RefusedFull
-	case len(room) == 0 && len(held) > 0:
-		if held = keep(held, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Weight) }); len(held) == 0 {
+	case len(room) == 0 && len(inBackoff) > 0:
+		if inBackoff = keep(inBackoff, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Weight) }); len(inBackoff) == 0 {
 			return core.NoNode, 0, core.RefusedFull
 		}
-		return held[0], core.WhyPanic, core.NotRefused
+		return inBackoff[0], core.WhyPanic, core.NotRefused
 	case len(room) == 0 && len(taking) > 0:
 		return core.NoNode, 0, core.RefusedTried
 	case len(room) == 0:
@@ -160,7 +161,7 @@ func model(p *core.PoolView, k *core.Key, t *core.Tried) (core.NodeRef, core.Why
 			why = core.WhyNextHome
 		}
 	}
-	if t.N > 0 {
+	if len(earlier) > 0 {
 		why = core.WhyRetry
 	}
 	return ref, why, core.NotRefused
@@ -209,20 +210,23 @@ func TestBeginAgreesWithModel(t *testing.T) {
 				table.Roster[i].Closed = true
 				out(p, ref)
 			case r == 2:
-				n.EffectiveWeight, p.EffectiveWeight = n.EffectiveWeight/2, p.EffectiveWeight-uint64(n.EffectiveWeight/2)
+				n.EffectiveWeight /= 2
 			}
 		}
+		p.Seal()
 		for i := range 50 {
 			k := key(fmt.Sprint(i))
-			var tried core.Tried
-			for range rnd.IntN(4) {
-				tried.Add(core.NodeRef(rnd.IntN(len(p.Nodes))))
-			}
+			var tried pick.Request
+			var via *core.RelayPath
 			if ways.IntN(2) == 0 {
-				tried.Via = p.Nodes[ways.IntN(len(p.Nodes))].Via
+				via = p.Nodes[ways.IntN(len(p.Nodes))].Via
 			}
-			before := tried
-			node, why, refusal := model(p, k, &before)
+			earlier := make([]core.NodeRef, rnd.IntN(4))
+			for i := range earlier {
+				earlier[i] = core.NodeRef(rnd.IntN(len(p.Nodes)))
+				tried.History.Add(earlier[i], via)
+			}
+			node, why, refusal := model(p, k, earlier, via)
 			a, got := pick.Begin(p, k, &tried, rnd.Uint64(), now)
 			if got != refusal || got == core.NotRefused && (a.Node != node || a.Why != why) {
 				t.Fatalf("seed %d, key %d: Begin = node %d, %v, refusal %v; want node %d, %v, refusal %v as in the model", seed, i, a.Node, a.Why, got, node, why, refusal)

@@ -12,6 +12,7 @@ import (
 
 // setState puts a node into each of the named states.
 func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
+	defer p.Seal()
 	n, listed := &p.Nodes[ref], &p.Table.Roster[ref]
 	for _, state := range states {
 		switch state {
@@ -23,7 +24,7 @@ func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
 			p.Liveness.Dead[ref>>6] |= 1 << (ref & 63)
 		case "relayed":
 			n.Via = &core.RelayPath{Member: "lb2"}
-		case "held":
+		case "in backoff":
 			n.Live.BackoffUntil.Store(now + 1)
 		case "in grace":
 			n.InGrace = true
@@ -71,13 +72,13 @@ func TestRequestForAllNodesIgnoresTheHardLimitAndIsCounted(t *testing.T) {
 	p.Settings.MaxInFlight = 1
 	load(p, 1, 1)
 	l := p.Nodes[1].Live
-	var tried core.Tried
+	var tried pick.Request
 	a := pick.BeginAt(p, 1, &tried)
 	if a.Node != 1 || a.Why != core.WhyAll || l.InFlight.Load() != 2 || p.Live.InFlight.Load() != 2 {
 		t.Errorf("BeginAt = node %d (%v) with %d in flight and %d in the pool, want node 1 (all), 2 and 2", a.Node, a.Why, l.InFlight.Load(), p.Live.InFlight.Load())
 	}
 	again := pick.FinishAt(p, &a, &core.Outcome{Stage: core.StageDone, Status: 200}, true, &tried, now)
-	if again || tried.Has(1) || l.InFlight.Load() != 1 || l.Requests.Load() != 1 {
+	if again || tried.History.Tried(1) || l.InFlight.Load() != 1 || l.Requests.Load() != 1 {
 		t.Errorf("FinishAt = %t with %d in flight, %d requests and %+v; want false, 1, 1 and no node to avoid", again, l.InFlight.Load(), l.Requests.Load(), tried)
 	}
 	a = pick.BeginAt(p, 1, &tried)
@@ -191,8 +192,8 @@ func TestRoomForQueuedRequests(t *testing.T) {
 		{limit: 2, inFlight: 3, promised: 1, room: true},
 		{states: []string{"removed"}, limit: 2},
 		{states: []string{"ejected"}, limit: 2, room: true, slot: true},
-		{states: []string{"held"}, limit: 2, room: true, slot: true},
-		{states: []string{"held", "relayed"}, limit: 2, room: true, slot: true, open: true},
+		{states: []string{"in backoff"}, limit: 2, room: true, slot: true},
+		{states: []string{"in backoff", "relayed"}, limit: 2, room: true, slot: true, open: true},
 	} {
 		p := pool(t, shared, 2)
 		p.Settings.MaxInFlight = c.limit
@@ -207,18 +208,19 @@ func TestRoomForQueuedRequests(t *testing.T) {
 
 func TestFreeSlotBelongsToAQueuedRequest(t *testing.T) {
 	for name, c := range map[string]struct {
-		tried core.Tried
+		tried pick.Request
 		keeps core.Keeps
 		want  core.Refusal
 	}{
-		"new":                              {core.Tried{}, core.KeepsSessions, core.RefusedFull},
-		"queued":                           {core.Tried{QueuedAt: now - 1}, core.KeepsSessions, core.NotRefused},
-		"queued, but the slot is promised": {core.Tried{QueuedAt: now - 1}, core.KeepsCache, core.RefusedFull},
-		"retry":                            {core.Tried{Attempts: 1}, core.KeepsCache, core.NotRefused},
-		"query":                            {core.Tried{Kind: core.Query}, core.KeepsCache, core.NotRefused},
+		"new":                              {pick.Request{}, core.KeepsSessions, core.RefusedFull},
+		"queued":                           {pick.Request{QueuedAt: now - 1}, core.KeepsSessions, core.NotRefused},
+		"queued, but the slot is promised": {pick.Request{QueuedAt: now - 1}, core.KeepsCache, core.RefusedFull},
+		"retry":                            {rested(), core.KeepsCache, core.NotRefused},
+		"query":                            {pick.Request{Kind: core.Query}, core.KeepsCache, core.NotRefused},
 	} {
 		p := pool(t, shared, 1)
 		p.Settings.Keeps = c.keeps
+		p.Seal()
 		p.Settings.MaxInFlight = 1
 		p.Nodes[0].Live.Waiting.Store(100)
 		if _, got := pick.Begin(p, key("k"), &c.tried, 1, now); got != c.want {
@@ -249,16 +251,16 @@ func TestTicketCountsAtOneNode(t *testing.T) {
 func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
 	p, k := pool(t, owned, 1), key("room")
 	p.Minority = true
-	refused(t, p, k, &core.Tried{}, core.RefusedOwner)
+	refused(t, p, k, &pick.Request{}, core.RefusedOwner)
 	p.MajorityInDoubt = true
-	refused(t, p, k, &core.Tried{}, core.RefusedOwnerInDoubt)
+	refused(t, p, k, &pick.Request{}, core.RefusedOwnerInDoubt)
 	p.Minority = false
 	p.Settings.RefuseUnhealthy = true
 	turn(t, p, k, 0, core.WhyHome)
 	p.Nodes[0].Unannounced = true
-	refused(t, p, k, &core.Tried{}, core.RefusedOwner)
+	refused(t, p, k, &pick.Request{}, core.RefusedOwner)
 	kill(p, 0)
-	refused(t, p, k, &core.Tried{}, core.RefusedEmpty)
+	refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
 }
 
 func TestOwnerInBackoffIsInDoubtUnlessRelayed(t *testing.T) {
@@ -266,11 +268,11 @@ func TestOwnerInBackoffIsInDoubtUnlessRelayed(t *testing.T) {
 	owner := order(p, k)[0]
 	p.Settings.MaxInFlight = 1
 	load(p, owner, 1)
-	waitsFor(t, p, k, &core.Tried{}, owner)
-	setState(p, owner, "held")
-	refused(t, p, k, &core.Tried{}, core.RefusedOwnerInDoubt)
+	waitsFor(t, p, k, &pick.Request{}, owner)
+	setState(p, owner, "in backoff")
+	refused(t, p, k, &pick.Request{}, core.RefusedOwnerInDoubt)
 	setState(p, owner, "relayed")
-	waitsFor(t, p, k, &core.Tried{}, owner)
+	waitsFor(t, p, k, &pick.Request{}, owner)
 }
 
 func TestLastResortSkipsNodesThatWereTakenAway(t *testing.T) {
@@ -278,13 +280,13 @@ func TestLastResortSkipsNodesThatWereTakenAway(t *testing.T) {
 		for _, path := range []string{"ejected", "relayed"} {
 			p := pool(t, shared, 1)
 			setState(p, 0, state, path)
-			refused(t, p, key("k"), &core.Tried{}, core.RefusedEmpty)
+			refused(t, p, key("k"), &pick.Request{}, core.RefusedEmpty)
 		}
 	}
 	p := pool(t, shared, 1)
 	setState(p, 0, "ejected")
 	p.Settings.RefuseUnhealthy = true
-	refused(t, p, key("k"), &core.Tried{}, core.RefusedEmpty)
+	refused(t, p, key("k"), &pick.Request{}, core.RefusedEmpty)
 }
 
 func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {
@@ -316,13 +318,13 @@ func TestHotKeyPrefersAnIdleHomeWithItsFullShare(t *testing.T) {
 	o := order(p, k)
 	open(t, p, k, 4)
 	setShare(p, o[1], 100)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyHot)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyHot)
 }
 
 func TestRequestWithoutAKeyIsServedIfAllSharesAreReduced(t *testing.T) {
 	p := pool(t, shared, 1)
 	setShare(p, 0, 1)
-	if a, _ := pick.Begin(p, nil, &core.Tried{}, 0x9e3779b97f4a7c15, now); a.Why != core.WhyBalance {
+	if a, _ := pick.Begin(p, nil, &pick.Request{}, 0x9e3779b97f4a7c15, now); a.Why != core.WhyBalance {
 		t.Errorf("Why = %v, want WhyBalance", a.Why)
 	}
 }
@@ -334,7 +336,7 @@ func TestRequestWithoutAKeyFindsTheIdleNodeOfALightlyLoadedPool(t *testing.T) {
 			load(p, ref, others)
 		}
 		for i := range uint64(100) {
-			a, _ := pick.Begin(p, nil, &core.Tried{}, i*0x9e3779b97f4a7c15, now)
+			a, _ := pick.Begin(p, nil, &pick.Request{}, i*0x9e3779b97f4a7c15, now)
 			if pick.Release(&a); a.Node == 7 {
 				found++
 			}

@@ -26,9 +26,8 @@ func pool(t testing.TB, policy core.Policy, weights ...int) *core.PoolView {
 		Live: &core.PoolLive{}, Settings: core.PoolSettings{MaxTries: core.MaxTries}}
 	for _, n := range table.Roster {
 		p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", EffectiveWeight: n.Weight, Live: &core.Live{}})
-		p.EffectiveWeight += uint64(n.Weight)
-		p.ActiveNodes++
 	}
+	p.Seal()
 	return p
 }
 
@@ -39,10 +38,9 @@ var shared = core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}
 // out stops nodes from taking requests, as package control does when it ejects them. The table does not change.
 func out(p *core.PoolView, refs ...core.NodeRef) {
 	for _, ref := range refs {
-		p.EffectiveWeight -= uint64(p.Nodes[ref].EffectiveWeight)
-		p.ActiveNodes--
 		p.Nodes[ref].EffectiveWeight = 0
 	}
+	p.Seal()
 }
 
 func kill(p *core.PoolView, refs ...core.NodeRef) {
@@ -50,6 +48,7 @@ func kill(p *core.PoolView, refs ...core.NodeRef) {
 	for _, ref := range refs {
 		p.Liveness.Dead[ref>>6] |= 1 << (ref & 63)
 	}
+	p.Seal()
 }
 
 func load(p *core.PoolView, ref core.NodeRef, n int64) {
@@ -58,6 +57,13 @@ func load(p *core.PoolView, ref core.NodeRef, n int64) {
 }
 
 func key(s string) *core.Key { return &core.Key{Bytes: []byte(s)} }
+
+// rested returns a request that has made an attempt, and avoids no node.
+func rested() (r pick.Request) {
+	r.History.Add(0, nil)
+	r.History.Rest()
+	return r
+}
 
 // order returns the candidates of a key in order, without duplicates.
 func order(p *core.PoolView, k *core.Key) (refs []core.NodeRef) {
@@ -70,9 +76,10 @@ func order(p *core.PoolView, k *core.Key) (refs []core.NodeRef) {
 	return refs
 }
 
-// begin calls Begin, and fails the test unless it chooses node for the reason why.
-func begin(t *testing.T, p *core.PoolView, k *core.Key, tried *core.Tried, node core.NodeRef, why core.Why) core.Attempt {
+// begin seals p, calls Begin, and fails the test unless it chooses node for the reason why.
+func begin(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, node core.NodeRef, why core.Why) core.Attempt {
 	t.Helper()
+	p.Seal()
 	a, refusal := pick.Begin(p, k, tried, 1, now)
 	if refusal != core.NotRefused {
 		t.Fatalf("Begin refused with %v, want node %d (%v)", refusal, node, why)
@@ -83,8 +90,9 @@ func begin(t *testing.T, p *core.PoolView, k *core.Key, tried *core.Tried, node 
 	return a
 }
 
-func refused(t *testing.T, p *core.PoolView, k *core.Key, tried *core.Tried, want core.Refusal) {
+func refused(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, want core.Refusal) {
 	t.Helper()
+	p.Seal()
 	before := p.Live.InFlight.Load()
 	if a, refusal := pick.Begin(p, k, tried, 1, now); refusal != want {
 		t.Fatalf("Begin = node %d, refusal %v; want refusal %v", a.Node, refusal, want)
@@ -102,13 +110,13 @@ func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
 			k := key(fmt.Sprintf("/r/app/fn-%d", fn))
 			home := order(p, k)[0]
 			for range 10 { // sequential calls
-				var tried core.Tried
+				var tried pick.Request
 				a := begin(t, p, k, &tried, home, core.WhyHome)
 				pick.Release(&a)
 			}
 			var together []core.Attempt
 			for range core.DefaultWalkFloor { // concurrent calls, up to the floor of the limit
-				var tried core.Tried
+				var tried pick.Request
 				together = append(together, begin(t, p, k, &tried, home, core.WhyHome))
 			}
 			for i := range together {
@@ -126,7 +134,7 @@ func TestAttemptDescribesChosenNode(t *testing.T) {
 	stamped := *p.Table
 	stamped.Epoch = core.Epoch{Term: 2, Seq: 9}
 	p.Table = &stamped
-	k, tried := key("k"), core.Tried{}
+	k, tried := key("k"), pick.Request{}
 	home := order(p, k)[0]
 	a := begin(t, p, k, &tried, home, core.WhyHome)
 	n := &p.Nodes[home]
@@ -136,7 +144,7 @@ func TestAttemptDescribesChosenNode(t *testing.T) {
 	if k.Hash != p.Table.Hash.Sum([]byte("k")) {
 		t.Errorf("Key.Hash = %v after Begin, want %v", k.Hash, p.Table.Hash.Sum([]byte("k")))
 	}
-	if tried.N != 1 || tried.Refs[0] != home {
+	if tried.History.NodesTried() != 1 || !tried.History.Tried(home) {
 		t.Errorf("Tried = %+v after Begin, want only node %d", tried, home)
 	}
 	if n.Live.InFlight.Load() != 1 || p.Live.InFlight.Load() != 1 {
@@ -151,7 +159,7 @@ func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 	var whys []core.Why
 	deepest := 0
 	for i := range 200 {
-		a, _ := pick.Begin(p, k, &core.Tried{}, 1, now)
+		a, _ := pick.Begin(p, k, &pick.Request{}, 1, now)
 		if !slices.Contains(whys, a.Why) {
 			whys = append(whys, a.Why)
 		}
@@ -175,7 +183,7 @@ func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 func TestNoNodeExceedsLimitWhileOthersAreBelow(t *testing.T) {
 	p := pool(t, shared, 1, 1, 2, 4)
 	for i := range 4000 {
-		var tried core.Tried
+		var tried pick.Request
 		a, _ := pick.Begin(p, key("the only key"), &tried, 1, now)
 		n := &p.Nodes[a.Node]
 		n.Live.InFlight.Add(-1)
@@ -233,7 +241,7 @@ func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
 	o := order(p, k)
 	p.Nodes[o[0]].Live.Report(core.Load{Has: true, Pressure: 65535}, now)
 	at := func(seconds int64) core.NodeRef {
-		a, _ := pick.Begin(p, k, &core.Tried{}, 1, mono.Time(now+seconds*1e9))
+		a, _ := pick.Begin(p, k, &pick.Request{}, 1, mono.Time(now+seconds*1e9))
 		pick.Release(&a)
 		return a.Node
 	}
@@ -251,8 +259,8 @@ func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
 	for i := range p.Nodes {
 		p.Nodes[i].Live.Report(core.Load{Has: true, Pressure: 65535}, now)
 	}
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyLeast)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyLeast)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyLeast)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyLeast)
 }
 
 func TestDeadHomeIsReplacedByTheNextAndNothingElseMoves(t *testing.T) {
@@ -264,7 +272,7 @@ func TestDeadHomeIsReplacedByTheNextAndNothingElseMoves(t *testing.T) {
 	kill(p, 3)
 	for i := range 1000 {
 		k := key(fmt.Sprint(i))
-		a, _ := pick.Begin(p, k, &core.Tried{}, 1, now)
+		a, _ := pick.Begin(p, k, &pick.Request{}, 1, now)
 		pick.Release(&a)
 		want := before[i]
 		if want == 3 {
@@ -280,9 +288,9 @@ func TestFirstSuccessorServesWithoutHealthyHome(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	o := order(p, k)
 	kill(p, o[0], o[1])
-	begin(t, p, k, &core.Tried{}, o[2], core.WhyNextHome)
+	begin(t, p, k, &pick.Request{}, o[2], core.WhyNextHome)
 	out(p, o[2])
-	begin(t, p, k, &core.Tried{}, o[3], core.WhySuccessor)
+	begin(t, p, k, &pick.Request{}, o[3], core.WhySuccessor)
 	if got := p.Live.Spills.Load(); got != 0 {
 		t.Errorf("Spills = %d, want 0 because no home was at its limit", got)
 	}
@@ -292,13 +300,13 @@ func TestNodeInBackoffIsSkipped(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Live.BackoffUntil.Store(now + 1)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
 	p.Nodes[o[0]].Live.BackoffUntil.Store(now)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
 	for i := range p.Nodes { // if all nodes are in backoff, they are tried anyway
 		p.Nodes[i].Live.BackoffUntil.Store(now + 1)
 	}
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
 	if got := p.Live.Panics.Load(); got != 1 {
 		t.Errorf("Panics = %d, want 1", got)
 	}
@@ -319,18 +327,18 @@ func TestPanicModeTriesUnhealthyNodes(t *testing.T) {
 		closed.Roster = slices.Clone(p.Table.Roster)
 		closed.Roster[o[0]].Closed = true // a draining node is not used, even in panic mode
 		p.Table = &closed
-		var tried core.Tried
+		var tried pick.Request
 		for i := range 4 {
 			begin(t, p, k, &tried, o[i+1], core.WhyPanic)
 		}
 		if got := p.Live.Panics.Load(); got != 4 {
 			t.Errorf("Panics = %d, want 4", got)
 		}
-		begin(t, p, nil, &core.Tried{}, firstOpen(p, 1), core.WhyPanic) // without a key, too
+		begin(t, p, nil, &pick.Request{}, firstOpen(p, 1), core.WhyPanic) // without a key, too
 		for i := range closed.Roster {
 			closed.Roster[i].Closed = true
 		}
-		refused(t, p, k, &core.Tried{}, core.RefusedEmpty)
+		refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
 	}
 }
 
@@ -347,7 +355,7 @@ func firstOpen(p *core.PoolView, rnd uint64) core.NodeRef {
 func TestTriedNodesAreNotTriedAgain(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
-	var tried core.Tried
+	var tried pick.Request
 	for i, ref := range o {
 		why := core.WhyRetry
 		if i == 0 {
@@ -364,8 +372,8 @@ func TestTriedNodesAreNotTriedAgain(t *testing.T) {
 func TestEmptyPoolRefuses(t *testing.T) {
 	for _, policy := range []core.Policy{shared, {Homes: 1, Owner: core.Available}} {
 		p := pool(t, policy)
-		refused(t, p, key("k"), &core.Tried{}, core.RefusedEmpty)
-		refused(t, p, nil, &core.Tried{}, core.RefusedEmpty)
+		refused(t, p, key("k"), &pick.Request{}, core.RefusedEmpty)
+		refused(t, p, nil, &pick.Request{}, core.RefusedEmpty)
 	}
 }
 
@@ -373,10 +381,10 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 	for name, k := range map[string]*core.Key{"keyed": key("k"), "balanced": nil} {
 		p := pool(t, shared, 1, 2, 3)
 		p.Settings.MaxInFlight = 2
-		p.Nodes[1].EffectiveWeight, p.EffectiveWeight = 1500, p.EffectiveWeight-500 // a share selects keys, and leaves the limit
+		p.Nodes[1].EffectiveWeight = 1500 // a share selects keys, and leaves the limit
 		var attempts []core.Attempt
 		for range 2 + 4 + 6 {
-			a, refusal := pick.Begin(p, k, &core.Tried{}, rand.Uint64(), now)
+			a, refusal := pick.Begin(p, k, &pick.Request{}, rand.Uint64(), now)
 			if refusal != core.NotRefused {
 				t.Fatalf("%s: Begin refused with %v after %d attempts, want room for 12", name, refusal, len(attempts))
 			}
@@ -387,10 +395,10 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 				t.Errorf("%s: node %d has %d in flight, want %d", name, i, got, want)
 			}
 		}
-		refused(t, p, k, &core.Tried{}, core.RefusedFull)
+		refused(t, p, k, &pick.Request{}, core.RefusedFull)
 		p.Live.Waiting.Add(1)
 		pick.Release(&attempts[0])
-		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, now); a.Node != attempts[0].Node {
+		if a, _ := pick.Begin(p, k, &pick.Request{}, 1, now); a.Node != attempts[0].Node {
 			t.Errorf("%s: Begin chose node %d, want %d, the only node with room", name, a.Node, attempts[0].Node)
 		}
 	}
@@ -401,9 +409,9 @@ func TestHardLimitHoldsInPanicMode(t *testing.T) {
 	p.Settings.MaxInFlight = 1
 	o := order(p, k)
 	kill(p, o...)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyPanic)
-	refused(t, p, k, &core.Tried{}, core.RefusedFull)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyPanic)
+	refused(t, p, k, &pick.Request{}, core.RefusedFull)
 }
 
 func TestHardLimitHoldsForNodesInBackoff(t *testing.T) {
@@ -413,9 +421,9 @@ func TestHardLimitHoldsForNodesInBackoff(t *testing.T) {
 	for _, ref := range o {
 		p.Nodes[ref].Live.BackoffUntil.Store(now + 1)
 	}
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyPanic)
-	refused(t, p, k, &core.Tried{}, core.RefusedFull)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyPanic)
+	refused(t, p, k, &pick.Request{}, core.RefusedFull)
 }
 
 // All threads compete for the only slot of a node, as the loops do when a request ends while others
@@ -430,7 +438,7 @@ func TestHardLimitHoldsAcrossThreads(t *testing.T) {
 			wg.Go(func() {
 				k := key("k")
 				for range sized(2000, 50_000) {
-					var tried core.Tried
+					var tried pick.Request
 					a, refusal := pick.Begin(p, k, &tried, 1, now)
 					if refusal != core.NotRefused {
 						continue
@@ -459,20 +467,20 @@ func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
 	o := order(p, k)
 	load(p, o[0], 100_000) // the owner keeps its key under any load
 	p.Nodes[o[0]].Live.BackoffUntil.Store(now + 1e9)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
 	out(p, o[0]) // and when only this balancer has ejected it
-	var tried core.Tried
+	var tried pick.Request
 	begin(t, p, k, &tried, o[0], core.WhyHome)
 	refused(t, p, k, &tried, core.RefusedOwner)
 
 	p.Liveness.Dead[0] |= 1 << o[0] // the key moves once the balancers agree that the owner is dead
-	begin(t, p, k, &core.Tried{}, o[1], core.WhySuccessor)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhySuccessor)
 	p.Settings.MaxInFlight = 1
-	refused(t, p, k, &core.Tried{}, core.RefusedFull)
+	refused(t, p, k, &pick.Request{}, core.RefusedFull)
 	p.Settings.MaxInFlight = 0
 
 	kill(p, o[1:]...)
-	begin(t, p, k, &core.Tried{}, o[0], core.WhyPanic)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
 }
 
 func TestDrainingOwnerHandsOver(t *testing.T) {
@@ -482,7 +490,7 @@ func TestDrainingOwnerHandsOver(t *testing.T) {
 	closed.Roster = slices.Clone(p.Table.Roster)
 	closed.Roster[o[0]].Closed = true
 	p.Table = &closed
-	begin(t, p, k, &core.Tried{}, o[1], core.WhySuccessor)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhySuccessor)
 }
 
 // with adds an exception for a key to a pool's table.
@@ -504,14 +512,14 @@ func TestExceptionsOverrideTheSlot(t *testing.T) {
 		p, k := pool(t, shared, equal(10)...), key("k")
 		o := order(p, k)
 		with(p, k, cause, o[7])
-		begin(t, p, k, &core.Tried{}, o[7], why)
+		begin(t, p, k, &pick.Request{}, o[7], why)
 		kill(p, o[7])
-		begin(t, p, k, &core.Tried{}, o[0], core.WhySuccessor)
+		begin(t, p, k, &pick.Request{}, o[0], core.WhySuccessor)
 	}
 	p, k := pool(t, owned, equal(10)...), key("k")
 	o := order(p, k)
 	with(p, k, core.MovedGroup, o[7])
-	begin(t, p, k, &core.Tried{}, o[7], core.WhyMoved)
+	begin(t, p, k, &pick.Request{}, o[7], core.WhyMoved)
 }
 
 func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
@@ -519,7 +527,7 @@ func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 3))
 	var got [3]float64
 	for range 60_000 { // each request ends before the next begins
-		a, _ := pick.Begin(p, nil, &core.Tried{}, rnd.Uint64(), now)
+		a, _ := pick.Begin(p, nil, &pick.Request{}, rnd.Uint64(), now)
 		if a.Why != core.WhyBalance {
 			t.Fatalf("Begin without a key: Why = %v, want WhyBalance", a.Why)
 		}
@@ -532,7 +540,7 @@ func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
 		}
 	}
 	for range 6000 { // no request ends
-		pick.Begin(p, nil, &core.Tried{}, rnd.Uint64(), now)
+		pick.Begin(p, nil, &pick.Request{}, rnd.Uint64(), now)
 	}
 	for i := range p.Nodes {
 		if n, want := p.Nodes[i].Live.InFlight.Load(), int64(1000*(i+1)); n < want-20 || n > want+20 {
@@ -551,7 +559,7 @@ func TestRequestsWithoutAKeyPreferTheBetterOfTwo(t *testing.T) {
 		p := pool(t, shared, 1, 1)
 		worsen(p)
 		for rnd := range uint64(100) {
-			a, _ := pick.Begin(p, nil, &core.Tried{}, rnd*0x9e3779b97f4a7c15, now)
+			a, _ := pick.Begin(p, nil, &pick.Request{}, rnd*0x9e3779b97f4a7c15, now)
 			if a.Node != 1 {
 				t.Fatalf("Begin chose node %d, want node 1 because node 0 is %s", a.Node, name)
 			}
@@ -562,7 +570,7 @@ func TestRequestsWithoutAKeyPreferTheBetterOfTwo(t *testing.T) {
 
 func TestSecondReleaseOnlyCountsADoubleEnd(t *testing.T) {
 	p := pool(t, shared, 1)
-	a := begin(t, p, key("k"), &core.Tried{}, 0, core.WhyHome)
+	a := begin(t, p, key("k"), &pick.Request{}, 0, core.WhyHome)
 	pick.Release(&a)
 	pick.Release(&a)
 	if n := &p.Nodes[0]; n.Live.InFlight.Load() != 0 || p.Live.InFlight.Load() != 0 || n.Live.DoubleEnds.Load() != 1 {
@@ -590,7 +598,7 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 				if i%5 > 0 {
 					k = key(fmt.Sprint(rnd.IntN(50)))
 				}
-				var tried core.Tried
+				var tried pick.Request
 				for step := core.StepRetry; step == core.StepRetry; {
 					at := mono.Time(now + int64(i)*1e9)
 					a, refusal := pick.Begin(p, k, &tried, rnd.Uint64(), at)
@@ -625,7 +633,7 @@ func TestOwnerWithoutAnAddressIsAwaited(t *testing.T) {
 	p, k := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: 3 * time.Second}, equal(2)...), key("room")
 	owner := order(p, k)[0]
 	p.Nodes[owner].Addr = ""
-	var tried core.Tried
+	var tried pick.Request
 	refused(t, p, k, &tried, core.RefusedOwnerInDoubt)
 	p.Nodes[owner].Addr = "10.0.0.1:80"
 	begin(t, p, k, &tried, owner, core.WhyHome)

@@ -16,13 +16,13 @@ func TestMissingPortIsNotCountedAgainstItsNode(t *testing.T) {
 		want       uint64
 	}{{"admin", "", 0}, {"admin", "n000:81", 1}, {"", "", 1}} {
 		p := pool(t, shared, 1)
-		var tried core.Tried
+		var tried pick.Request
 		a := begin(t, p, key("k"), &tried, 0, core.WhyHome)
 		a.Port = c.port
 		a.Addr = c.addr
 		pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultResolve}, replays[get], &tried, now)
-		if got := a.Live.ConnectFail.Load(); got != c.want || tried.Down != (c.addr != "") {
-			t.Errorf("%+v: %d failed connects, and Down = %t; want Down only with an address", c, got, tried.Down)
+		if got := a.Live.ConnectFail.Load(); got != c.want || tried.History.IsOutage(p, core.RefusedTried) != (c.addr != "") {
+			t.Errorf("%+v: %d failed connects, and IsOutage = %t; want an outage only with an address", c, got, tried.History.IsOutage(p, core.RefusedTried))
 		}
 	}
 }
@@ -42,13 +42,13 @@ func TestClientThatLeavesCountsOnlyWhileItAwaitsTheCurrentProcess(t *testing.T) 
 
 func TestCallIsPendingUntilItsHeadArrives(t *testing.T) {
 	p, k := pool(t, shared, 1, 1), key("stream")
-	a := begin(t, p, k, &core.Tried{}, order(p, k)[0], core.WhyHome)
+	a := begin(t, p, k, &pick.Request{}, order(p, k)[0], core.WhyHome)
 	tag := keyload.Tag(a.Key)
 	sent := &a.Live.Samples.Sent[tag%core.SentSlots]
 	if got := sent.Load(); got != uint32(tag) {
 		t.Errorf("pending key after Begin = %d, want %d", got, tag)
 	}
-	begin(t, p, k, &core.Tried{}, a.Node, core.WhyHome)
+	begin(t, p, k, &pick.Request{}, a.Node, core.WhyHome)
 	pick.CallBegan(&a, 0)
 	if standing := p.Live.Keys.Get(tag).Standing; sent.Load() != 0 || standing != keyload.Answered || !a.Live.Samples.Empty() {
 		t.Errorf("after CallBegan: pending key %d, standing %d, no samples %t; want none, Answered, true", sent.Load(), standing, a.Live.Samples.Empty())
@@ -63,7 +63,7 @@ func TestOnlyAnErrorMarksAKeyAsFailing(t *testing.T) {
 	} {
 		p := pool(t, shared, 1, 1)
 		a := hang(p, key("k"), 2)[0]
-		pick.Finish(p, &a, &o, core.Replay{}, &core.Tried{}, now)
+		pick.Finish(p, &a, &o, core.Replay{}, &pick.Request{}, now)
 		if got := p.Live.Keys.Get(keyload.Tag(a.Key)).Standing == keyload.Failing; got != (name == "error") {
 			t.Errorf("%s: the key is failing = %t", name, got)
 		}
@@ -86,7 +86,7 @@ func TestWhichResponsesCostAConversationItsNode(t *testing.T) {
 		{why: core.WhyRemembered, status: 429, moved: true},
 	} {
 		p, k, o := remembering(t)
-		tried := core.Tried{}
+		tried := pick.Request{}
 		a := begin(t, p, k, &tried, o[0], core.WhyLeastBusy)
 		a.Why = c.why
 		tried.Kind = c.kind
@@ -103,7 +103,7 @@ func TestWhichResponsesCostAConversationItsNode(t *testing.T) {
 
 func TestQueryDoesNotPlaceAConversation(t *testing.T) {
 	p, k, o := remembering(t)
-	begin(t, p, k, &core.Tried{Kind: core.Query}, o[0], core.WhyLeastBusy)
+	begin(t, p, k, &pick.Request{Kind: core.Query}, o[0], core.WhyLeastBusy)
 	if m, _ := choices.Of(p); m.Get(k.Hash, now).Found {
 		t.Error("the key is remembered after a query, want it unknown")
 	}
@@ -125,11 +125,11 @@ func TestBusyResponseOfASessionOrAFailingKeyIsNotRetried(t *testing.T) {
 		p.Settings.RetryOn503 = core.RetryAll
 		earlier := hang(p, k, 2)[0]
 		if c.failing {
-			pick.Finish(p, &earlier, &core.Outcome{Stage: core.StageDone, Status: 500}, core.Replay{}, &core.Tried{}, now)
+			pick.Finish(p, &earlier, &core.Outcome{Stage: core.StageDone, Status: 500}, core.Replay{}, &pick.Request{}, now)
 		}
-		var tried core.Tried
+		k.Stays = c.session
+		var tried pick.Request
 		a := begin(t, p, k, &tried, earlier.Node, core.WhyHome)
-		tried.Session = c.session
 		got := pick.Finish(p, &a, &busy, replays[get], &tried, now)
 		if got != c.want {
 			t.Errorf("%+v: step = %v", c, got)

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/retry"
 )
 
 // A node that refuses requests at once has none in flight, so it would look the least busy. Its
@@ -26,6 +26,8 @@ const (
 // the lowest two bits the sum of the weights, up to refusing.
 type refusals uint64
 
+func refusalsOf(l *core.Live) refusals { return refusals(l.Refusals.Load()) }
+
 func (r refusals) weight() int { return int(r & 3) }
 
 // left returns the part of the load that has not faded, from 0 to 1.
@@ -38,16 +40,18 @@ func (r refusals) age(now mono.Time) time.Duration {
 }
 
 // anotherAccepts reports whether a node that a request has not tried refuses no requests.
-func anotherAccepts(p *core.PoolView, t *core.Tried, now mono.Time) bool {
+func anotherAccepts(p *core.PoolView, h *retry.History, now mono.Time) bool {
 	for i := range p.Nodes {
-		r := refusals(p.Nodes[i].Live.Refusals.Load())
-		if ref := core.NodeRef(i); takesRequests(p, ref) && !t.Has(ref) && !r.count(now) && r.age(now) >= acceptsAfter {
+		r := refusalsOf(p.Nodes[i].Live)
+		accepts := !r.count(now) && r.age(now) >= acceptsAfter
+		if p.Nodes[i].TakesKeys && accepts && !h.Tried(core.NodeRef(i)) {
 			return true
 		}
 	}
 	return false
 }
 
+// count reports whether the refusals count as load.
 func (r refusals) count(now mono.Time) bool { return r.weight() >= refusing && r.left(now) > 0 }
 
 // load returns the number of requests in flight that stands for the refusals of n. It begins at twice
@@ -74,7 +78,7 @@ func refusalWeight(why core.Why, o *core.Outcome) int {
 
 // noteResponse updates the refusals of the node that has sent a response.
 func noteResponse(a *core.Attempt, o *core.Outcome, now mono.Time) {
-	old := refusals(a.Live.Refusals.Load())
+	old := refusalsOf(a.Live)
 	if o.Status < 400 && old.weight() != 0 {
 		a.Live.Refusals.Store(uint64(old &^ 3))
 	} else if weight := refusalWeight(a.Why, o); o.Status >= 400 && weight > 0 {
@@ -82,25 +86,5 @@ func noteResponse(a *core.Attempt, o *core.Outcome, now mono.Time) {
 			weight = min(weight+old.weight(), refusing)
 		}
 		a.Live.Refusals.Store(uint64(now.Milliseconds())<<2 | uint64(weight))
-	}
-}
-
-// Responded must be called at the head of each response in a pool that remembers keys. p must be the
-// view that was passed to Begin.
-//
-// A key loses a node that has not accepted its first request, that is full, or that refuses other keys
-// too. Other errors leave it there: an agent may call an endpoint that the node does not have.
-func Responded(p *core.PoolView, a *core.Attempt, t *core.Tried, status uint16, busy bool, now mono.Time) {
-	if status < 400 {
-		Accepted(p, a, t, now)
-		return
-	}
-	m, ok := choices.Of(p)
-	if !ok || a.Key == 0 || t.Kind == core.Query {
-		return
-	}
-	refused := isFull(status, busy) || a.Why != core.WhyRemembered && a.Why != core.WhyHot && a.Why != core.WhyPanic || refusals(a.Live.Refusals.Load()).count(now)
-	if refused && m.Get(a.Key, now).Node == a.Node {
-		m.Unbind(a.Key, now)
 	}
 }

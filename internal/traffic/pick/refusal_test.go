@@ -14,7 +14,7 @@ import (
 // respond begins an attempt at the given time, ends it with the status that statusOf returns, and returns its node.
 func respond(t *testing.T, p *core.PoolView, k *core.Key, rnd uint64, at mono.Time, statusOf func(core.NodeRef) uint16) core.NodeRef {
 	t.Helper()
-	var tried core.Tried
+	var tried pick.Request
 	a, refusal := pick.Begin(p, k, &tried, rnd, at)
 	if refusal != core.NotRefused {
 		t.Fatalf("Begin refused with %v, want a node", refusal)

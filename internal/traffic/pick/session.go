@@ -5,99 +5,169 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
-	"roost/internal/core/mono"
 	"roost/internal/traffic/sticky"
 )
 
-// chooseSession chooses the node that has a session, however busy it is. That is the node that
-// Roost's cookie names, or else the remembered one.
+// A session stays on its node however busy that is, and waits for it at the hard limit. special_keys.go comes first.
+// A node cannot serve a session if it
 //
-// A new key, and a cookie whose node is gone, take the least busy node if all their concurrent requests
-// will agree on it. Other keys go by the table. ok is false if no node is available.
-func (s *search) chooseSession(o *order, k *core.Key) (_ choice, ok bool) {
-	p := s.pool
-	m, remembers := choices.Of(p)
-	own := core.NoNode
-	tag, named := core.CookieTag(0), false
-	if k.Cookie {
-		tag, named = sticky.Node(k.Bytes)
+//   - is removed, or an operator has taken it down,
+//   - is unhealthy here or for the whole cluster, and its grace for sessions is over (see docs/uses/sessions.md),
+//   - is in backoff, which lasts for a second after a failed connect,
+//   - has failed this request in any other way than by a broken connection, after which it is tried again, or
+//   - is draining, and the session has been unused for the pool's remember.
+//
+// The first of these rules that gives a node which can serve the session decides. Once that node has responded, the
+// session stays there.
+//
+//  1. The session takes the node that Roost's own cookie names. For an unknown node, the request first waits for the
+//     next table.
+//  2. It takes the node that is remembered for its key. For an unknown key, the request first asks the other balancers.
+//  3. A new key that the client has chosen takes the least busy node with room (least_busy.go), if new_keys allows that.
+//     By default it does only in a cluster in which every balancer responds. If no node has room, rule 6 applies,
+//     also when the request comes back from the queue.
+//  4. A session whose node is drained, down or removed takes a node that has joined in the current rollout, unless
+//     that is busy (adopt.go).
+//  5. A session with Roost's own cookie takes the least busy node with room.
+//  6. Any other takes the first node in its order that takes new keys, whatever its load, so that all balancers
+//     agree. If it will be remembered, it prefers a node that has the key in its share.
+//  7. If no node is left, the health checks may be wrong. The session then tries its own node once, unless that is
+//     down or removed, or the pool has fallback: refuse.
+//  8. Otherwise cache.go decides.
+
+// session holds what is known about the session of a request.
+type session struct {
+	memory    choices.Memory
+	remembers bool         // the pool has a memory
+	hasCookie bool         // the key is Roost's own cookie, which names a node
+	fits      bool         // the memory has the key or room for it, and so will keep it on whichever node it gets
+	former    core.NodeRef // the node that had the session but cannot serve it, or NoNode
+}
+
+func chooseForSession(s *search) choice {
+	sess := session{former: core.NoNode}
+	sess.memory, sess.remembers = choices.Of(s.pool)
+
+	if c, ok := sess.byCookie(s); ok {
+		return c
 	}
-	if named {
-		own = s.findTag(o, tag)
-		age := time.Duration(k.CookieAge) * time.Second
-		if k.AwaitNode && s.isUnknown(own, age) {
-			return choice{refusal: core.RefusedUnknownNode}, true
+	if c, ok := sess.byMemory(s); ok {
+		return c
+	}
+	if sess.hasCookie || sess.former != core.NoNode {
+		if c, ok := s.chooseAdopter(sess.former); ok {
+			return c
 		}
-		// The age counts too, because the memory may lack a value that comes back for the first time.
-		if s.hasSessions(own) && !(remembers && draining(p, own) && age >= p.Settings.Remember && m.Idle(m.Get(k.Hash, s.now), s.now)) {
-			return s.chooseOrWait(own, core.WhyCookie), true
+	}
+	if sess.hasCookie {
+		if ref := s.leastBusy(core.RowLen); ref != core.NoNode {
+			return choice{node: ref, why: core.WhyLeastBusy}
 		}
 	}
-	isNew := false // the memory will keep the key on whichever node it gets
-	if remembers {
-		c := m.Get(k.Hash, s.now)
-		isNew = c.Free || c.Found
-		switch {
-		case !c.Found && !named && k.Recall:
-			return choice{refusal: core.RefusedUnknownKey}, true
-		case c.Found && k.AwaitNode && s.isUnknown(c.Node, c.Age):
-			return choice{refusal: core.RefusedUnknownNode}, true
-		case s.hasSessions(c.Node) && !(draining(p, c.Node) && m.Idle(c, s.now)):
-			return s.chooseOrWait(c.Node, core.WhyRemembered), true
-		case k.MayBeNew && m.PlacesByLoad(c, p.Settings.NewKeys, s.now):
-			if ref := m.Propose(k.Hash, s.leastBusy(o, core.RowLen)); s.hasSessions(ref) {
-				return s.chooseOrWait(ref, core.WhyLeastBusy), true
-			}
-		case own == core.NoNode:
-			own = c.Node
+	if c, ok := s.chooseFirstServing(sess.fits); ok {
+		return c
+	}
+	if sess.mayTryFormer(s) {
+		return s.chooseOrWait(sess.former, core.WhyPanic)
+	}
+	return chooseForCache(s)
+}
+
+// byCookie applies rule 1.
+func (sess *session) byCookie(s *search) (_ choice, ok bool) {
+	if !s.key.Cookie {
+		return choice{}, false
+	}
+	tag, ok := sticky.Node(s.key.Bytes)
+	if !ok {
+		return choice{}, false
+	}
+	sess.hasCookie = true
+	named, age := s.findTag(tag), time.Duration(s.key.CookieAge)*time.Second
+	if s.awaitsTable(named, age) {
+		return refuse(core.RefusedUnknownNode), true
+	}
+	if s.servesSessions(named) && !(s.node(named).Draining && sess.cookieIsIdle(s, age)) {
+		return s.chooseOrWait(named, core.WhyCookie), true
+	}
+	sess.former = named
+	return choice{}, false
+}
+
+// cookieIsIdle reports whether a session with Roost's own cookie has been unused for the pool's remember. The
+// cookie's age counts too, because the memory may lack a value that comes back for the first time.
+func (sess *session) cookieIsIdle(s *search, age time.Duration) bool {
+	return sess.remembers && age >= s.pool.Settings.Remember && sess.memory.Idle(sess.memory.Get(s.hash, s.now), s.now)
+}
+
+// byMemory applies rules 2 and 3.
+func (sess *session) byMemory(s *search) (_ choice, ok bool) {
+	if !sess.remembers {
+		return choice{}, false
+	}
+	known := sess.memory.Get(s.hash, s.now)
+	sess.fits = known.Found || known.Free
+	switch {
+	case !known.Found && !sess.hasCookie && s.key.Recall:
+		return refuse(core.RefusedUnknownKey), true
+	case known.Found && s.awaitsTable(known.Node, known.Age):
+		return refuse(core.RefusedUnknownNode), true
+	case s.keepsSession(sess.memory, known):
+		return s.chooseOrWait(known.Node, core.WhyRemembered), true
+	case s.key.MayBeNew && sess.memory.PlacesByLoad(known, s.pool.Settings.NewKeys, s.now):
+		// Propose returns the same node to all concurrent requests of the key.
+		if ref := sess.memory.Propose(s.hash, s.leastBusy(core.RowLen)); s.servesSessions(ref) {
+			return s.chooseOrWait(ref, core.WhyLeastBusy), true
 		}
-	}
-	ref := core.NoNode
-	if named || own != core.NoNode {
-		ref = s.adopter(own)
-	}
-	if named && ref == core.NoNode {
-		ref = s.leastBusy(o, core.RowLen)
-	}
-	if ref != core.NoNode {
-		return choice{node: ref, why: core.WhyLeastBusy}, true
-	}
-	if c, ok := s.chooseByTable(k, isNew); ok {
-		return c, true
-	}
-	// If all nodes seem to have failed, the checks may be wrong. The session must then not be lost.
-	if own != core.NoNode && !p.Settings.RefuseUnhealthy && s.isListed(own) && !s.wasTried(own) {
-		return s.chooseOrWait(own, core.WhyPanic), true
+	case sess.former == core.NoNode:
+		sess.former = known.Node
 	}
 	return choice{}, false
 }
 
-// chooseByTable chooses the first node in service in a key's order, however busy it is. A new key
-// prefers a node that admits it.
-func (s *search) chooseByTable(k *core.Key, isNew bool) (_ choice, ok bool) {
-	p := s.pool
-	w := p.Table.Walk(k.Hash)
-	first := choice{node: core.NoNode}
+// chooseFirstServing applies rule 6. respectsShares must be false if the key's node will not be remembered,
+// because the key would move again when a share grows.
+func (s *search) chooseFirstServing(respectsShares bool) (first choice, ok bool) {
+	w := s.pool.Table.Walk(s.hash)
 	for i := 0; ; i++ {
-		ref, home := w.Next()
-		if ref == core.NoNode {
-			break
-		}
-		switch {
-		case !takesRequests(p, ref) || !s.hasSessions(ref):
-		case !isNew || s.wants(ref):
-			return s.chooseOrWait(ref, why(&w, i, home, false)), true
-		case first.node == core.NoNode:
-			first = s.chooseOrWait(ref, why(&w, i, home, false))
+		switch ref, home := w.Next(); {
+		case ref == core.NoNode:
+			return first, ok
+		case !s.node(ref).TakesKeys || !s.servesSessions(ref):
+		case !respectsShares || s.wants(ref):
+			return s.chooseOrWait(ref, whyAt(&w, i, home)), true
+		case !ok:
+			first, ok = s.chooseOrWait(ref, whyAt(&w, i, home)), true
 		}
 	}
-	return first, first.node != core.NoNode
+}
+
+// mayTryFormer reports whether rule 7 applies.
+func (sess *session) mayTryFormer(s *search) bool {
+	if sess.former == core.NoNode || s.pool.Settings.RefuseUnhealthy {
+		return false
+	}
+	return s.node(sess.former).Listed && !s.wasTried(sess.former)
+}
+
+// servesSessions reports whether this request could be served by a node that has its session. ref may be NoNode.
+func (s *search) servesSessions(ref core.NodeRef) bool {
+	if ref == core.NoNode {
+		return false
+	}
+	n := s.node(ref)
+	return n.KeepsSessions && !n.InBackoff(s.now) && !s.wasTried(ref)
+}
+
+// keepsSession reports whether a session stays on its remembered node.
+func (s *search) keepsSession(m choices.Memory, known choices.Choice) bool {
+	return s.servesSessions(known.Node) && !(s.node(known.Node).Draining && m.Idle(known, s.now))
 }
 
 // findTag returns the node with a tag, or NoNode.
-func (s *search) findTag(o *order, tag core.CookieTag) core.NodeRef {
+func (s *search) findTag(tag core.CookieTag) core.NodeRef {
 	nodes := s.pool.Nodes
-	if home := o.row[0]; home != core.NoNode && nodes[home].Tag == tag {
+	if home := s.row()[0]; home != core.NoNode && nodes[home].Tag == tag {
 		return home // the usual case; see sticky.AppendValue
 	}
 	for ref := range nodes {
@@ -111,81 +181,15 @@ func (s *search) findTag(o *order, tag core.CookieTag) core.NodeRef {
 // tableLag is ample time for a table to reach all balancers, even if their clocks differ.
 const tableLag = 30 * time.Second
 
-// isUnknown reports whether a session's node may have been added so recently that this balancer
-// lacks the table or the address. age is the time since the session was known to be on that node.
-func (s *search) isUnknown(ref core.NodeRef, age time.Duration) bool {
-	if ref == core.NoNode {
+// awaitsTable reports whether the request should wait, because its session's node may have been added so recently that this
+// balancer lacks the table or the address. age is the time since the session was known to be on that node.
+func (s *search) awaitsTable(ref core.NodeRef, age time.Duration) bool {
+	switch {
+	case !s.key.AwaitNode:
+		return false
+	case ref == core.NoNode:
 		// A long roster may have forgotten the node, and then no table will bring it back.
 		return age < tableLag || len(s.pool.Nodes) <= core.MinRemovedNodes
 	}
-	return s.pool.Table.Roster[ref].Weight > 0 && s.pool.Nodes[ref].Addr == ""
-}
-
-// isListed reports whether a node is up or draining.
-func (s *search) isListed(ref core.NodeRef) bool {
-	n := &s.pool.Nodes[ref]
-	return s.pool.Table.Roster[ref].Weight > 0 && n.Addr != "" && n.AdminState != core.AdminDown && !n.Unannounced
-}
-
-// hasSessions reports whether the sessions of a node can be served there.
-func (s *search) hasSessions(ref core.NodeRef) bool {
-	if ref == core.NoNode || !s.isListed(ref) || s.wasTried(ref) {
-		return false
-	}
-	n := &s.pool.Nodes[ref]
-	if n.InGrace && (s.pool.ActiveNodes > 0 || !s.pool.Settings.RefuseUnhealthy) {
-		return !s.isHeld(ref)
-	}
-	return !s.pool.Liveness.IsDead(ref) && (n.Via != nil || n.Health != core.Unhealthy) && !s.isHeld(ref)
-}
-
-// chooseOrWait chooses a node, or makes the request wait for it if it is at its hard limit.
-func (s *search) chooseOrWait(ref core.NodeRef, why core.Why) choice {
-	if s.full(ref) {
-		return choice{node: ref, refusal: core.RefusedFull, onlyNode: true}
-	}
-	return choice{node: ref, why: why}
-}
-
-// Bind makes a node the node of a session, if p remembers keys.
-func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
-	if m, ok := choices.Of(p); ok {
-		m.Put(k, node, 0, now)
-	}
-}
-
-// Offer records a new value of Roost's own cookie, if p remembers keys.
-func Offer(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
-	if m, ok := choices.Of(p); ok {
-		m.Offer(k, node, now)
-	}
-}
-
-// KeepInUse renews a session that has a connection to a node, unless the session has moved since.
-func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now mono.Time) {
-	if m, ok := choices.Of(p); ok && m.KeepsSessions() {
-		if ref := m.Get(k, now).Node; ref != core.NoNode && p.Nodes[ref].Live == node {
-			m.Put(k, ref, 0, now)
-		}
-	}
-}
-
-// Accepted must be called when the node of an attempt has responded, unless it was busy, or has
-// accepted a raw connection. p must be the view that was passed to Begin.
-func Accepted(p *core.PoolView, a *core.Attempt, t *core.Tried, now mono.Time) {
-	if t.Binds && !learnedMeanwhile(p, a, t, now) {
-		Bind(p, a.Key, a.Node, now)
-	}
-}
-
-// learnedMeanwhile reports whether a session is remembered on another node that can serve it, as when
-// a peer's update arrives during the attempt. The attempt was then a wrong guess, and is no move.
-func learnedMeanwhile(p *core.PoolView, a *core.Attempt, t *core.Tried, now mono.Time) bool {
-	m, ok := choices.Of(p)
-	if !ok || !t.Session || a.Why == core.WhyCookie {
-		return false
-	}
-	s := search{pool: p, tried: t, now: now}
-	c := m.Get(a.Key, now)
-	return c.Node != a.Node && s.hasSessions(c.Node) && !(draining(p, c.Node) && m.Idle(c, now))
+	return s.pool.Table.Roster[ref].Weight > 0 && s.node(ref).Addr == ""
 }

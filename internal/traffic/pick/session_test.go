@@ -21,6 +21,7 @@ import (
 func sessionPool(t testing.TB, newKeys core.NewKeys, weights ...int) (*core.PoolView, choices.Memory) {
 	p := pool(t, shared, weights...)
 	p.Settings.Keeps = core.KeepsSessions
+	p.Seal()
 	p.Settings.NoSpread = true
 	p.Settings.Remember = time.Minute
 	p.Settings.NewKeys = newKeys
@@ -40,7 +41,7 @@ func cookieOf(p *core.PoolView, node core.NodeRef, rnd uint64) *core.Key {
 
 // visit runs a request that ends at once, and returns its node.
 func visit(t testing.TB, p *core.PoolView, k *core.Key, rnd uint64, at mono.Time) core.NodeRef {
-	a, refusal := pick.Begin(p, k, &core.Tried{}, rnd, at)
+	a, refusal := pick.Begin(p, k, &pick.Request{}, rnd, at)
 	if refusal != core.NotRefused {
 		t.Errorf("Begin refused with %v, want a node", refusal)
 		return core.NoNode
@@ -62,7 +63,7 @@ func TestRequestWithoutAKeyBeginsASessionOnTheLeastBusyNode(t *testing.T) {
 	for idle := range core.NodeRef(8) {
 		p, _ := sessionPool(t, core.NewKeysAuto, equal(8)...)
 		loadAllBut(p, idle)
-		begin(t, p, nil, &core.Tried{}, idle, core.WhyBalance)
+		begin(t, p, nil, &pick.Request{}, idle, core.WhyBalance)
 	}
 }
 
@@ -90,12 +91,12 @@ func TestUnknownKeyIsPlacedByLoadOnlyWhereThatIsSafe(t *testing.T) {
 				c.prepare(p, m, k)
 			}
 			if !c.byLoad {
-				begin(t, p, k, &core.Tried{}, o[0], core.WhyHome)
+				begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
 				return
 			}
-			begin(t, p, k, &core.Tried{}, o[3], core.WhyLeastBusy)
+			begin(t, p, k, &pick.Request{}, o[3], core.WhyLeastBusy)
 			load(p, o[3], 100)
-			begin(t, p, k, &core.Tried{}, o[3], core.WhyRemembered)
+			begin(t, p, k, &pick.Request{}, o[3], core.WhyRemembered)
 		})
 	}
 }
@@ -105,7 +106,7 @@ func TestConcurrentFirstRequestsOfASessionAgree(t *testing.T) {
 	k := chosenKey("job")
 	o := order(p, k)
 	m.Propose(p.Table.Hash.Sum(k.Bytes), o[2]) // by a thread that has not yet bound the key
-	begin(t, p, k, &core.Tried{}, o[2], core.WhyLeastBusy)
+	begin(t, p, k, &pick.Request{}, o[2], core.WhyLeastBusy)
 
 	var nodes [4][500]core.NodeRef
 	var threads sync.WaitGroup
@@ -184,6 +185,7 @@ func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
 		p.Nodes[leaver].AdminState = core.AdminDown
 		p.Nodes[newcomer].Newcomer = true
 		c.change(p)
+		p.Seal()
 		if got := visit(t, p, cookieOf(p, leaver, 1), 0, now); (got == newcomer) != c.adopts {
 			t.Errorf("%s: the session went to node %d; want adoption by node %d = %t", name, got, newcomer, c.adopts)
 		}
@@ -195,7 +197,7 @@ func TestSessionLeavesANodeInGraceThatIsInBackoff(t *testing.T) {
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	kill(p, own)
 	p.Nodes[own].InGrace = true
-	begin(t, p, cookieOf(p, own, 1), &core.Tried{}, own, core.WhyCookie)
+	begin(t, p, cookieOf(p, own, 1), &pick.Request{}, own, core.WhyCookie)
 	p.Nodes[own].Live.BackoffUntil.Store(now + 1)
 	if got := visit(t, p, cookieOf(p, own, 1), 0, now); got == own {
 		t.Errorf("the session went to node %d, which is in backoff; want another node", got)
@@ -224,12 +226,12 @@ func TestNewSessionDoesNotAllocate(t *testing.T) {
 		return
 	}
 	p, _ := sessionPool(t, core.NewKeysByLoad, equal(sized(20, 1000))...)
-	var tried core.Tried
+	var tried pick.Request
 	k := &core.Key{Hash: 1, MayBeNew: true}
 	allocs := testing.AllocsPerRun(100, func() {
 		k.Hash += 0x9e37_79b9_7f4a_7c15
 		for _, k := range [...]*core.Key{nil, k} {
-			tried = core.Tried{}
+			tried = pick.Request{}
 			a, _ := pick.Begin(p, k, &tried, 1, now)
 			pick.Release(&a)
 		}

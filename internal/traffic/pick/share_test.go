@@ -15,14 +15,14 @@ import (
 )
 
 func setShare(p *core.PoolView, ref core.NodeRef, thousandths uint32) {
-	p.EffectiveWeight += uint64(thousandths) - uint64(p.Nodes[ref].EffectiveWeight)
 	p.Nodes[ref].EffectiveWeight = thousandths
+	p.Seal()
 }
 
 // nodesOfKeys sends one request for each of n keys.
 func nodesOfKeys(p *core.PoolView, prefix string, n int) (nodes []core.NodeRef, atFirst float64) {
 	for i := range n {
-		var tried core.Tried
+		var tried pick.Request
 		a, _ := pick.Begin(p, key(fmt.Sprint(prefix, i)), &tried, 1, now)
 		pick.Accepted(p, &a, &tried, now)
 		pick.Release(&a)
@@ -63,7 +63,7 @@ func TestShareAppliesToRequestsWithoutAKey(t *testing.T) {
 	setShare(p, 0, 200)
 	got := 0
 	for rnd := range uint64(1000) {
-		a, _ := pick.Begin(p, nil, &core.Tried{}, rnd*0x9e3779b97f4a7c15, now)
+		a, _ := pick.Begin(p, nil, &pick.Request{}, rnd*0x9e3779b97f4a7c15, now)
 		got += 1 - int(a.Node)
 		pick.Release(&a)
 	}
@@ -75,6 +75,7 @@ func TestShareAppliesToRequestsWithoutAKey(t *testing.T) {
 func TestReducedShareMovesNoSession(t *testing.T) {
 	p := pool(t, shared, equal(4)...)
 	p.Settings.Keeps = core.KeepsSessions
+	p.Seal()
 	p.Settings.NoSpread = true
 	p.Settings.Remember = time.Hour
 	choices.Configure(p.Live, time.Hour, false, now)
@@ -91,7 +92,7 @@ func TestReducedShareMovesNoSession(t *testing.T) {
 // hang begins n attempts that get no response.
 func hang(p *core.PoolView, k *core.Key, n int) (attempts []core.Attempt) {
 	for i := range uint64(n) {
-		if a, refusal := pick.Begin(p, k, &core.Tried{}, i*0x9e3779b97f4a7c15, now); refusal == core.NotRefused {
+		if a, refusal := pick.Begin(p, k, &pick.Request{}, i*0x9e3779b97f4a7c15, now); refusal == core.NotRefused {
 			attempts = append(attempts, a)
 		}
 	}
@@ -130,7 +131,7 @@ func TestOnlyAFailingKeyIsRefusedBesideNodesWithRoom(t *testing.T) {
 		p.Settings.MaxInFlight = 4
 		k := key("k")
 		a := hang(p, k, 5)[0]
-		pick.Finish(p, &a, &core.Outcome{Stage: core.StageDone, Status: status}, core.Replay{}, &core.Tried{}, now)
+		pick.Finish(p, &a, &core.Outcome{Stage: core.StageDone, Status: status}, core.Replay{}, &pick.Request{}, now)
 		if got := len(hang(p, k, 100)); got != want {
 			t.Errorf("after a %d, %d more requests got a node, want %d", status, got, want)
 		}
@@ -156,7 +157,7 @@ func TestPinHoldsUpToTheHardLimit(t *testing.T) {
 
 // callWithRetries sends a request to nodes of which some refuse it.
 func callWithRetries(p *core.PoolView, k *core.Key, at mono.Time, refuses func(core.NodeRef) bool) (attempts int, served bool) {
-	var tried core.Tried
+	var tried pick.Request
 	for {
 		a, _ := pick.Begin(p, k, &tried, 1, at)
 		o := core.Outcome{Stage: core.StageHead, Status: 200, Sent: true}
@@ -165,7 +166,7 @@ func callWithRetries(p *core.PoolView, k *core.Key, at mono.Time, refuses func(c
 			o.Busy = true
 		}
 		if pick.Finish(p, &a, &o, replays[get], &tried, at) != core.StepRetry {
-			return int(tried.N), !o.Busy
+			return int(tried.History.NodesTried()), !o.Busy
 		}
 	}
 }

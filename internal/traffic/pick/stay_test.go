@@ -28,7 +28,7 @@ func TestSessionStaysWhileItsNodeCanServeIt(t *testing.T) {
 		{[]string{"ejected", "in grace"}, true},
 		{[]string{"ejected"}, false},
 		{[]string{"dead"}, false},
-		{[]string{"held"}, false},
+		{[]string{"in backoff"}, false},
 		{[]string{"down"}, false},
 		{[]string{"unannounced"}, false},
 	} {
@@ -67,7 +67,7 @@ func TestOnlyIdleSessionsLeaveADrainingNode(t *testing.T) {
 		pick.KeepInUse(p, k.Hash, p.Nodes[0].Live, later) // a connection from before a move renews nothing
 		setState(p, own, c.state)
 		sticky.SetAge(k, int64(later))
-		a, _ := pick.Begin(p, k, &core.Tried{}, 0, later)
+		a, _ := pick.Begin(p, k, &pick.Request{}, 0, later)
 		if (a.Node == own) != c.stays || c.stays && (a.Why == core.WhyCookie) != c.cookie {
 			t.Errorf("%+v: the session of node %d went to node %d (%v)", c, own, a.Node, a.Why)
 		}
@@ -78,7 +78,7 @@ func TestSessionWaitsForItsFullNode(t *testing.T) {
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	p.Settings.MaxInFlight = 1
 	load(p, 2, 1)
-	waitsFor(t, p, cookieOf(p, 2, 1), &core.Tried{}, 2)
+	waitsFor(t, p, cookieOf(p, 2, 1), &pick.Request{}, 2)
 }
 
 func TestSessionKeepsItsNodeWhenAllNodesSeemToHaveFailed(t *testing.T) {
@@ -87,12 +87,12 @@ func TestSessionKeepsItsNodeWhenAllNodesSeemToHaveFailed(t *testing.T) {
 	o := order(p, k)
 	pick.Bind(p, k.Hash, o[2], now)
 	kill(p, o...)
-	var tried core.Tried
+	var tried pick.Request
 	begin(t, p, k, &tried, o[2], core.WhyPanic)
 	begin(t, p, k, &tried, o[0], core.WhyPanic)
 	p.Settings.RefuseUnhealthy = true
 	setState(p, o[2], "in grace")
-	refused(t, p, k, &core.Tried{}, core.RefusedEmpty)
+	refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
 	p.Settings.RefuseUnhealthy = false
 	turn(t, p, k, o[2], core.WhyRemembered)
 	setState(p, o[2], "down")
@@ -118,11 +118,11 @@ func TestSessionWaitsForNewsOfAnUnknownNodeOrKey(t *testing.T) {
 		k.AwaitNode = c.await
 		k.Recall = true
 		if !c.cookie {
-			refused(t, p, k, &core.Tried{}, core.RefusedUnknownKey)
+			refused(t, p, k, &pick.Request{}, core.RefusedUnknownKey)
 			pick.Bind(p, k.Hash, 2, now)
 		}
 		setState(p, 2, c.state)
-		if _, got := pick.Begin(p, k, &core.Tried{}, 0, now); got != c.want {
+		if _, got := pick.Begin(p, k, &pick.Request{}, 0, now); got != c.want {
 			t.Errorf("%+v: refusal = %v", c, got)
 		}
 	}
@@ -130,7 +130,7 @@ func TestSessionWaitsForNewsOfAnUnknownNodeOrKey(t *testing.T) {
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	k := cookieOf(larger, 4, 1)
 	k.AwaitNode = true
-	refused(t, p, k, &core.Tried{}, core.RefusedUnknownNode)
+	refused(t, p, k, &pick.Request{}, core.RefusedUnknownNode)
 }
 
 func TestSessionIsBoundWhenItsNodeAccepts(t *testing.T) {
@@ -141,7 +141,7 @@ func TestSessionIsBoundWhenItsNodeAccepts(t *testing.T) {
 		p, m := sessionPool(t, core.NewKeysAuto, equal(4)...)
 		k := key("job")
 		o := order(p, k)
-		var tried core.Tried
+		var tried pick.Request
 		a := begin(t, p, k, &tried, o[0], core.WhyHome)
 		if m.Get(k.Hash, now).Found {
 			t.Fatal("the session was bound before its node responded")
@@ -165,17 +165,18 @@ func TestClientStaysUnderLoadButLeavesADrainingNode(t *testing.T) {
 		own, why, next, nextWhy := o[0], core.WhyHome, o[1], core.WhyNextHome
 		if remembers {
 			p.Settings.Remember = time.Minute
+			p.Seal()
 			choices.Configure(p.Live, time.Minute, false, 0)
 			pick.Bind(p, k.Hash, o[2], now)
 			own, why, next, nextWhy = o[2], core.WhyRemembered, o[0], core.WhyHome
 		}
 		load(p, own, 1000)
-		var tried core.Tried
-		if a := begin(t, p, k, &tried, own, why); !tried.Session || tried.Binds || a.KeyCounter != nil {
-			t.Errorf("remember %t: Session = %t, Binds = %t, counter %v; want a session that is neither bound nor spread", remembers, tried.Session, tried.Binds, a.KeyCounter)
+		var tried pick.Request
+		if a := begin(t, p, k, &tried, own, why); !tried.InSession() || a.KeyCounter != nil {
+			t.Errorf("remember %t: InSession = %t, counter %v; want a session that is not spread", remembers, tried.InSession(), a.KeyCounter)
 		}
 		setState(p, own, "draining")
-		begin(t, p, k, &core.Tried{}, next, nextWhy)
+		begin(t, p, k, &pick.Request{}, next, nextWhy)
 	}
 }
 
@@ -248,7 +249,7 @@ func TestCookieOfAFailedNodeTakesTheLeastBusyNode(t *testing.T) {
 		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 		k := cookieOf(p, 0, 1)
 		loadAllBut(p, idle)
-		var tried core.Tried
+		var tried pick.Request
 		begin(t, p, k, &tried, 0, core.WhyCookie)
 		begin(t, p, k, &tried, idle, core.WhyRetry)
 	}

@@ -22,7 +22,7 @@ func Stray(p *core.PoolView, k core.KeyHash, at core.NodeRef) (owner core.NodeRe
 	if p.Liveness.IsDead(at) {
 		return owner, MoveNow
 	}
-	if p.Pace.Paused || p.Minority || !reachable(&p.Nodes[owner]) {
+	if p.Pace.Paused || p.Minority || !p.Nodes[owner].Reachable {
 		return owner, MoveLater
 	}
 	return owner, MovePaced
@@ -31,25 +31,13 @@ func Stray(p *core.PoolView, k core.KeyHash, at core.NodeRef) (owner core.NodeRe
 // StrayWithoutKey returns the urgency for a node's long connections that have no key. They leave a
 // draining node if another node can accept them, unless the pool moves only idle keys.
 func StrayWithoutKey(p *core.PoolView, at core.NodeRef) Urgency {
-	if int(at) >= len(p.Nodes) || p.Settings.Moves.WhenIdle || !draining(p, at) {
+	if int(at) >= len(p.Nodes) || p.Settings.Moves.WhenIdle || !p.Nodes[at].Draining {
 		return AtHome
 	}
 	for i := 0; i < len(p.Nodes) && !p.Pace.Paused; i++ {
-		ref := core.NodeRef(i)
-		if p.Table.Roster[i].Weight > 0 && !draining(p, ref) && !p.Liveness.IsDead(ref) && reachable(&p.Nodes[i]) {
+		if n := &p.Nodes[i]; n.MayOwn && n.Reachable && !n.Draining {
 			return MovePaced
 		}
 	}
 	return MoveLater
-}
-
-// draining reports whether a node is draining. It also checks the table, because a process replaced
-// by a binary upgrade receives no admin states.
-func draining(p *core.PoolView, ref core.NodeRef) bool {
-	listed := &p.Table.Roster[ref]
-	return p.Nodes[ref].AdminState == core.AdminDraining || listed.Closed && listed.Weight > 0
-}
-
-func reachable(n *core.NodeView) bool {
-	return n.Addr != "" && !n.Unannounced && (n.Health != core.Unhealthy || n.Via != nil)
 }

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"net/netip"
-	"slices"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -36,7 +35,7 @@ type Peer struct {
 type outgoing struct {
 	Pool      *core.PoolView
 	port      *string // name of the nodes' port; a pointer keeps the exchange in its size class
-	tried     core.Tried
+	tried     pick.Request
 	method    h1.Method
 	bodiless  bool // the client's body is not sent
 	Redirects bool // the client may be redirected to its node
@@ -228,7 +227,7 @@ func (x *attempts) start(a core.Attempt, now mono.Time) {
 	if local := a.Live.Local.Load(); local != nil {
 		local.NoteClient(x.Request.Client)
 	}
-	r.Node, r.Via, r.Why, r.Tries = a.ID, "", a.Why, x.tried.Attempts
+	r.Node, r.Via, r.Why, r.Tries = a.ID, "", a.Why, x.tried.History.Attempts()
 	if a.Via != nil {
 		r.Via = a.Via.Member
 	}
@@ -240,34 +239,10 @@ func (x *attempts) start(a core.Attempt, now mono.Time) {
 // pool, the old pool view stays in use.
 func (x *attempts) Refresh(s *core.Snapshot) {
 	if p := s.Pool(x.Pool.ID); p != nil {
-		translateTried(&x.tried, x.Pool, p)
+		x.tried.History.Translate(x.Pool, p)
 		x.Pool = p
 		x.Key.Hash = 0 // the table may have another hash key
 	}
-}
-
-// translateTried rewrites the node references in t from one pool view to another.
-func translateTried(t *core.Tried, from, to *core.PoolView) {
-	if from.Table == to.Table {
-		return
-	}
-	for i, ref := range t.Refs[:t.N] {
-		t.Refs[i] = translate(ref, from, to)
-	}
-	if t.Drop != core.NoDrop {
-		t.DroppedBy = translate(t.DroppedBy, from, to)
-	}
-}
-
-// translate finds a node by its Live pointer. It returns NoNode if the node is gone.
-func translate(ref core.NodeRef, from, to *core.PoolView) core.NodeRef {
-	if ref != core.NoNode {
-		live := from.Nodes[ref].Live
-		if at := slices.IndexFunc(to.Nodes, func(n core.NodeView) bool { return n.Live == live }); at >= 0 {
-			return core.NodeRef(at)
-		}
-	}
-	return core.NoNode
 }
 
 // Abandon ends an attempt without an outcome, because the engine failed or is handing it off.

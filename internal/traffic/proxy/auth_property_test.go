@@ -124,6 +124,7 @@ func TestNoRequestReachesARestrictedPathWithoutConsent(t *testing.T) {
 		for i := range 200 {
 			if i == 150 {
 				s.snap.Pool("login").Nodes[0].EffectiveWeight = 0 // it fails its health checks
+				s.snap.Pool("login").Seal()
 			}
 			target, forged := g.target(), g.oneOf(trusted...)
 			v := s.get(core.ListenerID(g.IntN(2)), target, g.oneOf("Host: app.test", "Host: APP.test:80", "Host: public.test"),

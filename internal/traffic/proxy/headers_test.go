@@ -9,6 +9,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 )
 
@@ -134,7 +135,7 @@ func TestCookieIsMadeOnceAndMakesTheResponsePrivate(t *testing.T) {
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	key := string(w.x.Key.Bytes)
 	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
-	w.x.tried = core.Tried{} // there is only one node
+	w.x.tried = pick.Request{} // there is only one node
 	w.x.Choose(2, noon)
 	answer := lines("HTTP/1.1 200 OK", `Cache-Control: Public, max-age=60, private="a, b"`, "CDN-Cache-Control: max-age=60", "Set-Cookie: app=1", "Content-Length: 0")
 	_, got := w.respond(answer)

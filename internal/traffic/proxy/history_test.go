@@ -63,6 +63,7 @@ func (s *site) travel(cookie string, nodes []behaviour) journey {
 			step = x.End(core.StageConnect, core.FaultRefused, nil, s.now)
 			if s.pool.Table.Policy.Owner != core.Shared {
 				s.pool.Liveness.Dead[0] |= 1 << node // the balancers agree
+				s.pool.Seal()
 			}
 		case crashing, b == losesWorker, x.Reused && (b == closedIdle || b == restarts):
 			j.dropped[node]++
@@ -113,8 +114,9 @@ func TestRetriesOverAllBehavioursOfFourNodes(t *testing.T) {
 				}
 				for i := range 8 * 8 * 8 * 8 {
 					nodes := []behaviour{all[i&7], all[i>>3&7], all[i>>6&7], all[i>>9]}
-					s.now = s.now.Add(time.Minute) // holds and refusals expire
+					s.now = s.now.Add(time.Minute) // backoffs and refusals expire
 					p.Liveness = &core.Liveness{Dead: []uint64{0}}
+					p.Seal()
 					p.Live.Budget.Tenths.Store(0)
 					j := s.travel(kind.cookie, nodes)
 					// These behaviours do no harm, and cost no try in a pool that waits.
@@ -161,7 +163,7 @@ func TestRequestThatTheOnlyNodeDroppedWaitsOnlyIfThatNodeIsOut(t *testing.T) {
 		w.request(lines("GET / HTTP/1.1", "Host: h"))
 		if out {
 			p.Nodes[0].EffectiveWeight = 0
-			p.ActiveNodes = 0
+			p.Seal()
 		}
 		w.x.Sent = true
 		w.x.End(core.StageHead, core.FaultReset, nil, noon)

@@ -72,6 +72,7 @@ func TestRequestThatOneStoppingNodeBrokeWaitsOutTheOutage(t *testing.T) {
 			s := newSite(t, core.MissingBalance)
 			s.pool.Settings.Keeps = core.KeepsCache
 			s.pool.Settings.Remember = 0
+			s.pool.Seal()
 			s.pool.Settings.MaxTries = 3
 			s.pool.Settings.QueueLen = 1
 			s.pool.RecentlyUp = true

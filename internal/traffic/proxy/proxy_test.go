@@ -36,9 +36,10 @@ func newWorld(t testing.TB) *world {
 	for range table.Slots() / core.PageSlots {
 		table.Pages = append(table.Pages, page)
 	}
-	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{}, EffectiveWeight: core.WeightOne, ActiveNodes: 1,
+	pool := core.PoolView{ID: "p", Table: table, Live: &core.PoolLive{},
 		Settings: core.PoolSettings{MaxTries: 3, ReplayBody: 1 << 16},
 		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}}
+	pool.Seal()
 	rt := &core.Route{Name: "r", PoolID: "p", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}}}}
 	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &core.Snapshot{
 		Listeners: []core.ListenerView{{Name: "main", Routes: []*core.Route{rt}, FieldNames: []string{"x-tenant"},

@@ -29,8 +29,8 @@ func (x *Exchange) awaitsHome(now mono.Time) bool {
 	if x.Pool.Settings.MaxInFlight == 0 || !x.keyed {
 		return false
 	}
-	x.tried.Full = admit.AwaitedHome(x.Pool, &x.Key, &x.tried, now)
-	return x.tried.Full != core.NoNode
+	x.tried.Awaited = admit.AwaitedHome(x.Pool, &x.Key, &x.tried, now)
+	return x.tried.Awaited != core.NoNode
 }
 
 // MayQueue reports whether the request should wait in its pool's queue after a refusal.
@@ -58,7 +58,7 @@ func (x *Exchange) StillQueued(r core.Refusal) (rest time.Duration) {
 	if r != core.RefusedEmpty {
 		return 0
 	}
-	return pick.Rest(&x.tried)
+	return x.tried.History.Rest()
 }
 
 // QueuedAt returns when the request began to wait.
@@ -73,18 +73,16 @@ func (x *Exchange) KeyHash() core.KeyHash {
 }
 
 // WaitsFor returns the node for which the request must wait after a refusal, or NoNode if any will do.
-func (x *Exchange) WaitsFor() core.NodeRef { return x.tried.Full }
+func (x *Exchange) WaitsFor() core.NodeRef { return x.tried.Awaited }
 
 // awaitsNodes reports whether a refusal is due to an outage that the client should wait out.
 func (x *attempts) awaitsNodes(r core.Refusal) bool {
-	return r == core.RefusedEmpty && pick.WaitsForOutage(x.Pool, &x.tried)
+	return r == core.RefusedEmpty && x.tried.History.WaitsForOutage(x.Pool, x.tried.Kind)
 }
 
 // asOutage returns RefusedEmpty in place of r if the nodes are down and the client may wait for them.
 func (x *attempts) asOutage(r core.Refusal) core.Refusal {
-	down := x.tried.Down || x.tried.Redial && x.Pool.ActiveNodes == 0
-	noOwner := r == core.RefusedOwner && x.Pool.ActiveNodes == 0 && !x.Pool.Minority
-	if (r == core.RefusedTried && down || noOwner && (down || x.tried.N == 0)) && x.awaitsNodes(core.RefusedEmpty) {
+	if x.tried.History.IsOutage(x.Pool, r) && x.awaitsNodes(core.RefusedEmpty) {
 		return core.RefusedEmpty
 	}
 	return r

@@ -27,8 +27,9 @@ func (w *world) next() *core.Snapshot {
 		table.Pages = append(table.Pages, page)
 	}
 	pool := *old
-	pool.Table, pool.ActiveNodes, pool.EffectiveWeight = &table, 2, 2*core.WeightOne
+	pool.Table = &table
 	pool.Nodes = append([]core.NodeView{{ID: "new", Addr: "10.0.0.9:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}, old.Nodes...)
+	pool.Seal()
 	return &core.Snapshot{Listeners: w.snap.Listeners, Pools: []core.PoolView{{ID: "other"}, pool}}
 }
 
@@ -68,6 +69,7 @@ func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 		next := w.next()
 		p := &next.Pools[1]
 		p.Nodes[1] = core.NodeView{ID: "n2", Addr: "10.0.0.2:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}
+		p.Seal()
 		w.x.Refresh(next)
 	}
 	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n2" {

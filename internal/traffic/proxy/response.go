@@ -14,6 +14,7 @@ import (
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/retry"
 	"roost/internal/traffic/route"
 )
 
@@ -114,7 +115,8 @@ func (x *Exchange) retryBusy(h *h1.Head, text string, now mono.Time) bool {
 		return false
 	}
 	head := core.Outcome{Stage: core.StageHead, Status: x.status}
-	busy := x.flags.busy || pick.IsOutage(x.Pool, &x.Attempt, &x.tried, &head, x.replay())
+	facts := retry.Facts{Pool: x.Pool, Attempt: &x.Attempt, Outcome: &head, Replay: x.replay(), Kind: x.tried.Kind}
+	busy := x.flags.busy || x.tried.History.WaitsForLoadingNode(&facts)
 	return busy && x.end(core.StageHead, core.NoFault, now) == core.StepRetry
 }
 
@@ -401,7 +403,7 @@ func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint
 		return false // the pool was removed
 	}
 	tried := x.tried
-	translateTried(&tried, x.Pool, p)
+	tried.History.Translate(x.Pool, p)
 	var k *core.Key
 	if x.keyed {
 		k = &core.Key{Bytes: x.Key.Bytes, Cookie: x.Key.Cookie, CookieAge: x.Key.CookieAge}

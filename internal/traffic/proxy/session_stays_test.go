@@ -17,6 +17,7 @@ func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
 		s.setNode(node, core.AdminUp, core.Unhealthy)
 		s.pool.Nodes[node].InGrace = true
 		s.pool.Liveness = &core.Liveness{Dead: []uint64{1 << node}}
+		s.pool.Seal()
 		s.wantVisit(cookie, node)
 		s.begin(cookie)
 		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NotRefused || s.x.Attempt.Node == node {
@@ -57,6 +58,7 @@ func TestClientStaysOnABusyNodeButLeavesADrainingOne(t *testing.T) {
 		s.pool.Settings.Keeps = core.KeepsCache
 		s.pool.Settings.NoSpread = false
 		s.pool.Settings.Remember = remember
+		s.pool.Seal()
 		s.pool.Settings.KeepsClients = true
 		node, _ := s.visit("")
 		s.pool.Nodes[node].Live.InFlight.Store(1000)

@@ -47,8 +47,7 @@ func newSiteOf(t testing.TB, onMissing core.OnMissing, ids ...core.NodeID) *site
 	for _, n := range table.Roster {
 		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{ID: n.ID, Addr: string(n.ID) + ":80", EffectiveWeight: core.WeightOne, Live: &core.Live{}, Tag: table.CookieTag(n.ID)})
 	}
-	s.pool.ActiveNodes = len(ids)
-	s.pool.EffectiveWeight = uint64(len(ids)) * core.WeightOne
+	s.pool.Seal()
 	s.snap.Listeners[0].FieldNames = []string{"cookie"}
 	rt := s.route()
 	rt.Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "s"}}}}
@@ -111,6 +110,7 @@ func (s *site) setNode(ref core.NodeRef, state core.AdminState, health core.Heal
 	if state == core.AdminUp && health != core.Unhealthy {
 		n.EffectiveWeight = core.WeightOne
 	}
+	s.pool.Seal()
 }
 
 // eachKindOfSession runs f with a session of Roost's own cookie, and with one of the application's.

@@ -101,7 +101,7 @@ func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rate
 func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Refusal {
 	r := x.choose(rnd, now)
 	if x.awaitsNodes(r) && now.Sub(x.began) >= pick.Backoff {
-		pick.Rest(&x.tried) // the connection has rested already
+		x.tried.History.Rest() // the connection has rested already
 	}
 	return r
 }

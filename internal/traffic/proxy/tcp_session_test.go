@@ -301,6 +301,7 @@ func TestTCPSessionDoesNotWaitForItsHome(t *testing.T) {
 	p := &w.snap.Pools[0]
 	p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: "n2", Weight: core.WeightOne})
 	p.Nodes = append(p.Nodes, core.NodeView{ID: "n2", Addr: "10.0.0.2:80", EffectiveWeight: core.WeightOne, Live: &core.Live{}})
+	p.Seal()
 	p.Settings.MaxInFlight = 1
 	p.Settings.QueueLen = 8
 	p.Settings.QueueTimeout = time.Minute

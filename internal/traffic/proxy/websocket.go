@@ -113,7 +113,7 @@ func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now mono.Time) Act
 	}
 	if upgraded && !x.flags.oneSubprotocol && x.Subprotocol != "" {
 		x.flags.oneSubprotocol = true
-		x.tried.Allow(x.Attempt.Node)
+		x.tried.History.Allow(x.Attempt.Node)
 		x.step = core.StepRetry
 	} else {
 		x.flags.declined, x.step = true, core.StepFail

@@ -4,8 +4,7 @@ package proxy
 // and its node may be chosen again.
 func (x *attempts) Withdraw() {
 	x.Abandon()
-	x.tried.Allow(x.Attempt.Node)
-	x.tried.Attempts = x.Attempt.Try
+	x.tried.History.Withdraw(&x.Attempt)
 	x.Record.Tries = x.Attempt.Try
 }
 

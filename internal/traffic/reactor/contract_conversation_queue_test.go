@@ -132,8 +132,7 @@ func (engine subject) TestTurnWaitsUntilANodeIsUp(t *testing.T) {
 	next := *p.Snap.Load()
 	next.Pools = []core.PoolView{*pool}
 	next.Pools[0].Nodes = []core.NodeView{{ID: "n1", Addr: restarted, Health: core.Unhealthy, Live: pool.Nodes[0].Live}}
-	next.Pools[0].EffectiveWeight = 0
-	next.Pools[0].ActiveNodes = 0
+	next.Pools[0].Seal()
 	p.Snap.Store(&next)
 	wantTurn(t, turn, "hello")
 	if n := pool.Live.Retries.Load(); n > 10 {

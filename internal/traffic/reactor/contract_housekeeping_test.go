@@ -25,6 +25,7 @@ func (p *proxy) CutNodes(refs ...int) {
 		nodes[i].Cut, nodes[i].EffectiveWeight = true, 0
 	}
 	next.Pools[0].Nodes = nodes
+	next.Pools[0].Seal()
 	p.Snap.Store(next)
 }
 
@@ -68,6 +69,7 @@ func (engine subject) TestOnlyTunnelsToCutNodeCloseGracefully(t *testing.T) {
 		next := Successor(p.Snap.Load())
 		next.Pools[0].Nodes = append([]core.NodeView(nil), next.Pools[0].Nodes...)
 		next.Pools[0].Nodes[0].EffectiveWeight = 0
+		next.Pools[0].Seal()
 		p.Snap.Store(next) // drain the node: new tunnels go to the other one, and this tunnel stays
 		other, otherBr := open()
 

@@ -23,6 +23,7 @@ func (p *proxy) Lose(ref int, since time.Time) {
 	nodes[ref].Health, nodes[ref].EffectiveWeight = core.Unhealthy, 0
 	nodes[ref].Live.Lost.Store(mono.Of(since))
 	next.Pools[0].Nodes = nodes
+	next.Pools[0].Seal()
 	p.Snap.Store(next)
 }
 

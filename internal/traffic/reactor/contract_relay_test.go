@@ -31,6 +31,7 @@ func (p *proxy) turn(change func(*core.PoolView)) {
 	table := *s.Pools[0].Table
 	s.Pools[0].Table = &table
 	change(&s.Pools[0])
+	s.Pools[0].Seal()
 	p.Snap.Store(&s)
 }
 

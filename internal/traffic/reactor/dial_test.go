@@ -37,6 +37,7 @@ func (s *testLoop) changePool(change func(*core.PoolView)) {
 	next.Pools = slices.Clone(next.Pools)
 	next.Pools[0].Nodes = slices.Clone(next.Pools[0].Nodes)
 	change(&next.Pools[0])
+	next.Pools[0].Seal()
 	s.snap.Store(&next)
 }
 

@@ -45,6 +45,7 @@ func phaseCases() map[phase]phaseCase {
 		s.view.Routes[0].OnMissing = core.MissingSetCookie
 		s.pool.Settings.Keeps = core.KeepsSessions
 		s.pool.Settings.Remember = time.Hour
+		s.pool.Seal()
 		choices.Configure(s.pool.Live, time.Hour, true, 0)
 		s.loop.engine.opts.Recaller = silentBalancers{}
 	}
@@ -74,6 +75,7 @@ func phaseCases() map[phase]phaseCase {
 		}},
 		phaseParked: {status: 503, reason: "owner_unreachable", prepare: func(s waitLoop) {
 			s.pool.Table.Policy.Owner = core.Available
+			s.pool.Seal()
 			s.pool.Table.Policy.HoldFor = shortTimeout
 			s.live().BackoffUntil.Store(never)
 		}},
@@ -224,7 +226,7 @@ func TestAbortReleasesAWaitingAuthSubrequest(t *testing.T) {
 		s.pool.Nodes[i].EffectiveWeight = 0
 		s.pool.Nodes[i].Health = core.Unhealthy
 	}
-	s.pool.ActiveNodes = 0
+	s.pool.Seal()
 	client := s.conn(s.send(1000, phaseCases()[phaseKeyInMessage].request))
 	if n := s.pool.Live.Waiting.Load(); n != 1 {
 		t.Fatalf("setup failed: %d requests are queued, want 1; records: %+v", n, s.records)

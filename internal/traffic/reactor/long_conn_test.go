@@ -34,6 +34,7 @@ func (s ownerLoop) change(f func(*core.PoolView)) {
 	table.Roster, table.Pages = slices.Clone(table.Roster), slices.Clone(table.Pages)
 	v.Table, v.Nodes = &table, slices.Clone(v.Nodes)
 	f(v)
+	v.Seal()
 	s.snap.Store(&next)
 }
 

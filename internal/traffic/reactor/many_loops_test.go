@@ -66,7 +66,7 @@ func forEachQueue(t *testing.T, test func(*testing.T, *testLoop)) {
 				set.pool.QueueLen = 100
 				set.pool.QueueTimeout = time.Minute
 			}, oneNode)
-			change(&s.snap.Load().Pools[0])
+			s.changePool(change)
 			test(t, s)
 		})
 	}
@@ -143,6 +143,7 @@ func TestRequestsForAnotherOwnerPassInOrder(t *testing.T) {
 	}, oneNode, "192.0.2.12:80")
 	table := s.snap.Load().Pools[0].Table
 	table.Policy.Owner = core.Available
+	s.snap.Load().Pools[0].Seal()
 	row := &table.Pages[0].Rows[table.SlotOf(table.Hash.Sum([]byte("/stuck")))%core.PageSlots]
 	slices.Reverse(row[:2])
 	s.getOn(0, "/stuck")

@@ -259,6 +259,7 @@ func (w *world) reload(s *core.Snapshot) {
 			w.wasCut = true
 		}
 	}
+	pool.Seal()
 	next.Pools = []core.PoolView{pool}
 	w.snap.Store(&next)
 }

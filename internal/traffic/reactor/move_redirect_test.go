@@ -146,6 +146,7 @@ func TestMoveFromUnhealthyOrCutNodeIsImmediate(t *testing.T) {
 		m := newMover(t, "a\n", "")
 		if dead {
 			m.snap.Load().Pools[0].Liveness = &core.Liveness{Dead: []uint64{1}}
+			m.snap.Load().Pools[0].Seal()
 		}
 		if m.move(); !dead {
 			m.loop.shutdownTunnel(m.tunnel())

@@ -48,6 +48,7 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 				b.Fatal(err)
 			}
 			pool.Table, pool.Settings.Moves.Rate = table, 500
+			pool.Seal()
 			snapshot := &core.Snapshot{Pools: []core.PoolView{pool}}
 			for i := range 1_000_000 {
 				k := in.Hash.Sum(fmt.Append(nil, i%50_000))

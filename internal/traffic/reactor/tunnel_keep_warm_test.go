@@ -24,7 +24,7 @@ func TestAKeyIsWarmWhileItHasAConnection(t *testing.T) {
 		tracker.Collect(s.snap.Load(), s.loop.now)
 	}
 	pool := &s.snap.Load().Pools[0]
-	if counts, r := tracker.Counts(pool.ID), tracker.Report(pool, s.loop.now); counts != (warm.Counts{First: 2}) || r.Nodes[0].Warm != 1 {
+	if counts, r := tracker.Counts(pool.ID), tracker.Report(pool, s.loop.now); counts != (warm.Counts{First: 2, FirstHome: 2}) || r.Nodes[0].Warm != 1 {
 		t.Errorf("Counts = %+v, Report = %+v; want two first requests, and only the WebSocket's key still warm", counts, r)
 	}
 }

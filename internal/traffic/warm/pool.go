@@ -134,7 +134,7 @@ func (p *pool) preferredNode(v *visit, since mono.Time) core.NodeRef {
 			return v.node
 		case p.unavailableCause(ref, since) == "":
 			return ref
-		case p.view.Table.Policy.Owner != core.Shared: // an owner keeps its keys until the table changes
+		case p.view.HasOwners(): // an owner keeps its keys until the table changes
 			if owner := p.view.Table.Owner(p.view.Liveness, v.key); owner != core.NoNode {
 				return owner
 			}
@@ -151,7 +151,7 @@ func (p *pool) unavailableCause(ref core.NodeRef, since mono.Time) Cause {
 		return Removed
 	case listed.Closed || n.AdminState >= core.AdminDraining:
 		return Drained
-	case n.EffectiveWeight == 0 || p.view.Liveness.IsDead(ref) || n.Via == nil && n.Live.BackoffUntil.Load() > since:
+	case !n.InService(since):
 		return Failed
 	}
 	return ""

@@ -14,6 +14,7 @@ func TestRememberedKeysCountAsHomeOnTheirNode(t *testing.T) {
 	w := newWorld(t, 4, keys)
 	w.change(func(p *core.PoolView) {
 		p.Settings.Remember = time.Hour
+		p.Seal()
 		choices.Configure(p.Live, time.Hour, false, 0)
 	})
 	busy := func(n int64) {

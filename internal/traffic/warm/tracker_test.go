@@ -92,7 +92,7 @@ func TestRequestsToAnyHomeOfAHotKeyCountAsHome(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	first := w.request(1)
 	for range core.DefaultWalkFloor {
-		pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum([]byte("1"))}, new(core.Tried), 0, w.now)
+		pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum([]byte("1"))}, new(pick.Request), 0, w.now)
 	}
 	if w.request(1) == first {
 		t.Fatalf("the request went to the first home %d, want another home because the key is hot", first)
@@ -202,7 +202,7 @@ func TestSamplingAppliesOnlyWhilePoolHasManyKeys(t *testing.T) {
 	w.route.Pool = 1
 	w.round(100)
 	w.route.Pool = 0
-	if w.round(60_000); !w.counts().Sampled || w.tracker.Counts("pool-0") != (warm.Counts{First: 100}) {
+	if w.round(60_000); !w.counts().Sampled || w.tracker.Counts("pool-0") != (warm.Counts{First: 100, FirstHome: 100}) {
 		t.Errorf("want the large pool sampled, and the small pool exact with First = 100; the small pool has %+v", w.tracker.Counts("pool-0"))
 	}
 	w.pass(core.WarmFor + time.Minute)

@@ -57,6 +57,7 @@ func (w *world) change(change func(*core.PoolView)) {
 	p := w.pool()
 	p.Nodes = slices.Clone(p.Nodes)
 	change(p)
+	p.Seal()
 }
 
 // build builds a new table from w.input, and makes all nodes healthy.
@@ -66,13 +67,12 @@ func (w *world) build() {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		p.Table, p.Nodes, p.EffectiveWeight, p.ActiveNodes = table, nil, 0, len(table.Roster)
+		p.Table, p.Nodes = table, nil
 		for _, n := range table.Roster {
 			if n.Closed {
 				n.Weight = 0
 			}
 			p.Nodes = append(p.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Live: new(core.Live)})
-			p.EffectiveWeight += uint64(n.Weight)
 		}
 	})
 }
@@ -105,7 +105,7 @@ func (w *world) pass(d time.Duration) {
 func (w *world) attempt(key int) (core.Attempt, core.Record) {
 	name := strconv.AppendInt(slices.Grow(w.name, 8), int64(key), 10)
 	w.name = name[:len(w.name)]
-	a, refused := pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum(name)}, new(core.Tried), 0, w.now)
+	a, refused := pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum(name)}, new(pick.Request), 0, w.now)
 	if refused != core.NotRefused {
 		w.t.Fatalf("Begin for key %d refused with %v, want a node", key, refused)
 	}

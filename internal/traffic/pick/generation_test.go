@@ -14,6 +14,7 @@ import (
 func conversations(t testing.TB, slots int) (*core.PoolView, *core.Key, []core.NodeRef) {
 	p, k, o := remembering(t)
 	p.Settings.Keeps = core.KeepsConversations
+	p.Seal()
 	p.Settings.MaxInFlight = slots
 	p.Settings.QueueLen = 10
 	p.Settings.QueueTimeout = 2 * time.Minute
@@ -21,8 +22,8 @@ func conversations(t testing.TB, slots int) (*core.PoolView, *core.Key, []core.N
 }
 
 // generation returns the state of a generation that has been queued for some time.
-func generation(waited time.Duration) *core.Tried {
-	t := &core.Tried{Kind: core.Generation}
+func generation(waited time.Duration) *pick.Request {
+	t := &pick.Request{Kind: core.Generation}
 	if waited > 0 {
 		t.QueuedAt = mono.Time(now - int64(waited))
 	}
@@ -38,11 +39,11 @@ func atFullNode(t *testing.T, size uint32) (*core.PoolView, *core.Key, []core.No
 	return p, k, o
 }
 
-func waitsFor(t *testing.T, p *core.PoolView, k *core.Key, tried *core.Tried, want core.NodeRef) {
+func waitsFor(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, want core.NodeRef) {
 	t.Helper()
 	refused(t, p, k, tried, core.RefusedFull)
-	if tried.Full != want {
-		t.Fatalf("the request waits for node %d, want %d", tried.Full, want)
+	if tried.Awaited != want {
+		t.Fatalf("the request waits for node %d, want %d", tried.Awaited, want)
 	}
 }
 
@@ -124,7 +125,7 @@ func TestRequestThatCannotQueueTakesAnotherNode(t *testing.T) {
 	begin(t, p, k, generation(0), o[1], core.WhyLeastBusy)
 
 	p, k, o = atFullNode(t, 100<<10)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyLeastBusy) // a raw connection has no queue
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyLeastBusy) // a raw connection has no queue
 }
 
 func TestQueriesExceedTheHardLimitByABoundedNumber(t *testing.T) {
@@ -133,11 +134,11 @@ func TestQueriesExceedTheHardLimitByABoundedNumber(t *testing.T) {
 		load(p, ref, 2)
 	}
 	for i := range 16 * len(o) {
-		if _, refusal := pick.Begin(p, nil, &core.Tried{Kind: core.Query}, uint64(i)<<40, now); refusal != core.NotRefused {
+		if _, refusal := pick.Begin(p, nil, &pick.Request{Kind: core.Query}, uint64(i)<<40, now); refusal != core.NotRefused {
 			t.Fatalf("Begin refused query %d with %v, want a node", i, refusal)
 		}
 	}
-	refused(t, p, nil, &core.Tried{Kind: core.Query}, core.RefusedFull)
+	refused(t, p, nil, &pick.Request{Kind: core.Query}, core.RefusedFull)
 }
 
 func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
@@ -148,7 +149,7 @@ func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
 	for range o {
 		a, refusal := pick.Begin(p, k, tried, 1, now)
 		if refusal != core.NotRefused {
-			t.Fatalf("Begin refused attempt %d with %v, want a node", tried.N, refusal)
+			t.Fatalf("Begin refused attempt %d with %v, want a node", tried.History.NodesTried(), refusal)
 		}
 		if step := pick.Finish(p, &a, &core.Outcome{Fault: core.FaultRefused}, core.Replay{}, tried, now); step != core.StepRetry {
 			t.Fatalf("Finish after a refused connection = %v, want StepRetry", step)
@@ -159,6 +160,7 @@ func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
 	refused(t, p, k, generation(time.Second), core.RefusedEmpty) // all nodes are in backoff
 
 	p.Nodes = up
+	p.Seal()
 	for _, n := range p.Nodes {
 		n.Live.BackoffUntil.Store(0)
 	}

@@ -26,11 +26,19 @@ const (
 	affinityWaitPerKiB = 100 * time.Millisecond
 )
 
+// affinity holds the state by which a generation decides which free slots it may take.
+type affinity struct {
+	node       *core.Live // the usable node of its conversation, or nil
+	history    int64      // the bytes that another node would have to process again
+	waits      bool       // that node is at its hard limit, and the request waits for it
+	queueBound float64    // see hasShortestQueue; 0 until it is computed
+}
+
 // affinityWait returns how long a request waits for its own node before it takes a slot of n. Processing
 // its history there delays the request itself and every other request at n.
 func (s *search) affinityWait(n *core.NodeView) time.Duration {
 	delayed := 1 + n.Live.InFlight.Load() + n.Live.Waiting.Load() + n.Live.PeerInFlight.Load()/1000
-	return s.bounded(minAffinityWait + time.Duration(s.history>>10*delayed)*affinityWaitPerKiB)
+	return s.bounded(minAffinityWait + time.Duration(s.affinity.history>>10*delayed)*affinityWaitPerKiB)
 }
 
 // bounded shortens a wait so that time remains to find a slot before the queue's timeout.
@@ -39,55 +47,28 @@ func (s *search) bounded(d time.Duration) time.Duration {
 }
 
 func (s *search) waited() time.Duration {
-	return s.now.Sub(cmp.Or(s.tried.QueuedAt, s.now))
+	return s.now.Sub(cmp.Or(s.request.QueuedAt, s.now))
 }
 
 // waitsForOwn reports whether the request should wait if its node is full. A key that has a request
 // in flight may stand for many conversations with the same beginning.
 func (s *search) waitsForOwn() bool {
-	return s.tried.Kind == core.Generation && s.key.InFlight == 0 &&
-		(s.tried.QueuedAt != 0 || s.pool.Live.Waiting.Load() < int64(s.pool.Settings.QueueLen))
-}
-
-// avoidsHeld reports whether the request waits for a hold to end, rather than try the node anyway. A
-// generation may wait for minutes, and would make too many attempts.
-func (s *search) avoidsHeld() bool {
-	return s.tried.Kind == core.Generation && s.pool.Settings.MaxTries > 1 && WaitsForOutage(s.pool, s.tried)
-}
-
-// WaitsForOutage reports whether a request should join the queue after RefusedEmpty, and [Rest] there.
-// A generation outwaits PoolView.RecentlyUp, because loading a model takes minutes.
-func WaitsForOutage(p *core.PoolView, t *core.Tried) bool {
-	set := &p.Settings
-	return set.QueueLen > 0 && set.Fallback == "" &&
-		(p.RecentlyUp && t.Attempts == 0 || set.MaxTries > 1 && (p.RecentlyUp || t.Kind == core.Generation))
-}
-
-// foundDown reports whether an attempt that ended with f could not connect to its node.
-func foundDown(a *core.Attempt, f core.Fault) bool {
-	return f >= core.FaultRefused && f <= core.FaultResolve && a.Addr != ""
-}
-
-// Rest makes all nodes eligible again for a request that waits for one to come up. It returns the least
-// time until the next attempt.
-func Rest(t *core.Tried) time.Duration {
-	if t.N == 0 {
-		return 0
+	if s.request.Kind != core.Generation || s.keyLoad.InFlight > 0 {
+		return false
 	}
-	t.N = 0
-	return 250 * time.Millisecond
+	return s.request.QueuedAt != 0 || s.pool.Live.Waiting.Load() < int64(s.pool.Settings.QueueLen)
 }
 
 // mustLeaveSlot reports whether a generation may not take a free slot of n yet.
 func (s *search) mustLeaveSlot(n *core.NodeView) bool {
 	wanted := n.Live.Waiting.Load() > 0
 	switch {
-	case s.hasOwn && s.pool.Nodes[s.own].Live == n.Live:
+	case n.Live == s.affinity.node:
 		return false
 	case !wanted:
-		return s.prefersOwn && s.waited() < s.affinityWait(n)
+		return s.affinity.waits && s.waited() < s.affinityWait(n)
 	}
-	return s.waited() < s.affinityWait(n)+time.Duration(n.Live.LastWait.Load()) && (s.prefersOwn || !s.hasShortestQueue(n))
+	return s.waited() < s.affinityWait(n)+time.Duration(n.Live.LastWait.Load()) && (s.affinity.waits || !s.hasShortestQueue(n))
 }
 
 // hasShortestQueue reports whether no node that the request could use has a queue that is shorter than
@@ -97,20 +78,20 @@ func (s *search) hasShortestQueue(n *core.NodeView) bool {
 		requests := float64(n.Live.Waiting.Load()) + s.newKeys(n)
 		return requests * core.WeightOne / float64(max(n.EffectiveWeight, 1))
 	}
-	if s.queueBound == 0 {
-		s.queueBound = math.Inf(1)
+	if s.affinity.queueBound == 0 {
+		s.affinity.queueBound = math.Inf(1)
 		for i := range s.pool.Nodes {
-			if ref := core.NodeRef(i); takesRequests(s.pool, ref) && !s.wasTried(ref) && !s.isHeld(ref) {
-				s.queueBound = min(s.queueBound, queue(&s.pool.Nodes[i])+0.5)
+			if s.usable(core.NodeRef(i)) {
+				s.affinity.queueBound = min(s.affinity.queueBound, queue(&s.pool.Nodes[i])+0.5)
 			}
 		}
 	}
-	return queue(n) < s.queueBound
+	return queue(n) < s.affinity.queueBound
 }
 
 // noteWait records how long a request has waited for its own node.
 func (s *search) noteWait(a *core.Attempt) {
-	if wait := int64(s.waited()); s.waitsForOwn() && s.hasOwn && a.Node == s.own && a.Live.LastWait.Load() != wait {
+	if wait := int64(s.waited()); a.Live == s.affinity.node && s.waitsForOwn() && a.Live.LastWait.Load() != wait {
 		a.Live.LastWait.Store(wait)
 	}
 }

@@ -84,7 +84,7 @@ func TestNextStepForEachOutcome(t *testing.T) {
 	} {
 		p, k := pool(t, shared, 1, 1, 1), key("k")
 		p.Settings.RetryOn503 = core.RetryAll
-		var tried core.Tried
+		var tried pick.Request
 		a, _ := pick.Begin(p, k, &tried, 1, now)
 		p.Live.Budget.Tenths.Store(0)
 		if got := pick.Finish(p, &a, &c.o, replays[c.request], &tried, now); got != c.want {
@@ -105,7 +105,7 @@ func TestNextStepForEachOutcome(t *testing.T) {
 func TestRequestThatBrokeTwoNodesIsNotRetriedOnAThird(t *testing.T) {
 	p := pool(t, shared, 1, 1, 1, 1)
 	p.Settings.MaxTries = core.MaxTries
-	var tried core.Tried
+	var tried pick.Request
 	for i, c := range []struct {
 		o    core.Outcome
 		want core.Step
@@ -161,12 +161,12 @@ func TestHistoryDecidesRetries(t *testing.T) {
 		p.Settings.QueueLen = 1
 		p.Settings.MaxTries = c.tries
 		p.Settings.RetryOnTimeout = true
-		var tried core.Tried
+		var tried pick.Request
 		broke, made := false, 0
 		attempts := strings.Fields(c.attempts)
 		for i, attempt := range attempts {
 			if attempt == "rest" {
-				if first, second := pick.Rest(&tried), pick.Rest(&tried); first != 250*time.Millisecond || second != 0 {
+				if first, second := tried.History.Rest(), tried.History.Rest(); first != 250*time.Millisecond || second != 0 {
 					t.Errorf("%+v: Rest = %v and then %v, want 250ms and 0", c, first, second)
 				}
 				continue
@@ -183,8 +183,8 @@ func TestHistoryDecidesRetries(t *testing.T) {
 			broke = broke || outcome.Fault == core.FaultReset
 			made++
 		}
-		if want := strings.Contains(c.attempts, "down") || strings.Contains(c.attempts, "silent"); tried.Down != want {
-			t.Errorf("%+v: Down = %t, want %t", c, tried.Down, want)
+		if want := strings.Contains(c.attempts, "down") || strings.Contains(c.attempts, "silent"); tried.History.IsOutage(p, core.RefusedTried) != want {
+			t.Errorf("%+v: IsOutage = %t, want %t", c, tried.History.IsOutage(p, core.RefusedTried), want)
 		}
 	}
 }
@@ -192,40 +192,12 @@ func TestHistoryDecidesRetries(t *testing.T) {
 func TestRequestForAllNodesIsRepeatedOnceAtEach(t *testing.T) {
 	p := pool(t, shared, 1, 1)
 	stale := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}
-	var tried core.Tried
+	var tried pick.Request
 	for i := range 4 {
 		a := pick.BeginAt(p, core.NodeRef(i/2), &tried)
 		second := i%2 == 1
 		if repeat := pick.FinishAt(p, &a, &stale, true, &tried, now); repeat == second || a.Fresh != second || int(a.Try) != i {
 			t.Errorf("attempt %d: repeat = %t, Fresh = %t, Try = %d; want %t, %t, %d", i, repeat, a.Fresh, a.Try, !second, second, i)
-		}
-	}
-}
-
-func TestPoolSettingsDecideWhichRequestsAreRetried(t *testing.T) {
-	busy := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true, Sent: true}
-	late := core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout, Sent: true}
-	for _, c := range []struct {
-		name     string
-		settings func(s *core.PoolSettings)
-		request  int
-		o        core.Outcome
-		want     core.Step
-	}{
-		{"busy get", func(*core.PoolSettings) {}, get, busy, core.StepRetry},
-		{"busy post", func(*core.PoolSettings) {}, post, busy, core.StepDone},
-		{"busy post that did not start", func(s *core.PoolSettings) { s.RetryOn503 = core.RetryAll }, post, busy, core.StepRetry},
-		{"busy get with RetryNone", func(s *core.PoolSettings) { s.RetryOn503 = core.RetryNone }, get, busy, core.StepDone},
-		{"timed-out get", func(*core.PoolSettings) {}, get, late, core.StepFail},
-		{"timed-out get with RetryOnTimeout", func(s *core.PoolSettings) { s.RetryOnTimeout = true }, get, late, core.StepRetry},
-		{"timed-out post with RetryOnTimeout", func(s *core.PoolSettings) { s.RetryOnTimeout = true }, post, late, core.StepFail},
-	} {
-		p := pool(t, shared, 1, 1, 1)
-		c.settings(&p.Settings)
-		var tried core.Tried
-		a, _ := pick.Begin(p, key("k"), &tried, 1, now)
-		if got := pick.Finish(p, &a, &c.o, replays[c.request], &tried, now); got != c.want {
-			t.Errorf("%s: Finish = %v, want %v", c.name, got, c.want)
 		}
 	}
 }
@@ -246,7 +218,8 @@ func TestBusyResponseIsForwardedWithoutAnotherNode(t *testing.T) {
 		p := pool(t, shared, 1, 1, 1)
 		p.Settings.RetryOn503 = core.RetryAll
 		change(p)
-		var tried core.Tried
+		p.Seal()
+		var tried pick.Request
 		a, refusal := pick.Begin(p, key("k"), &tried, 1, now)
 		if refusal != core.NotRefused {
 			t.Fatalf("%s: Begin refused with %v, want a node", name, refusal)
@@ -263,7 +236,7 @@ func TestTriesAreLimitedByMaxTries(t *testing.T) {
 	for setting, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 4: 4, 100: core.MaxTries} {
 		p := pool(t, shared, equal(20)...)
 		p.Settings.MaxTries = setting
-		var tried core.Tried
+		var tried pick.Request
 		got := 0
 		for step := core.StepRetry; step == core.StepRetry; got++ {
 			a, refusal := pick.Begin(p, key("k"), &tried, 1, now)
@@ -283,7 +256,7 @@ func TestRetriesStayWithinBudget(t *testing.T) {
 	reset := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Sent: true}
 	const requests = 10_000
 	for range requests {
-		var tried core.Tried
+		var tried pick.Request
 		for step := core.StepRetry; step == core.StepRetry; {
 			a, _ := pick.Begin(p, key("k"), &tried, 1, now)
 			step = pick.Finish(p, &a, &reset, replays[get], &tried, now)
@@ -298,7 +271,7 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
 	stale := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}
 	o := order(p, k)
-	var tried core.Tried
+	var tried pick.Request
 	a := begin(t, p, k, &tried, o[0], core.WhyHome)
 	if a.Fresh {
 		t.Error("first attempt: Fresh = true, want false so that it can reuse a connection")
@@ -322,7 +295,7 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 
 	// The owner of a key is retried in the same way.
 	p = pool(t, owned, equal(5)...)
-	tried = core.Tried{}
+	tried = pick.Request{}
 	a = begin(t, p, k, &tried, o[0], core.WhyHome)
 	pick.Finish(p, &a, &stale, replays[get], &tried, now)
 	begin(t, p, k, &tried, o[0], core.WhyRetry)
@@ -331,13 +304,13 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 func TestFailedConnectionPutsNodeInBackoff(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
 	o := order(p, k)
-	var tried core.Tried
+	var tried pick.Request
 	a := begin(t, p, k, &tried, o[0], core.WhyHome)
 	refused := core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}
 	pick.Finish(p, &a, &refused, replays[get], &tried, now)
-	begin(t, p, k, &core.Tried{}, o[1], core.WhyNextHome)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
 	for after, want := range map[time.Duration]core.NodeRef{pick.Backoff - 1: o[1], pick.Backoff: o[0]} {
-		if a, _ := pick.Begin(p, k, &core.Tried{}, 1, mono.Time(now+int64(after))); a.Node != want {
+		if a, _ := pick.Begin(p, k, &pick.Request{}, 1, mono.Time(now+int64(after))); a.Node != want {
 			t.Errorf("Begin %v after a refused connection chose node %d, want %d", after, a.Node, want)
 		}
 	}
@@ -370,8 +343,8 @@ func TestOutcomesUpdateNodeCounters(t *testing.T) {
 		p := pool(t, shared, 1)
 		c.o.Nanos = 5
 		c.o.Load = core.Load{Has: true, Pressure: 65535}
-		a, _ := pick.Begin(p, nil, &core.Tried{}, 1, now)
-		pick.Finish(p, &a, &c.o, replays[post], &core.Tried{}, now)
+		a, _ := pick.Begin(p, nil, &pick.Request{}, 1, now)
+		pick.Finish(p, &a, &c.o, replays[post], &pick.Request{}, now)
 		l := a.Live
 		if got := (tally{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load()}); got != c.want {
 			t.Errorf("%s: node counters = %+v, want %+v", name, got, c.want)
@@ -382,8 +355,8 @@ func TestOutcomesUpdateNodeCounters(t *testing.T) {
 		if l.Pressure(now) != 1 {
 			t.Errorf("%s: Pressure = %v, want 1 as the node reported", name, l.Pressure(now))
 		}
-		if held := l.BackoffUntil.Load() > now; held != (c.want.connect > 0) {
-			t.Errorf("%s: node in backoff = %v, want %v", name, held, !held)
+		if inBackoff := l.BackoffUntil.Load() > now; inBackoff != (c.want.connect > 0) {
+			t.Errorf("%s: node in backoff = %v, want %v", name, inBackoff, !inBackoff)
 		}
 	}
 }
@@ -418,10 +391,11 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 	} {
 		p := pool(t, c.policy, equal(c.nodes)...)
 		k := key("k")
-		var tried core.Tried
+		var tried pick.Request
 		a, _ := pick.Begin(p, k, &tried, 1, now)
 		if c.change != nil {
 			c.change(p, a.Node, 1-a.Node)
+			p.Seal()
 		}
 		got := pick.HasAlternative(p, &a, k, true, replays[c.request], &tried, 1, now)
 		if got != c.want {
@@ -442,7 +416,7 @@ func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
 	o := order(p, k)
 	out(p, o[0], o[1])
 	p.Nodes[o[1]].Via = &core.RelayPath{Member: "lb2"}
-	var tried core.Tried
+	var tried pick.Request
 	a := begin(t, p, k, &tried, o[2], core.WhyNextHome)
 	slow := core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}
 	if step := pick.Finish(p, &a, &slow, replays[get], &tried, now); step != core.StepRetry {
@@ -458,7 +432,7 @@ func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	p.Settings.MaxTries = 3
 	unacked := core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}
-	var tried core.Tried
+	var tried pick.Request
 	seen := map[core.NodeRef]bool{}
 	for range 10 {
 		a, refusal := pick.Begin(p, k, &tried, 1, now)
@@ -487,7 +461,7 @@ func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 	} {
 		p := pool(t, shared, 1)
 		p.Nodes[0].Via = c.via
-		a, _ := pick.Begin(p, nil, &core.Tried{}, 1, now)
+		a, _ := pick.Begin(p, nil, &pick.Request{}, 1, now)
 		a.Live.RecoveredAt.Store(c.back)
 		pick.CountUnacked(p, &a, now, now+2)
 		if got := a.Live.ConnectFail.Load(); got != c.want || (a.Live.BackoffUntil.Load() > now+2) != (got > 0) || a.Live.InFlight.Load() != 1 {
@@ -510,7 +484,7 @@ func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 		"timeout before the head": {core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout}, false},
 		"connect failed":          {core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, false},
 	} {
-		p, tried := pool(t, shared, 1), core.Tried{}
+		p, tried := pool(t, shared, 1), pick.Request{}
 		a, _ := pick.Begin(p, nil, &tried, 1, now)
 		pick.Finish(p, &a, &c.o, replays[get], &tried, now)
 		if active := a.Live.LastData.Load() != 0; active != c.active {
@@ -554,7 +528,7 @@ func bench(t testing.TB, nodes int) *core.PoolView {
 func requests(p *core.PoolView, k *core.Key) map[string]func() {
 	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
 	one := func(k *core.Key) {
-		var tried core.Tried
+		var tried pick.Request
 		a, refusal := pick.Begin(p, k, &tried, 0x9e3779b97f4a7c15, now)
 		if refusal != core.NotRefused || pick.Finish(p, &a, &ok, core.Replay{}, &tried, now) != core.StepDone {
 			panic("Begin refused, or Finish did not return StepDone")
@@ -562,7 +536,7 @@ func requests(p *core.PoolView, k *core.Key) map[string]func() {
 	}
 	pinned, hot := &core.Key{Bytes: []byte{7, 0}}, key("hot")
 	for range 64 {
-		pick.Begin(p, hot, &core.Tried{}, 1, now)
+		pick.Begin(p, hot, &pick.Request{}, 1, now)
 	}
 	return map[string]func(){
 		"keyed":    func() { k.Hash = 0; one(k) },
@@ -599,7 +573,7 @@ func BenchmarkRequestOfManyKeys(b *testing.B) {
 		i++
 		bytes[0], bytes[1], bytes[2] = byte(i), byte(i>>8), byte(i>>16)
 		k := core.Key{Bytes: bytes}
-		var tried core.Tried
+		var tried pick.Request
 		a, _ := pick.Begin(p, &k, &tried, 1, now)
 		pick.Finish(p, &a, &ok, core.Replay{}, &tried, now)
 	}
@@ -613,10 +587,10 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 	} {
 		for began, counts := range map[mono.Time]bool{now - 2: false, now: true} {
 			p := pool(t, shared, 1)
-			a, _ := pick.Begin(p, nil, &core.Tried{}, 1, began)
+			a, _ := pick.Begin(p, nil, &pick.Request{}, 1, began)
 			a.Live.RecoveredAt.Store(now - 1)
 			o.Nanos = int64(mono.Time(now + 5).Sub(began))
-			pick.Finish(p, &a, &o, replays[post], &core.Tried{}, now+5)
+			pick.Finish(p, &a, &o, replays[post], &pick.Request{}, now+5)
 			if got := a.Live.ConnectFail.Load() + a.Live.Broken.Load() + a.Live.Errors.Load(); (got == 1) != counts {
 				t.Errorf("%s, begun %d ns after the node recovered: %d failures counted, want counted = %t", name, began-now+1, got, counts)
 			}
@@ -631,7 +605,7 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 func TestNodeThatWasTriedDirectlyIsRetriedThroughAPeer(t *testing.T) {
 	p, k := pool(t, shared, equal(2)...), key("k")
 	o := order(p, k)
-	var tried core.Tried
+	var tried pick.Request
 	begin(t, p, k, &tried, o[0], core.WhyHome)
 	second := begin(t, p, k, &tried, o[1], core.WhyRetry)
 	out(p, o[1]) // the node is removed while the request waits for it
@@ -650,7 +624,7 @@ func TestNodeThatWasTriedDirectlyIsRetriedThroughAPeer(t *testing.T) {
 func TestRequestTakesARelayAfterTwoUnreachableNodes(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
 	o := order(p, k)
-	var tried core.Tried
+	var tried pick.Request
 	unacked := func(a core.Attempt) {
 		pick.Finish(p, &a, &core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect}, core.Replay{Replayable: true}, &tried, now)
 	}

@@ -17,13 +17,14 @@ import (
 func remembering(t testing.TB) (*core.PoolView, *core.Key, []core.NodeRef) {
 	p, k := pool(t, shared, equal(4)...), key("conversation")
 	p.Settings.Remember = time.Minute
+	p.Seal()
 	choices.Configure(p.Live, time.Minute, false, 0)
 	return p, k, order(p, k)
 }
 
 func turn(t *testing.T, p *core.PoolView, k *core.Key, node core.NodeRef, why core.Why) {
 	t.Helper()
-	a := begin(t, p, k, &core.Tried{}, node, why)
+	a := begin(t, p, k, &pick.Request{}, node, why)
 	pick.Release(&a)
 }
 
@@ -75,7 +76,7 @@ func TestDrainsFailuresAndPinsOverrideARememberedNode(t *testing.T) {
 	turn(t, p, k, o[1], core.WhyLeastBusy)
 
 	p, k, o = placedAtLast(t)
-	var tried core.Tried
+	var tried pick.Request
 	failed := begin(t, p, k, &tried, o[3], core.WhyRemembered)
 	pick.Release(&failed)
 	retry := begin(t, p, k, &tried, o[0], core.WhyRetry)
@@ -90,7 +91,7 @@ func TestDrainsFailuresAndPinsOverrideARememberedNode(t *testing.T) {
 func TestNewBodyBytesMakeANodeBusyUntilItResponds(t *testing.T) {
 	p, k, o := remembering(t)
 	long := &core.Key{Bytes: k.Bytes, Size: 400 << 10}
-	a := begin(t, p, long, &core.Tried{}, o[0], core.WhyLeastBusy)
+	a := begin(t, p, long, &pick.Request{}, o[0], core.WhyLeastBusy)
 	for _, ref := range o[1:] {
 		load(p, ref, 2)
 	}
@@ -98,7 +99,7 @@ func TestNewBodyBytesMakeANodeBusyUntilItResponds(t *testing.T) {
 		t.Error("a new key went to the node that is reading a long prompt")
 	}
 	pick.BodyBegan(&a)
-	begin(t, p, key("third"), &core.Tried{}, o[0], core.WhyLeastBusy)
+	begin(t, p, key("third"), &pick.Request{}, o[0], core.WhyLeastBusy)
 	pick.Release(&a)
 	if n := a.Live.NewBytes.Load(); n != 0 {
 		t.Errorf("NewBytes = %d after the attempt ended, want 0", n)
@@ -125,8 +126,8 @@ func sample(p *core.PoolView, m *keyload.Meter, d time.Duration) {
 
 func TestSideRequestDoesNotMakeAConversationHot(t *testing.T) {
 	p, k, o := placedAtLast(t)
-	first := begin(t, p, k, &core.Tried{}, o[3], core.WhyRemembered)
-	title := begin(t, p, k, &core.Tried{}, o[3], core.WhyRemembered)
+	first := begin(t, p, k, &pick.Request{}, o[3], core.WhyRemembered)
+	title := begin(t, p, k, &pick.Request{}, o[3], core.WhyRemembered)
 	sample(p, &keyload.Meter{}, 20*time.Second)
 	if homes := p.Live.Keys.Get(keyload.Tag(k.Hash)).Homes; homes < 2 {
 		t.Fatalf("two overlapping requests gave the key %d homes, want at least 2, which would make a cached key hot", homes)
@@ -177,7 +178,7 @@ func TestOverloadedNodeGivesUpItsSmallestKey(t *testing.T) {
 	moves := 0
 	for range 10 {
 		turn(t, p, large, o[0], core.WhyRemembered)
-		a, _ := pick.Begin(p, small, &core.Tried{}, 1, now)
+		a, _ := pick.Begin(p, small, &pick.Request{}, 1, now)
 		pick.Release(&a)
 		if a.Why == core.WhyLeastBusy {
 			moves++
@@ -198,7 +199,7 @@ func TestRememberingAllocatesNothing(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, func() {
 		k.Hash += 0x9e3779b97f4a7c15
 		for range 2 {
-			tried := core.Tried{Kind: core.Generation}
+			tried := pick.Request{Kind: core.Generation}
 			a, _ := pick.Begin(p, k, &tried, 1, now)
 			pick.Responded(p, &a, &tried, 429, false, now)
 			pick.Finish(p, &a, &core.Outcome{Stage: core.StageDone, Status: 429}, core.Replay{}, &tried, now)

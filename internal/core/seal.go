@@ -1,0 +1,97 @@
+package core
+
+import "roost/internal/core/mono"
+
+// PoolKind selects the rule by which package pick chooses the node for a key. It usually follows [Keeps], but the
+// settings owner and remember take precedence.
+type PoolKind uint8
+
+const (
+	CachePool        PoolKind = iota
+	SessionPool               // keeps sessions
+	ConversationPool          // remembers the nodes of keys that, unlike sessions, may move for load
+	RoomPool                  // has owners
+)
+
+// NodeUses states what a node may be used for. A request adds only the node's backoff and its load.
+type NodeUses struct {
+	// TakesKeys is set if the node gets new keys, and requests without a key.
+	TakesKeys bool
+	// Listed is set if the node is up or draining, whatever its health. It gets the requests for all nodes.
+	Listed bool
+	// KeepsSessions is set if the node serves the sessions that it has, although it may take no keys.
+	KeepsSessions bool
+	// MayOwn is set if the node may own rooms. It depends only on facts on which all balancers agree.
+	MayOwn bool
+	// LastResort is set if the node is tried when no node takes keys, because its health check may be wrong.
+	LastResort bool
+	// Reachable is set if this balancer expects a connection to the node to succeed, directly or through a peer.
+	Reachable bool
+	// OnlyRelayed is set if the node takes no keys from this balancer, but works and is reachable through a peer.
+	OnlyRelayed bool
+	// Draining is set if the node's idle sessions, and its long connections without a key, should leave.
+	Draining bool
+}
+
+// Seal computes the derived fields of p: its Kind, its totals, and the NodeUses of its nodes. Call it after the
+// last change, before p is published. It writes to p.Nodes, which must therefore not be shared yet.
+func (p *PoolView) Seal() {
+	p.Kind = kindOf(&p.Settings, &p.Table.Policy)
+	p.EffectiveWeight = 0
+	p.ActiveNodes = 0
+	for i := range p.Nodes {
+		if weight := p.Nodes[i].EffectiveWeight; weight > 0 {
+			p.EffectiveWeight += uint64(weight)
+			p.ActiveNodes++
+		}
+	}
+	for i := range p.Nodes {
+		p.Nodes[i].NodeUses = p.usesOf(NodeRef(i))
+	}
+}
+
+func kindOf(s *PoolSettings, policy *Policy) PoolKind {
+	switch {
+	case policy.Owner != Shared:
+		return RoomPool
+	case s.Keeps == KeepsSessions:
+		return SessionPool
+	case s.Remember > 0:
+		return ConversationPool
+	}
+	return CachePool
+}
+
+func (p *PoolView) usesOf(ref NodeRef) (u NodeUses) {
+	n, planned := &p.Nodes[ref], &p.Table.Roster[ref]
+	inTable := planned.Weight > 0
+	hasAddress := n.Addr != "" && !n.Unannounced
+	alive := !p.Liveness.IsDead(ref)
+	poolRefuses := p.ActiveNodes == 0 && p.Settings.RefuseUnhealthy
+
+	u.TakesKeys = n.EffectiveWeight > 0 && alive
+	u.Listed = inTable && hasAddress && n.AdminState != AdminDown
+	u.Reachable = hasAddress && (n.Health != Unhealthy || n.Via != nil)
+	u.MayOwn = planned.IsOpen() && alive
+	u.LastResort = planned.IsOpen() && !n.Unannounced
+
+	works := alive && u.Reachable
+	inGrace := n.InGrace && !poolRefuses
+	u.KeepsSessions = u.Listed && (works || inGrace)
+
+	needsPeer := n.Via != nil && n.EffectiveWeight == 0
+	u.OnlyRelayed = needsPeer && u.LastResort && alive
+
+	// The table counts too, because a process that an upgrade has replaced may lack the admin state.
+	u.Draining = n.AdminState == AdminDraining || inTable && planned.Closed
+	return u
+}
+
+// InBackoff reports whether this balancer avoids the node after a failed connect. That does not apply to a
+// path through a peer.
+func (n *NodeView) InBackoff(now mono.Time) bool {
+	return n.Via == nil && n.Live.BackoffUntil.Load() > now
+}
+
+// InService reports whether the node takes keys, and is not in backoff.
+func (n *NodeView) InService(now mono.Time) bool { return n.TakesKeys && !n.InBackoff(now) }

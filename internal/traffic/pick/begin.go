@@ -1,0 +1,157 @@
+package pick
+
+import (
+	"roost/internal/core"
+	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
+	"roost/internal/traffic/retry"
+)
+
+// Request holds the state of a request from one attempt to the next. The zero value is ready for the first.
+type Request struct {
+	History retry.History
+
+	// The caller sets these fields.
+	QueuedAt mono.Time // when the request began to wait in the queue, or 0
+	Kind     core.RequestKind
+
+	// Awaited is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
+	Awaited core.NodeRef
+
+	session bool
+	binds   bool // the key moves to the node of the last attempt if that accepts the request
+}
+
+// InSession reports whether the last attempt belongs to a session, which another node does not have.
+func (r *Request) InSession() bool { return r.session }
+
+// Begin chooses a node for an attempt, increments the in-flight counts of the node and the pool,
+// and adds the node to the history of r. k is the request's key, or nil; its Hash is computed if it is 0.
+// rnd is any random number. A refusal leaves the counts unchanged, and the caller may try again.
+//
+// The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed
+// them by one request each. Exactness would cost a compare-and-swap loop on the hottest cache lines.
+func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time) (a core.Attempt, _ core.Refusal) {
+	s := search{pool: p, request: r, key: k, rnd: rnd, now: now}
+	s.locateKey()
+	s.countRequest(&a)
+
+	var conv conversation
+	remembers := s.followsSlot && p.RemembersKeys()
+	if remembers {
+		conv.recall(&s)
+	}
+
+	c := s.choose(&conv)
+	for c.refusal == core.NotRefused && !claim(p, c.node, s.reserve()) {
+		c = s.choose(&conv) // another thread took the node's last slot
+	}
+	if c.refusal != core.NotRefused {
+		decrementInFlight(p.Live, &a)
+		r.Awaited = c.node
+		return core.Attempt{}, c.refusal
+	}
+
+	startAttempt(p, &a, &r.History, c)
+	s.countAtNode(&a, c)
+	r.session = s.followsSlot && c.why != core.WhyHot && s.keyStays()
+	r.binds = false
+	if remembers {
+		conv.record(&s, &a, c.why)
+	} else if r.session && !k.Stays {
+		recordSession(&s, c)
+	}
+	return a, core.NotRefused
+}
+
+// keyStays reports whether the key keeps its node whatever the load.
+func (s *search) keyStays() bool { return s.key.Stays || s.pool.KeepsSessions() }
+
+// countRequest adds the request to the loads of its pool and its key, and stores both in s. All cores contend for
+// the pool's cache line, so it is accessed only once: a refusal undoes the increment.
+func (s *search) countRequest(a *core.Attempt) {
+	p := s.pool
+	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.PeerInFlight.Load()}
+	if s.key == nil {
+		return
+	}
+	a.Key = s.hash
+	if p.Settings.Moves.WhenIdle {
+		p.Live.NoteUse(s.hash)
+	}
+	if s.followsSlot && !s.key.Stays && p.Spreads() {
+		a.KeyCounter, s.keyLoad = p.Live.Keys.Add(keyload.Tag(s.hash))
+		s.confined = isConfined(p, s.hash, s.keyLoad)
+	}
+}
+
+// countAtNode updates the counters of the chosen node by which later keys are placed, and the node is judged.
+func (s *search) countAtNode(a *core.Attempt, c choice) {
+	if c.adopted {
+		a.Live.Adopted.Add(1)
+	}
+	placedByLoad := c.why == core.WhyLeastBusy && s.request.Kind != core.Query
+	mayBeginSession := s.key == nil && s.pool.KeepsSessions()
+	if placedByLoad || mayBeginSession {
+		s.pool.AddNewKey(a.Live, s.now)
+	}
+	if s.key != nil {
+		a.Live.Samples.NoteSent(keyload.Tag(s.hash))
+	}
+}
+
+// startAttempt fills in a for the chosen node. Returning an Attempt instead would require a copy
+// that stalls the CPU.
+func startAttempt(p *core.PoolView, a *core.Attempt, h *retry.History, c choice) {
+	switch {
+	case c.why == core.WhyPanic:
+		p.Live.Panics.Add(1)
+	case h.NodesTried() > 0 || h.MustRedial():
+		c.why = core.WhyRetry
+	}
+	if h.Attempts() == 0 {
+		p.Live.Budget.Deposit()
+	}
+	if c.spilled {
+		p.Live.Spills.Add(1)
+	}
+	n := &p.Nodes[c.node]
+	a.Pool, a.Epoch = p.Live, p.Table.Epoch
+	a.Node, a.Why = c.node, c.why
+	a.Live, a.ID = n.Live, n.ID
+	a.Addr, a.Via = n.Addr, n.Via
+	a.Try, a.Fresh = h.Attempts(), h.MustRedial()
+	h.Add(c.node, n.Via)
+}
+
+// HashOf returns the hash of a key, and computes it if it is 0.
+func HashOf(p *core.PoolView, k *core.Key) core.KeyHash {
+	if k.Hash == 0 {
+		k.Hash = p.Table.Hash.Sum(k.Bytes)
+	}
+	return k.Hash
+}
+
+// Release decrements the in-flight counts of an attempt. A second call is a bug, and is only
+// counted in DoubleEnds. The caller must then wake the pool's queue if Attempt.Pool.Waiting is positive.
+//
+// A request that is refused because the pool is full must increment Waiting and then call Begin
+// again. Otherwise the last attempt could end in between without waking it.
+func Release(a *core.Attempt) {
+	if a.Ended {
+		a.Live.DoubleEnds.Add(1)
+		return
+	}
+	a.Ended = true
+	BodyBegan(a)
+	a.Live.InFlight.Add(-1)
+	decrementInFlight(a.Pool, a)
+}
+
+// decrementInFlight removes an attempt from the in-flight counts of its pool and its key.
+func decrementInFlight(p *core.PoolLive, a *core.Attempt) {
+	p.InFlight.Add(-1)
+	if a.KeyCounter != nil {
+		a.KeyCounter.Remove(keyload.Tag(a.Key))
+	}
+}

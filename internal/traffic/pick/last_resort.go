@@ -1,0 +1,81 @@
+package pick
+
+import (
+	"roost/internal/core"
+)
+
+// When a search has found no available node, the first of these rules that applies decides:
+//
+//  1. If a working node is at its hard limit, the request waits for a slot.
+//  2. The request takes a node that only a peer reaches.
+//  3. If some nodes take keys, they are all in backoff or have been tried. The request takes one in backoff, unless
+//     it can wait for the backoff to end.
+//  4. If no node takes keys, the health checks may be wrong about all of them (Envoy calls this panic mode). Unless
+//     the pool forbids it, the nodes are tried in the key's order, except for those that are draining or down.
+//     Only a generation respects their backoff.
+
+func (s *search) lastResort() choice {
+	if s.passed.full {
+		return refuse(core.RefusedFull)
+	}
+	if c, ok := s.chooseRelayed(); ok {
+		return c
+	}
+	if s.passed.any {
+		return s.chooseInBackoff()
+	}
+	if s.pool.Settings.RefuseUnhealthy {
+		return refuse(core.RefusedEmpty)
+	}
+	return s.chooseUnhealthy()
+}
+
+// chooseRelayed chooses the first node in the key's order that is reachable only through a peer.
+func (s *search) chooseRelayed() (_ choice, ok bool) {
+	w := s.pool.Table.Walk(s.hash)
+	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
+		if s.node(ref).OnlyRelayed && !s.wasTried(ref) && !s.full(ref) {
+			return choice{node: ref, why: core.WhySuccessor}, true
+		}
+	}
+	return choice{}, false
+}
+
+func (s *search) chooseInBackoff() choice {
+	switch {
+	case s.waitsOutBackoff():
+		return refuse(core.RefusedEmpty)
+	case s.passed.inBackoff != core.NoNode:
+		return choice{node: s.passed.inBackoff, why: core.WhyPanic}
+	case s.passed.fullInBackoff:
+		return refuse(core.RefusedFull)
+	}
+	return refuse(core.RefusedTried)
+}
+
+func (s *search) chooseUnhealthy() choice {
+	refusal := core.RefusedEmpty
+	w := s.pool.Table.Walk(s.hash)
+	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
+		switch n, tried := s.node(ref), s.request.History.Tried(ref); {
+		case !n.LastResort:
+		case s.waitsOutBackoff() && (tried || n.InBackoff(s.now)):
+		case tried:
+			if refusal == core.RefusedEmpty {
+				refusal = core.RefusedTried
+			}
+		case s.full(ref):
+			refusal = core.RefusedFull
+		default:
+			return choice{node: ref, why: core.WhyPanic}
+		}
+	}
+	return refuse(refusal)
+}
+
+// waitsOutBackoff reports whether the request waits for a backoff to end, rather than try the node anyway. A
+// generation may wait for minutes, and would make too many attempts.
+func (s *search) waitsOutBackoff() bool {
+	r := s.request
+	return r.Kind == core.Generation && s.pool.Settings.MaxTries > 1 && r.History.WaitsForOutage(s.pool, r.Kind)
+}

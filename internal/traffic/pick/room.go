@@ -1,0 +1,75 @@
+package pick
+
+import (
+	"roost/internal/core"
+)
+
+// A room has one owner on all balancers, because two owners would be worse than none. So the node's load, its share
+// and this balancer's own view of its health do not count. Only two facts do:
+//
+//   - A node is open in the table unless it is removed, down or fully drained. A draining node stays open until its
+//     rooms have moved.
+//   - A node is dead once the balancers agree that it has failed, and its grace time has ended.
+//
+// A request goes through these steps:
+//
+//  1. With owner: strict, a balancer without a majority refuses it. For the first 3 s, the request waits instead.
+//  2. The owner is the first node in the key's order that is open and not dead. The order of a pinned or moved room
+//     begins with its own nodes.
+//  3. If all open nodes are dead, the checks may be wrong, and the first of them stands in. The request is refused if
+//     no node is open, or with fallback: refuse. If fallback names a pool, it has gone there already (fallback.go).
+//  4. The request waits for up to hold_for if it has failed at the owner, if the owner is in backoff after a failed
+//     connect, or if the owner has no address. It never takes another node by itself. A new owner ends the wait, and
+//     so does a path through a peer, to which neither the failure nor the backoff applies.
+//  5. If hold_for is 0 or the node is a stand-in, the request ignores the backoff, and is refused instead of waiting.
+//  6. If the owner is at its hard limit, the request waits for a slot there.
+
+func chooseForRoom(s *search) choice {
+	p := s.pool
+	if p.Minority {
+		if p.MajorityInDoubt {
+			return refuse(core.RefusedOwnerInDoubt)
+		}
+		return refuse(core.RefusedOwner)
+	}
+
+	owner, why := findOwner(p, s.hash)
+	standsIn := why == core.WhyPanic
+	if owner == core.NoNode || standsIn && p.Settings.RefuseUnhealthy {
+		return refuse(core.RefusedEmpty)
+	}
+
+	outOfReach := s.cannotTryOwner(owner)
+	mayWait := p.Table.Policy.HoldFor > 0 && !standsIn
+	if mayWait && (outOfReach || s.node(owner).InBackoff(s.now)) {
+		return refuse(core.RefusedOwnerInDoubt)
+	}
+	if outOfReach {
+		return refuse(core.RefusedOwner)
+	}
+	return s.chooseOrWait(owner, why)
+}
+
+// findOwner applies rules 2 and 3. It returns WhyPanic for a stand-in, and NoNode if no node is open.
+func findOwner(p *core.PoolView, k core.KeyHash) (core.NodeRef, core.Why) {
+	standIn := core.NoNode
+	w := p.Table.Walk(k)
+	for i := 0; ; i++ {
+		switch ref, home := w.Next(); {
+		case ref == core.NoNode:
+			return standIn, core.WhyPanic
+		case p.Nodes[ref].MayOwn:
+			return ref, whyAt(&w, i, home)
+		case standIn == core.NoNode && p.Table.Roster[ref].IsOpen():
+			standIn = ref
+		}
+	}
+}
+
+// cannotTryOwner reports whether the request has tried the owner by its current path, or this balancer has no
+// valid address for it.
+func (s *search) cannotTryOwner(owner core.NodeRef) bool {
+	n, h := s.node(owner), &s.request.History
+	tried := h.Tried(owner) && h.LastPath() == n.Via
+	return tried || n.Unannounced || n.Addr == ""
+}

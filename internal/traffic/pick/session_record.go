@@ -1,0 +1,63 @@
+package pick
+
+import (
+	"roost/internal/core"
+	"roost/internal/core/choices"
+	"roost/internal/core/mono"
+)
+
+// recordSession renews or binds the session of an attempt that begins.
+//
+// A session is bound to a new node only when that node responds; see Accepted. Otherwise a short outage of
+// all nodes would bind it to the last node that was tried. One that has taken the least busy node is bound at
+// once, so that its concurrent requests agree.
+func recordSession(s *search, c choice) {
+	if c.why == core.WhyRemembered || c.why == core.WhyLeastBusy {
+		Bind(s.pool, s.hash, c.node, s.now)
+	} else {
+		s.request.binds = true
+	}
+}
+
+// Bind makes a node the node of a session, if p remembers keys.
+func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
+	if m, ok := choices.Of(p); ok {
+		m.Put(k, node, 0, now)
+	}
+}
+
+// Offer records a new value of Roost's own cookie, if p remembers keys.
+func Offer(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
+	if m, ok := choices.Of(p); ok {
+		m.Offer(k, node, now)
+	}
+}
+
+// KeepInUse renews a session that has a connection to a node, unless the session has moved since.
+func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now mono.Time) {
+	if m, ok := choices.Of(p); ok && m.KeepsSessions() {
+		if ref := m.Get(k, now).Node; ref != core.NoNode && p.Nodes[ref].Live == node {
+			m.Put(k, ref, 0, now)
+		}
+	}
+}
+
+// Accepted must be called when the node of an attempt has responded, unless it was busy, or has
+// accepted a raw connection. p must be the view that was passed to Begin.
+func Accepted(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) {
+	if r.binds && !learnedMeanwhile(p, a, r, now) {
+		Bind(p, a.Key, a.Node, now)
+	}
+}
+
+// learnedMeanwhile reports whether a session is remembered on another node that can serve it, as when
+// a peer's update arrives during the attempt. The attempt was then a wrong guess, and is no move.
+func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) bool {
+	m, ok := choices.Of(p)
+	if !ok || !r.session || a.Why == core.WhyCookie {
+		return false
+	}
+	s := search{pool: p, request: r, now: now}
+	known := m.Get(a.Key, now)
+	return known.Node != a.Node && s.keepsSession(m, known)
+}
