@@ -143,18 +143,10 @@ func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now mono.Ti
 // observeTime counts a response, or a request that has none yet, and reports whether it is slow.
 func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time) (isSlow bool) {
 	level, responded, warm := levelOf(s.Took), s.Result == core.Succeeded, key.servedBy&n.bit != 0
-	lag := level - key.usual
-	if key.servedBy == 0 && p.typical == 0 {
-		lag = 0
-	} else if key.servedBy == 0 || key.origin == n && n.slowTrial.evidence != "" {
-		lag = level - p.typical // the key's usual level is unknown, or is that of a slow node
-	}
-	if p.IgnoreSlow && s.Result != core.Abandoned {
-		lag = 0
-	}
+	lag := p.lagOf(n, s.Result, level, key)
 	isSlow = lag > slowerBy
 	switch {
-	case isSlow && (s.Result == core.Abandoned || warm || !responded && key.servedBy != 0):
+	case isSlow && !key.mayBeColdStart(s.Result, warm):
 		if key.slowAt != n || s.Key == 0 {
 			n.taken[slow].bad++
 		}
@@ -163,7 +155,7 @@ func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time)
 		n.slowAt = now
 	case isSlow, !responded:
 		return false // a cold start, or an impatient client
-	case p.typical > 0 && level > p.typical+slowerBy && key.origin != nil && s.Key != 0 && !p.IgnoreSlow:
+	case p.isFarAboveTypical(level) && key.origin != nil && s.Key != 0: // usual for the key, but no other node has confirmed that
 		n.slowTrial.noteUnexplained(s.Key, warm)
 		return false
 	default:
@@ -173,6 +165,34 @@ func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time)
 	}
 	n.lag = mean{n.lag.sum + lag, n.lag.count + 1}
 	return isSlow
+}
+
+// lagOf returns the number of levels by which a request at n has taken longer than expected.
+func (p *Pool) lagOf(n *Node, result core.Result, level float32, key *keyFacts) float32 {
+	unknown := key.servedBy == 0
+	learnedAtSlowNode := key.origin == n && n.slowTrial.evidence != ""
+	switch {
+	case p.IgnoreSlow && result != core.Abandoned:
+		return 0
+	case unknown && p.typical == 0:
+		return 0
+	case unknown || learnedAtSlowNode:
+		return level - p.typical
+	}
+	return level - key.usual
+}
+
+// mayBeColdStart reports whether a slow request is excused, because the key is new to its node. warm is set if
+// the node has served the key before.
+func (key *keyFacts) mayBeColdStart(result core.Result, warm bool) bool {
+	if warm || result == core.Abandoned {
+		return false
+	}
+	return result == core.Succeeded || key.servedBy == 0
+}
+
+func (p *Pool) isFarAboveTypical(level float32) bool {
+	return !p.IgnoreSlow && p.typical > 0 && level > p.typical+slowerBy
 }
 
 // typicalLevel returns the lower median of the levels of the nodes, or 0 if none has one.

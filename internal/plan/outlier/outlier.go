@@ -185,13 +185,7 @@ func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
 
 // decide begins and ends a node's suspicion.
 func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
-	if n.wasOut && !n.Out {
-		p.endRest(n, now)
-	}
-	if n.Out || n.wasOut {
-		n.avoids = core.AvoidedKeys{} // the node was at fault, so all its keys return with it
-	}
-	n.wasOut = n.Out
+	p.noteReturn(n, now)
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
 	needsRest := n.failing && !p.crowded
 	switch resting := n.restUntil != 0; {
@@ -201,25 +195,51 @@ func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 		}
 	case resting:
 	case needsRest:
-		if now.Sub(n.changedAt) > 10*p.Rest {
-			n.rests = 0
+		p.beginRest(n, now)
+	case n.Evidence == "":
+		n.Evidence = p.evidenceOfSlowness(n)
+		if n.Evidence != "" {
+			n.setShare(fullShare/2, now)
 		}
-		n.Evidence = n.describe(failed, "failed")
-		n.setShare(0, now)
-		n.restUntil = now.Add(p.Rest << n.rests)
-	case n.Evidence != "":
-	case n.slowTrial.evidence != "":
-		n.Evidence = n.slowTrial.evidence
-		n.setShare(fullShare/2, now)
-	case n.slowAt.Sub(n.scores[slow].began) >= slowFor && p.standsOut(n, slow, minBad, minSlowSurprise):
-		what := [...]string{core.Succeeded: "were much slower than usual", core.Abandoned: "were abandoned by their clients", core.Pending: "got no response"}
-		n.Evidence = n.describe(slow, what[n.slowResult])
-		n.setShare(fullShare/2, now)
 	}
 	if n.restUntil != 0 && now >= n.restUntil { // last, so that a rest of 0 s is never seen
 		n.rests = min(n.rests+1, maxDoublings) // only a whole rest doubles the next
 		p.endRest(n, now)
 	}
+}
+
+// noteReturn gives a fresh start to a node that has been out of service.
+func (p *Pool) noteReturn(n *Node, now mono.Time) {
+	if n.wasOut && !n.Out {
+		p.endRest(n, now)
+	}
+	if n.Out || n.wasOut {
+		n.avoids = core.AvoidedKeys{} // the node was at fault, so all its keys return with it
+	}
+	n.wasOut = n.Out
+}
+
+// beginRest takes all keys from a failing node, for a time that doubles with each recent rest.
+func (p *Pool) beginRest(n *Node, now mono.Time) {
+	if now.Sub(n.changedAt) > 10*p.Rest {
+		n.rests = 0
+	}
+	n.Evidence = n.describe(failed, "failed")
+	n.setShare(0, now)
+	n.restUntil = now.Add(p.Rest << n.rests)
+}
+
+// evidenceOfSlowness returns the reason why a node counts as slow, or "" if it does not.
+func (p *Pool) evidenceOfSlowness(n *Node) string {
+	if n.slowTrial.evidence != "" {
+		return n.slowTrial.evidence
+	}
+	lasts := n.slowAt.Sub(n.scores[slow].began) >= slowFor
+	if !lasts || !p.standsOut(n, slow, minBad, minSlowSurprise) {
+		return ""
+	}
+	what := [...]string{core.Succeeded: "were much slower than usual", core.Abandoned: "were abandoned by their clients", core.Pending: "got no response"}
+	return n.describe(slow, what[n.slowResult])
 }
 
 func (n *Node) describe(kind int, what string) string {

@@ -40,18 +40,24 @@ func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now mono.Time) {
 		key.triedFrom.avoids[i] = 0 // it fails here too
 		return
 	}
-	due := key.failures >= triedAfter && n.unanswered >= minUnanswered
 	free := slices.IndexFunc(n.keyTrials[:], func(t keyTrial) bool { return now >= t.until })
-	if s.Result == core.Failed {
-		due = due && free == 0 // errors of several keys eject the node, and more trials would convict it by chance
-	} else {
-		due = (due || key.failures >= triedAfter-1 && n.unanswered >= allUnanswered) && free >= 0
+	if free < 0 || free > 0 && s.Result == core.Failed {
+		return // errors of several keys eject the node, and more trials would convict it by chance
 	}
-	if due && s.Key != 0 && !slices.ContainsFunc(n.keyTrials[:], func(t keyTrial) bool { return now < t.until && t.key == s.Key }) {
+	triedLately := slices.ContainsFunc(n.keyTrials[:], func(t keyTrial) bool { return now < t.until && t.key == s.Key })
+	if s.Key != 0 && !triedLately && n.needsKeyTrial(key, s.Result) {
 		n.keyTrials[free] = keyTrial{key: s.Key, until: now.Add(keyTrialTime), left: key.requests, errors: s.Result == core.Failed}
 		n.avoids[free] = s.Key
 		key.triedFrom = n
 	}
+}
+
+// needsKeyTrial reports whether a key has had enough bad results at n to be tried elsewhere.
+func (n *Node) needsKeyTrial(key *keyFacts, last core.Result) bool {
+	if last != core.Failed && n.unanswered >= allUnanswered {
+		return key.failures >= triedAfter-1
+	}
+	return key.failures >= triedAfter && n.unanswered >= minUnanswered
 }
 
 // trialOutside returns the index of the key's trial at triedFrom, or -1 if it has none or n is that node.
@@ -117,11 +123,20 @@ func (t *slowTrial) add(quick, isComparable bool) {
 	}
 }
 
+// isDue reports whether nearly all keys of the node are slow, and there was no trial lately.
+func (t *slowTrial) isDue(now mono.Time) bool {
+	if t.began != 0 && now.Sub(t.began) < slowTrialEvery {
+		return false
+	}
+	unexplained := t.unexplained.Len()
+	return unexplained > minBad && t.quickKeys.Len() <= unexplained/10
+}
+
 // advanceSlowTrial begins or ends the trial of a node that is not suspect.
 func (n *Node) advanceSlowTrial(now mono.Time) {
 	t := &n.slowTrial
-	switch unexplained := t.unexplained.Len(); {
-	case n.cut == 0 && unexplained > minBad && t.quickKeys.Len() <= unexplained/10 && (t.began == 0 || now.Sub(t.began) >= slowTrialEvery):
+	switch {
+	case n.cut == 0 && t.isDue(now):
 		*t = slowTrial{began: now}
 		n.cut = fullShare - slowTrialShare
 	case n.cut == 0:
