@@ -320,5 +320,6 @@ type ProbeResult struct {
 	At        mono.Time
 	Memory    float64 // fraction in use, as reported in the response; 0 if not reported
 
+	NotListening  bool // the connection has failed because nothing listens at Addr
 	OtherPortOpen bool // Addr has refused the connection, but one of Target.OtherAddrs has not
 }

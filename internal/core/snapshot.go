@@ -265,7 +265,7 @@ type Live struct {
 
 	// DialError is the cause of the last failed connection or TLS handshake. It is stored before the
 	// failure is counted, and package control takes it.
-	DialError atomic.Pointer[string]
+	DialError atomic.Pointer[DialError]
 
 	Local atomic.Pointer[LocalNode] // as Node.Local
 
@@ -273,6 +273,12 @@ type Live struct {
 
 	Latency Latencies                    // time until the response head
 	_       [200 - 4*LatencyBuckets]byte // to 640 bytes with the allocator's header
+}
+
+// DialError describes a failed connection or TLS handshake.
+type DialError struct {
+	Text         string // for operators
+	NotListening bool   // nothing listens at the node's address
 }
 
 // NoteData records that data arrived from the node at now. It writes at most once a

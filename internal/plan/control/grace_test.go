@@ -213,7 +213,6 @@ func TestRecoveringNodeKeepsItsIdleConnections(t *testing.T) {
 }
 
 func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
-	const refused = "dial tcp: connect: connection refused"
 	for name, test := range map[string]struct {
 		usedPorts, routedPorts       []string
 		whenIdle, otherPortOpen      bool
@@ -244,14 +243,14 @@ func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 			live := c.pool(id).Nodes[0].Live
 			live.Conns.Store(100)
 			if test.dialFails {
-				live.DialError.Store(new(refused))
+				live.DialError.Store(&core.DialError{NotListening: true})
 				live.ConnectFail.Add(1)
 			}
 		}
 		for range 3 {
-			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, Reason: refused, OtherPortOpen: test.otherPortOpen}})
+			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, NotListening: true, Reason: "failed", OtherPortOpen: test.otherPortOpen}})
 			if test.allClose {
-				c.all(Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", Refused: true, Reason: refused}})
+				c.all(Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", Refused: true, NotListening: true, Reason: "failed"}})
 			}
 			c.run(1)
 		}
@@ -280,7 +279,7 @@ func TestClosedPortMovesNoGroupWhileTheCheckedPortWorks(t *testing.T) {
 	live := c.pool("lb1").Nodes[0].Live
 	live.Conns.Store(100)
 	for tick := range 600 {
-		live.DialError.Store(new("dial tcp: connect: connection refused"))
+		live.DialError.Store(&core.DialError{NotListening: true})
 		live.ConnectFail.Add(1)
 		lb := c.balancers["lb1"]
 		lb.probedNow = nil

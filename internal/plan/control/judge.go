@@ -204,21 +204,23 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	}
 	switch { // report the most severe failure
 	case passive.ConnectFail > 0:
-		passive.LastReason = takeDialError(n.live)
+		last := takeDialError(n.live)
+		passive.LastReason = last.Text
+		passive.NotListening = last.NotListening
 	case passive.Broken > 0: // includes a node that rejects our certificate after the handshake
-		passive.LastReason = cmp.Or(takeDialError(n.live), "connections broke before a response")
+		passive.LastReason = cmp.Or(takeDialError(n.live).Text, "connections broke before a response")
 	case passive.Errors > 0:
 		passive.LastReason = "status 500 or more"
 	}
 	return passive, was.doubleEnds == 0 && n.counters.doubleEnds > 0
 }
 
-// takeDialError returns and clears the cause of a node's last failed connection, or returns "".
-func takeDialError(l *core.Live) string {
+// takeDialError returns and clears the cause of a node's last failed connection, if there is one.
+func takeDialError(l *core.Live) core.DialError {
 	if cause := l.DialError.Swap(nil); cause != nil {
 		return *cause
 	}
-	return ""
+	return core.DialError{}
 }
 
 // adjustPassive prepares a node's request outcomes for package health, and reports whether the node

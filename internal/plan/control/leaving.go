@@ -2,7 +2,6 @@ package control
 
 import (
 	"slices"
-	"strings"
 
 	"roost/internal/core"
 	"roost/internal/plan/health"
@@ -54,7 +53,7 @@ func (p *pool) noteListenersByCheck(n *node, r *core.ProbeResult) {
 	case r.OK:
 		n.closed = false
 	case p.checksTraffic(n):
-		n.closed = !r.Connected && isClosed(r.Reason) && !r.OtherPortOpen
+		n.closed = r.NotListening && !r.OtherPortOpen
 	}
 }
 
@@ -64,13 +63,8 @@ func (p *pool) noteListenersByRequests(n *node, passive *health.Passive) {
 	switch {
 	case p.checksTraffic(n) || len(p.conf.RoutedPorts) > 1:
 	case passive.ConnectFail > 0:
-		n.closed = n.closed || isClosed(passive.LastReason)
+		n.closed = n.closed || passive.NotListening
 	case passive.Good > 0:
 		n.closed = false
 	}
-}
-
-// isClosed reports whether the cause of a failed connection is that nothing listens.
-func isClosed(reason string) bool {
-	return strings.Contains(reason, "connection refused") || strings.Contains(reason, "no such file")
 }

@@ -60,6 +60,7 @@ type Probe struct {
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
+	NotListening                      bool   // the last connection has failed because nothing listens
 	LastReason                        string // cause of a failure, for operators; may be empty
 }
 

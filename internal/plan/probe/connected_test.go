@@ -1,8 +1,11 @@
 package probe
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"syscall"
 	"testing"
 
 	"roost/internal/core"
@@ -40,6 +43,23 @@ func TestRefusedProbeReportsWhetherAnotherPortIsOpen(t *testing.T) {
 		tg.OtherAddrs = []string{porttest.Free(t), other}
 		if p.probe(t.Context(), &tg, new(Dialect)); got.OK || got.OtherPortOpen != want {
 			t.Errorf("probe = %+v, want a failure with OtherPortOpen = %t", got, want)
+		}
+	}
+}
+
+func TestOnlyTheNodesOwnRefusalMeansThatItIsNotListening(t *testing.T) {
+	for cause, want := range map[error]bool{
+		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}:                                true,
+		&net.OpError{Op: "dial", Err: syscall.ENOENT}:                                      true,
+		&net.OpError{Op: "dial", Err: syscall.EAGAIN}:                                      false,
+		&net.DNSError{Name: "node.test", Err: "read udp 127.0.0.1:53: connection refused"}: false,
+	} {
+		var got core.ProbeResult
+		p := New(Options{Report: func(r core.ProbeResult) { got = r }})
+		p.dial = func(context.Context, *core.Target) (net.Conn, error) { return nil, cause }
+		p.probe(t.Context(), new(httpTarget("node.test:80")), new(Dialect))
+		if got.OK || got.NotListening != want {
+			t.Errorf("probe after %q = %+v, want a failure with NotListening = %t", cause, got, want)
 		}
 	}
 }

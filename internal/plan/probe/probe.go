@@ -224,6 +224,7 @@ func (p *Prober) probe(ctx context.Context, t *core.Target, last *Dialect) {
 		r.Reason, r.Refused = sanitize(err.Error()), machineAnswered(err)
 		_, broken := errors.AsType[connectionError](err)
 		r.Connected = !broken
+		r.NotListening = errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 		r.OtherPortOpen = otherPortOpen
 	}
 	if e, ok := errors.AsType[classifiedError](err); ok {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"net/netip"
 
 	"roost/internal/core"
@@ -330,13 +331,20 @@ func faultReply(f core.Fault) LocalReply {
 	return LocalReply{}
 }
 
+// NotListeningError is the cause of a connect that has failed because nothing listens at the node's address.
+type NotListeningError struct{ Err error }
+
+func (e NotListeningError) Error() string { return e.Err.Error() }
+
 // reportDialError passes Record.Cause on to health tracking if the attempt failed to connect or to
 // complete its TLS handshake. Without health checks, nothing else would report the cause.
-func (x *attempts) reportDialError(fault core.Fault) {
+func (x *attempts) reportDialError(fault core.Fault, cause error) {
 	if fault < core.FaultRefused || fault > core.FaultTLS || x.Attempt.Live == nil {
 		return
 	}
-	if last := x.Attempt.Live.DialError.Load(); last == nil || *last != x.Record.Cause {
-		x.Attempt.Live.DialError.Store(new(x.Record.Cause)) // the failed dial has already allocated its error
+	if last := x.Attempt.Live.DialError.Load(); last == nil || last.Text != x.Record.Cause {
+		// The failed dial has already allocated its error.
+		_, notListening := errors.AsType[NotListeningError](cause)
+		x.Attempt.Live.DialError.Store(&core.DialError{Text: x.Record.Cause, NotListening: notListening})
 	}
 }

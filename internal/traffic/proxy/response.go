@@ -302,7 +302,7 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now mono
 	if cause != nil {
 		x.Record.Cause = cause.Error()
 		if !x.Excused {
-			x.reportDialError(fault)
+			x.reportDialError(fault, cause)
 		}
 		x.flags.slow = cause == ErrTooSlow
 		if r, ok := cause.(h1.Reason); ok && fault == core.FaultClientFrames {

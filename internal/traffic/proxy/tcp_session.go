@@ -129,7 +129,7 @@ func (x *TCPSession) Failed() LocalReply { return x.failure() }
 func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now mono.Time) core.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
-		x.reportDialError(fault)
+		x.reportDialError(fault, cause)
 	}
 	x.fault, x.Record.Fault = fault, fault
 	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: int64(now.Sub(x.began)), Client: x.Record.Client}

@@ -223,6 +223,9 @@ func (engine subject) TestRawConnectionFailsOverWithoutDataLoss(t *testing.T) {
 	if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 1 || l.BackoffUntil.Load() == 0 {
 		t.Errorf("the refusing node has %d connect failures and BackoffUntil %d, want 1 and a backoff", l.ConnectFail.Load(), l.BackoffUntil.Load())
 	}
+	if e := p.First.Pools[0].Nodes[0].Live.DialError.Load(); e == nil || !e.NotListening {
+		t.Errorf("the refusing node has the DialError %+v, want NotListening", e)
+	}
 	if l := p.First.Pools[0].Nodes[1].Live; l.Requests.Load() != 1 {
 		t.Errorf("the second node counts %d attempts, want 1", l.Requests.Load())
 	}

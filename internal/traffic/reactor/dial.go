@@ -15,6 +15,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/kernel"
+	"roost/internal/traffic/proxy"
 )
 
 // Dialing a node, for an exchange or a TCP session, takes these steps:
@@ -284,6 +285,9 @@ func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
 	err := fmt.Errorf("connect: %w", errno)
 	if outOfPorts(errno) {
 		err = fmt.Errorf("%w (no local port is free, or a source address does not belong to this machine)", err)
+	}
+	if errno == syscall.ECONNREFUSED || errno == syscall.ENOENT {
+		err = proxy.NotListeningError{Err: err}
 	}
 	d.addError(connectFault(errno), err)
 	if node := *d.node; node != nil {
