@@ -1,7 +1,5 @@
 package main
 
-import "time"
-
 // Case is one benchmark scenario, which is the same for every contestant.
 type Case struct {
 	Name  string `json:"name"`
@@ -91,13 +89,12 @@ type Case struct {
 type Kind string
 
 const (
-	Loaded  Kind = ""        // requests are counted and timed
-	Idle    Kind = "idle"    // memory use of Conns connections that are idle after one exchange
-	Slow    Kind = "slow"    // like Loaded, run twice: without and with Slow clients
-	Flooded Kind = "flood"   // Conns connections against a limit of Limit
-	Storm   Kind = "storm"   // Conns clients connect at once
-	Resting Kind = "rest"    // CPU, wake-ups and memory of a proxy without clients
-	Phased  Kind = "history" // one process goes through a sequence of loads and events
+	Loaded  Kind = ""      // requests are counted and timed
+	Idle    Kind = "idle"  // memory use of Conns connections that are idle after one exchange
+	Slow    Kind = "slow"  // like Loaded, run twice: without and with Slow clients
+	Flooded Kind = "flood" // Conns connections against a limit of Limit
+	Storm   Kind = "storm" // Conns clients connect at once
+	Resting Kind = "rest"  // CPU, wake-ups and memory of a proxy without clients
 )
 
 // Front is the protocol between the clients and the proxy.
@@ -119,7 +116,6 @@ const (
 	pathHead  = "/head" // echoes the request head
 	pathEcho  = "/echo" // upgrades to a tunnel that echoes its input
 
-	pathLate  = "/late"  // like pathSmall, after lateBy
 	pathAgent = "/agent" // like pathSmall, but the request body is the agentBody of its X-Key
 
 	pathAuth    = "/auth"    // the authentication service
@@ -132,15 +128,8 @@ const (
 	pathHealth = "/health/" // followed by a proxy's port; counts a health check of that proxy
 	pathChecks = "/checks/" // followed by a proxy's port; returns the number of its health checks
 
-	// These return the numbers of connections and of other requests so far.
-	pathCounts  = "/counts"
-	pathRestart = "/restart" // closes the connections of the last node
-	pathStop    = "/stop"    // also closes its listener
-	pathStart   = "/start"   // opens its listener again
+	pathCounts = "/counts" // returns the number of connections so far
 )
-
-// lateBy is long enough for all requests of a burst to be in flight at once.
-const lateBy = 200 * time.Millisecond
 
 // Values for cases with Rewrite.
 const (
@@ -271,11 +260,6 @@ var cases = append([]Case{
 
 	{Name: "realistic", About: "TLS 1.3, HTTP/2, access log, health checks, 1,000 skewed keys, mixed sizes, 32 connections of 4 streams, one core",
 		Pinned: true, Threads: 1, Conns: 32, Streams: 4, Front: TLS, Realistic: true, Tuned: true, Longer: 2},
-
-	{Name: "history", About: "one process through bursts, lulls, changing requests, restarts and a reload, one core", Kind: Phased,
-		Pinned: true, Threads: 1, Tuned: true},
-	{Name: "history-tls", About: "the same history with TLS 1.3 to the nodes, one core", Kind: Phased, Pinned: true, Threads: 1, Tuned: true,
-		NodeTLS: true},
 
 	{Name: "p99-25", About: "100 B GET at 25 % of the slowest peer's saturation, two cores shared by all", Threads: 2, Conns: 64,
 		Share: 0.25, Path: pathSmall, Goal: Goal{P99, 1.10, 0.90}},

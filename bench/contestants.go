@@ -42,9 +42,6 @@ type setup struct {
 	tls           certificate
 	self          string // path of the bench binary
 
-	h2Port    int // in a history, a second port for HTTP/2, which nginx cannot detect before 1.25.1
-	addedPort int // if not 0, a port that a reload adds
-
 	member int    // index of this balancer in gossip
 	gossip []int  // gossip ports of all balancers, in a case with Members
 	secret string // their gossip key
@@ -68,14 +65,12 @@ var contestants = []contestant{
 	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy, reload: syscall.SIGUSR2},
 	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, unsupported: nginxUnsupported, passive: true, reload: syscall.SIGHUP},
 	{name: "nginx-tuned", peer: true, tuned: true, bin: "nginx", ask: []string{"-V"}, start: nginx, unsupported: nginxUnsupported, passive: true, reload: syscall.SIGHUP},
-	{name: "caddy", context: true, bin: "caddy", ask: []string{"version"}, start: caddy, reload: syscall.SIGUSR1},
-	{name: "traefik", context: true, byAddress: true, bin: "traefik", ask: []string{"version"}, start: traefik},
 	{name: "roost", bin: "roost", ask: []string{"version"}, start: roost},
 	{name: roostBefore, bin: "roost", ask: []string{"version"}, start: roost},
 }
 
 // otherPrograms lists the programs besides Roost. Each has a flag for its path.
-var otherPrograms = []string{"haproxy", "nginx", "caddy", "traefik"}
+var otherPrograms = []string{"haproxy", "nginx"}
 
 // takesPart reports whether a contestant takes part in a case.
 func (c contestant) takesPart(cs Case) bool {
@@ -88,14 +83,8 @@ func (c contestant) takesPart(cs Case) bool {
 		return cs.relayable()
 	case cs.Members > 0:
 		return c.bin == "roost"
-	case !c.context:
-		return true
-	case c.byAddress && cs.Streams > 1: // the streams of a connection have different keys
-		return false
 	}
-	// Context is configured only for plain HTTP proxying. Rates and limits that are sized for the
-	// peers would overload it.
-	return cs.Kind != Phased && cs.Front != Relay && !cs.Rewrite && !cs.GRPC && !cs.NodeTLS && cs.Share == 0 && cs.Limit == 0
+	return true
 }
 
 func contestantNames() (names []string) {

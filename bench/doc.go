@@ -1,6 +1,6 @@
 // Bench compares the cost of proxies. It starts Roost, the peers installed on this machine
 // (HAProxy, nginx), an upstream and a load generator, each in its own process, and compares CPU per
-// request, requests per second and latency. Caddy and Traefik run as context if they are installed.
+// request, requests per second and latency.
 // The flag -help lists the cases, and docs/benchmarks.md has the results.
 //
 // # Method
@@ -30,20 +30,6 @@
 // The contestant "relay" copies bytes without parsing them. It is the lower bound for a proxy that
 // makes a system call for each read and write; Roost can fall below it by batching calls with io_uring.
 // To compare two builds of Roost in the same rounds, pass the older one with -before.
-//
-// # Histories
-//
-// The cases history and history-tls take one process of each proxy through all phases, in an order
-// that -seed shuffles. A fresh Roost also starts for each phase, and the ratio to it shows costs that
-// earlier phases leave behind. Each round has new processes, and reverses the order of turns.
-//
-// Each proxy has its own four nodes, which count its connections, and keeps as many idle connections
-// as Roost. HAProxy retries on another node, as the others do. nginx has max_fails=0, or it would avoid
-// a restarted node and reconnect in a later phase. Steady phases have a warm-up, which counts toward
-// new connections but not toward CPU time or latency. The kernel reports the CPU time of exited
-// workers in steps of 10 ms, so the peers' figure for a reload is rough. The verdict on memory uses the
-// first round's processes, which rest until the end; with three rounds or more, that outlasts Roost's
-// idle connections.
 //
 // # Published runs
 //

@@ -29,10 +29,6 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 		// happen while other contestants run.
 		b.WriteString("  option forwardfor\n  http-reuse always\n  default-server pool-purge-delay 1h\n")
 	}
-	if s.c.Kind == Phased {
-		// Like the others, it keeps a limited number of idle connections, and retries on another node.
-		fmt.Fprintf(&b, "  default-server pool-max-conn %d\n  option redispatch 1\n  retry-on conn-failure empty-response\n", idlePerNode)
-	}
 	if s.tuned {
 		b.WriteString("  option splice-auto\n")
 	}
@@ -45,12 +41,6 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 	} else if s.c.Streams > 0 {
 		b.WriteString(" proto h2")
 	}
-	if s.h2Port != 0 {
-		fmt.Fprintf(&b, "\n  bind 127.0.0.1:%d proto h2", s.h2Port)
-	}
-	if s.addedPort != 0 {
-		fmt.Fprintf(&b, "\n  bind 127.0.0.1:%d", s.addedPort)
-	}
 	fmt.Fprintf(&b, "\n  maxconn %d\n", s.conns())
 	if s.c.Realistic {
 		fmt.Fprintf(&b, "  log stdout format raw local0\n  capture request header X-Key len 64\n  capture request header Host len 64\n"+
@@ -58,10 +48,8 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 	}
 	conf := filepath.Join(s.dir, "haproxy.cfg")
 	args := []string{"-db", "-f", conf}
-	if s.c.Pools > 0 || s.c.Kind == Phased {
-		args = append(args, "-W") // only a master process can reload
-	}
 	if s.c.Pools > 0 {
+		args = append(args, "-W") // only a master process can reload
 		haproxyPools(&b, s)
 		return args, map[string]string{conf: b.String()}, nil
 	}
@@ -77,9 +65,6 @@ backend nodes
 `, appPrefix, len(appPrefix), hsts)
 	} else {
 		b.WriteString("  default_backend nodes\nbackend nodes\n")
-	}
-	if s.c.Kind == Phased {
-		b.WriteString("  http-request disable-l7-retry if METH_POST\n")
 	}
 	b.WriteString("  hash-type consistent\n")
 	if s.c.Front == Relay {

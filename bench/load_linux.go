@@ -18,9 +18,8 @@ type Load struct {
 	Port    int // the proxy's loopback port
 	Seconds float64
 	Warm    float64
-	Grace   time.Duration // replaces grace if it is longer
-	PIDs    []int         // the proxy's processes, whose CPU time is measured
-	Ours    []int         // other bench processes, excluded from Sample.Others
+	PIDs    []int // the proxy's processes, whose CPU time is measured
+	Ours    []int // other bench processes, excluded from Sample.Others
 
 	// MainThread counts only the first thread of the proxy. In the blind relay, the others belong to
 	// the Go runtime, which a relay does not need.
@@ -155,7 +154,6 @@ func (l *loader) run() (Sample, error) {
 		}
 	}
 	s = between(before, after, n1-n0, l.errors-e0, l.wrong, &l.hist)
-	s.Answered = l.done
 	return s, nil
 }
 
@@ -247,7 +245,7 @@ func (l *loader) until(t, end time.Duration) error {
 // drain waits for the responses to all open-loop requests that were due before the end of the
 // window.
 func (l *loader) drain(end time.Duration) error {
-	limit := end + max(grace, l.load.Grace)
+	limit := end + grace
 	for {
 		now := time.Since(l.start)
 		l.fire(now, end)

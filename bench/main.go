@@ -22,9 +22,6 @@ type options struct {
 	seconds float64
 	settle  float64 // seconds before a proxy at rest is measured
 	rest    float64 // seconds for which it is measured
-	seed    uint64  // orders the phases of a history
-	phases  []phase
-	profile string // directory for the profiles of a history
 	json    bool
 	roost   string
 	before  string
@@ -110,9 +107,6 @@ func parse(args []string, errs io.Writer) (options, error) {
 	fs.Float64Var(&o.seconds, "seconds", 1.5, "length of one run, after a warm-up of a quarter of it")
 	fs.Float64Var(&o.settle, "settle", 8, "seconds from the last request until a proxy at rest is measured")
 	fs.Float64Var(&o.rest, "rest", 20, "seconds for which a proxy at rest is measured")
-	fs.Uint64Var(&o.seed, "seed", 1, "seed for the order of the phases of a history")
-	steps := fs.String("phases", "", "phases of a history to run, by comma and in this order; all when empty")
-	fs.StringVar(&o.profile, "profile", "", "`directory` for a perf profile of Roost in each phase of a history, from an extra round")
 	fs.BoolVar(&o.json, "json", false, "print JSON instead of tables")
 	fs.StringVar(&o.roost, "roost", "", "a built roost to run, instead of building ./cmd/roost")
 	fs.StringVar(&o.before, "before", "", "another built roost to compare with, as the contestant "+roostBefore)
@@ -128,10 +122,6 @@ func parse(args []string, errs io.Writer) (options, error) {
 		fmt.Fprintln(errs, "cases:")
 		for _, c := range cases {
 			fmt.Fprintf(errs, "  %-18s %s\n", c.Name, c.About)
-		}
-		fmt.Fprintln(errs, "phases of a history:")
-		for _, p := range phases(o.seed) {
-			fmt.Fprintf(errs, "  %-13s %s\n", p.Name, p.About)
 		}
 	}
 	if err := fs.Parse(args); err != nil {
@@ -164,18 +154,6 @@ func parse(args []string, errs io.Writer) (options, error) {
 				return o, fmt.Errorf("-cases: no case %q; -help lists them", name)
 			}
 			o.cases = append(o.cases, named...)
-		}
-	}
-	o.phases = phases(o.seed)
-	if *steps != "" {
-		all := o.phases
-		o.phases = nil
-		for name := range strings.SplitSeq(*steps, ",") {
-			i := slices.IndexFunc(all, func(p phase) bool { return p.Name == name })
-			if i < 0 {
-				return o, fmt.Errorf("-phases: no phase %q; -help lists them", name)
-			}
-			o.phases = append(o.phases, all[i])
 		}
 	}
 	if *only != "" {

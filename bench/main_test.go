@@ -28,7 +28,6 @@ func TestMain(m *testing.M) {
 func TestInvalidFlagsAreNamedInTheError(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"-cases nosuch", `no case "nosuch"`},
-		{"-phases get,nosuch", `no phase "nosuch"`},
 		{"-only apache", `no contestant "apache"`},
 		{"-only roost-before", "-before go together"},
 		{"-only roost -before old", "-before go together"},
@@ -54,12 +53,6 @@ func TestContestantConfigurationsHaveTheAddressAndAllNodes(t *testing.T) {
 	keys := map[Front][]string{HTTP: {"x-key"}, TLS: {"x-key"}, Relay: {"balance source", "remote-addr", "client-ip"}}
 	for _, c := range contestants {
 		for front, key := range keys {
-			if c.context && front == Relay {
-				continue
-			}
-			if c.byAddress {
-				key = []string{"hrw"}
-			}
 			args, files, _ := c.start(setup{dir: "/d", port: 4000, nodes: []int{5001, 5002, 5003, 5004}, c: Case{Front: front, Threads: 2},
 				tuned: c.tuned, root: true, files: 20000, tls: certificate{cert: "/crt", key: "/key", both: "/both"}})
 			all := strings.Join(args, " ")

@@ -271,7 +271,7 @@ const crowdTimeout = time.Minute
 // limit returns the timeout for the load generator, in case it hangs: twice the expected duration,
 // plus its own timeouts.
 func (l *Load) limit() time.Duration {
-	d := 2*seconds(l.Warm+l.Seconds) + dialTimeout + max(grace, l.Grace)
+	d := 2*seconds(l.Warm+l.Seconds) + dialTimeout + grace
 	if l.Case.Kind == Idle || l.Case.Kind == Flooded || l.Case.Kind == Storm {
 		d += crowdTimeout
 	}

@@ -40,12 +40,6 @@ func nginx(s setup) ([]string, map[string]string, []string) {
 		// These clients do not resume, and Roost sends them no tickets either.
 		listen += " backlog=4096;\n    ssl_conf_command Ciphersuites " + suite + ";\n    ssl_conf_command NumTickets 0"
 	}
-	if s.h2Port != 0 {
-		listen += fmt.Sprintf(" backlog=4096;\n    listen 127.0.0.1:%d http2", s.h2Port) // the default of 511 is less than a burst
-	}
-	if s.addedPort != 0 {
-		listen += fmt.Sprintf(";\n    listen 127.0.0.1:%d", s.addedPort)
-	}
 	if s.c.Front == Relay {
 		nginxStream(&b, s, listen)
 	} else {
@@ -95,7 +89,7 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 		b.WriteString("  proxy_buffering off;\n  proxy_request_buffering off;\n  proxy_buffer_size 64k;\n  proxy_buffers 8 64k;\n" +
 			"  proxy_busy_buffers_size 128k;\n")
 	}
-	if s.tuned && (s.c.Streams > 0 || s.h2Port != 0) {
+	if s.tuned && s.c.Streams > 0 {
 		b.WriteString("  http2_chunk_size 16k;\n")
 	}
 	if s.c.Pools > 0 {
@@ -135,13 +129,8 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 		connection = "$connection_upgrade;\n      proxy_set_header Upgrade $http_upgrade"
 	}
 	b.WriteString("  upstream nodes {\n    hash $http_x_key consistent;\n")
-	options := ""
-	if s.c.Kind == Phased {
-		// After one broken connection it would avoid the node for 10 s, and reconnect in a later phase.
-		options = " max_fails=0"
-	}
 	for _, port := range s.nodes {
-		fmt.Fprintf(b, "    server 127.0.0.1:%d%s;\n", port, options)
+		fmt.Fprintf(b, "    server 127.0.0.1:%d;\n", port)
 	}
 	fmt.Fprintf(b, `    keepalive %d;
     keepalive_requests 1000000000;
@@ -216,3 +205,6 @@ func nginxUnsupported(versionOutput string, c Case) string {
 	}
 	return ""
 }
+
+// idlePerNode is Roost's default number of idle connections to one node. nginx keeps as many.
+const idlePerNode = 128

@@ -24,11 +24,6 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	case TLS:
 		fmt.Fprintf(&b, "    tls: { certificates: [ { cert: %q, key: %q } ], min_version: \"1.3\" }\n", s.tls.cert, s.tls.key)
 	}
-	for _, port := range []int{s.h2Port, s.addedPort} {
-		if port != 0 {
-			fmt.Fprintf(&b, "  in%d: { address: \"127.0.0.1:%[1]d\" }\n", port)
-		}
-	}
 	switch {
 	case s.c.Rewrite:
 		fmt.Fprintf(&b, `routes:

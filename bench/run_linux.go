@@ -31,8 +31,6 @@ type Report struct {
 	Rounds  int      `json:"rounds"`
 	Seconds float64  `json:"seconds"`
 	Results []Result `json:"results"`
-	// Histories holds the cases with phases, each with its own verdict.
-	Histories []History `json:"histories,omitempty"`
 	// Verdicts holds Roost's verdict for each case.
 	Verdicts []Verdict `json:"verdicts"`
 }
@@ -171,17 +169,6 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 	for _, c := range o.cases {
 		if c.Pinned && len(h.cpus) < 2 {
 			h.note("%s: skipped, it needs two CPUs", c.Name)
-			continue
-		}
-		if c.Kind == Phased {
-			history, err := h.measureHistory(ctx, c, o.phases)
-			if err == nil && !o.json {
-				err = history.print(out)
-			}
-			if err != nil {
-				return fmt.Errorf("case %s: %w", c.Name, err)
-			}
-			rep.Histories = append(rep.Histories, history)
 			continue
 		}
 		r, err := h.measure(ctx, c, o.rounds)

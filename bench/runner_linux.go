@@ -80,15 +80,11 @@ func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 		return setup{}, fmt.Errorf("make a directory: %w", err)
 	}
 	port, err := freePort()
-	h2Port := 0
-	for c.Kind == Phased && err == nil && (h2Port == 0 || h2Port == port) {
-		h2Port, err = freePort()
-	}
 	cert := h.tls
 	if c.RSA && err == nil {
 		cert, err = makeCertificate(dir, rsaKey)
 	}
-	return setup{dir: dir, port: port, h2Port: h2Port, nodes: ports, c: c, keys: f.keys, cookie: f.cookie, tuned: f.tuned, root: os.Geteuid() == 0,
+	return setup{dir: dir, port: port, nodes: ports, c: c, keys: f.keys, cookie: f.cookie, tuned: f.tuned, root: os.Geteuid() == 0,
 		files: h.files, versionOutput: f.versionOutput, tls: cert, self: h.self}, err
 }
 

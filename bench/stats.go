@@ -27,10 +27,6 @@ type Sample struct {
 	Compressed float64 `json:"compressed_bytes_per_second,omitempty"` // counted before compression
 	Plain      int64   `json:"uncompressed,omitempty"`                // responses that were not compressed
 
-	// Results in a history.
-	Answered int64 `json:"answered,omitempty"`         // responses, also those outside the measured window
-	Dials    int64 `json:"node_connections,omitempty"` // new connections to nodes, also in the warm-up
-
 	// Results without clients.
 	IdleCPU float64 `json:"idle_cpu_ms,omitempty"`   // per second
 	Wakeups float64 `json:"wakeups,omitempty"`       // per second
@@ -180,7 +176,6 @@ func medians(rounds []Sample) Sample {
 		RSS:      pick(rounds, func(s Sample) int64 { return s.RSS }),
 		Others:   pick(rounds, func(s Sample) float64 { return s.Others }),
 		Memory:   pick(rounds, func(s Sample) float64 { return s.Memory }),
-		Dials:    pick(rounds, func(s Sample) int64 { return s.Dials }),
 		IdleCPU:  pick(rounds, func(s Sample) float64 { return s.IdleCPU }),
 		Wakeups:  pick(rounds, func(s Sample) float64 { return s.Wakeups }),
 		Private:  pick(rounds, func(s Sample) int64 { return s.Private }),

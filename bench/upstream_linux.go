@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/netip"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,12 +22,8 @@ type upstream struct {
 	checks    map[string]int    // number of health checks, by the proxy's port
 	grants    grants
 	ports     [nodes]int
-	late      []lateAnswer // delayed responses, oldest first
 	accepted  atomic.Int64
-	requests  atomic.Int64
-	// change applies pathRestart, pathStop or pathStart to the last node.
-	change func(path string) error
-	buf    [256 << 10]byte
+	buf       [256 << 10]byte
 }
 
 // upConn is one connection from a proxy.
@@ -45,15 +40,7 @@ type upConn struct {
 	seq    int    // requests so far
 	close  bool
 	echo   bool // the connection is a tunnel that echoes its input
-	late   bool // the response is delayed by lateBy
 	broken bool // the request body is wrong
-}
-
-// lateAnswer is a response to pathLate that is not due yet.
-type lateAnswer struct {
-	fd  int
-	gen int32
-	due time.Time
 }
 
 func newUpstream() *upstream {
@@ -75,7 +62,6 @@ func runUpstream(out io.Writer) error {
 	}
 	u := newUpstream()
 	u.poll = p
-	u.change = u.changeLastNode
 	for i := range nodes {
 		if err := u.listen(i); err != nil {
 			return err
@@ -85,7 +71,7 @@ func runUpstream(out io.Writer) error {
 		return fmt.Errorf("report the ports: %w", err)
 	}
 	for {
-		events, err := p.wait(u.sendLate())
+		events, err := p.wait(-1)
 		if err != nil {
 			return err
 		}
@@ -102,48 +88,16 @@ func runUpstream(out io.Writer) error {
 	}
 }
 
-// sendLate sends the delayed responses that are due. It returns the time until the next one, or -1.
-func (u *upstream) sendLate() time.Duration {
-	for ; len(u.late) > 0; u.late = u.late[1:] {
-		a := u.late[0]
-		if left := time.Until(a.due); left > 0 {
-			return left
-		}
-		if c := &u.conns[a.fd]; c.fd >= 0 && c.gen == a.gen {
-			c.out = c.answer
-			u.flush(c)
-		}
-	}
-	return -1
-}
-
-func (u *upstream) changeLastNode(path string) error {
-	const last = nodes - 1
-	if path == pathStart {
-		return u.listen(last)
-	}
-	if path == pathStop {
-		unix.Close(u.listeners[last]) // close errors are irrelevant
-		u.listeners[last] = -1
-	}
-	for i := range u.conns {
-		if c := &u.conns[i]; c.fd >= 0 && c.node == last {
-			u.drop(c)
-		}
-	}
-	return nil
-}
-
-// listen opens server i on its earlier port or on a free one, and registers it with a negative id.
+// listen opens server i on a free port, and registers it with a negative id.
 func (u *upstream) listen(i int) (err error) {
-	u.listeners[i], u.ports[i], err = u.poll.listen(u.ports[i], -i-1)
+	u.listeners[i], u.ports[i], err = u.poll.listen(0, -i-1)
 	return err
 }
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1}).As4()
 
 func (u *upstream) accept(node int) error {
-	for u.listeners[node] >= 0 {
+	for {
 		fd, _, err := unix.Accept4(u.listeners[node], unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 		if err == unix.EAGAIN {
 			return nil
@@ -167,7 +121,6 @@ func (u *upstream) accept(node int) error {
 			return err
 		}
 	}
-	return nil
 }
 
 func (u *upstream) drop(c *upConn) {
@@ -261,10 +214,6 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 				continue
 			}
 		}
-		if c.late && !c.broken {
-			u.late = append(u.late, lateAnswer{fd: c.fd, gen: c.gen, due: time.Now().Add(lateBy)})
-			return b, true
-		}
 		c.out = c.answer
 		if c.broken {
 			c.out, c.close = []byte("HTTP/1.1 400 wrong body\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"), true
@@ -279,19 +228,8 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 func (u *upstream) answer(c *upConn, text []byte) []byte {
 	_, target, _ := bytes.Cut(text, []byte(" "))
 	target, _, _ = bytes.Cut(target, []byte(" "))
-	c.late = string(target) == pathLate
-	switch string(target) {
-	case pathRestart, pathStop, pathStart:
-		if err := u.change(string(target)); err != nil {
-			return response(c.node, []byte(err.Error()))
-		}
-		fallthrough
-	case pathCounts:
-		return response(c.node, fmt.Append(nil, u.accepted.Load(), u.requests.Load()))
-	}
-	u.requests.Add(1)
-	if c.late {
-		return u.answers[c.node][pathSmall]
+	if string(target) == pathCounts {
+		return response(c.node, fmt.Append(nil, u.accepted.Load()))
 	}
 	if string(target) == pathEcho {
 		c.echo = true

@@ -6,12 +6,9 @@ import (
 	"cmp"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
-	"sync"
-	"time"
 
 	"golang.org/x/net/http2"
 )
@@ -23,9 +20,7 @@ const upstreamGRPC = "grpc"
 // runNetUpstream is like runUpstream, for gRPC and TLS. It uses one goroutine per connection, and
 // leaves them running until the process exits.
 func runNetUpstream(arg string, out io.Writer) error {
-	var servers [nodes]netNode
 	u := newUpstream()
-	u.change = servers[nodes-1].change
 	serve := grpcServer()
 	if arg != upstreamGRPC {
 		pair, err := tls.LoadX509KeyPair(arg, arg)
@@ -36,17 +31,13 @@ func runNetUpstream(arg string, out io.Writer) error {
 	}
 	failed := make(chan error, nodes)
 	var ports [nodes]int
-	for i := range servers {
-		n := &servers[i]
-		n.serve = func(conn net.Conn) {
-			u.accepted.Add(1)
-			serve(i, conn)
+	for i := range ports {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return fmt.Errorf("listen: %w", err)
 		}
-		n.failed = failed
-		if err := n.listen(); err != nil {
-			return err
-		}
-		ports[i] = n.port
+		ports[i] = ln.Addr().(*net.TCPAddr).Port
+		go func() { failed <- u.serveNode(i, ln, serve) }()
 	}
 	if err := json.NewEncoder(out).Encode(ports); err != nil {
 		return fmt.Errorf("report the ports: %w", err)
@@ -54,55 +45,19 @@ func runNetUpstream(arg string, out io.Writer) error {
 	return <-failed
 }
 
-// netNode is one server of runNetUpstream.
-type netNode struct {
-	serve  func(net.Conn)
-	failed chan<- error
-	port   int
-	ln     net.Listener
-	conns  sync.Map // the keys are its open connections
-}
-
-// listen opens the node's earlier port or a free one, and serves it.
-func (n *netNode) listen() error {
-	ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", n.port))
-	if err != nil {
-		return fmt.Errorf("listen: %w", err)
-	}
-	n.ln = ln
-	n.port = ln.Addr().(*net.TCPAddr).Port
-	go func() {
-		for {
-			conn, err := ln.Accept()
-			if err != nil {
-				if !errors.Is(err, net.ErrClosed) {
-					n.failed <- err
-				}
-				return
-			}
-			n.conns.Store(conn, nil)
-			go func() {
-				defer n.conns.Delete(conn)
-				defer conn.Close()
-				n.serve(conn)
-			}()
+// serveNode serves the connections of one node until its listener fails.
+func (u *upstream) serveNode(node int, ln net.Listener, serve func(int, net.Conn)) error {
+	for {
+		conn, err := ln.Accept()
+		if err != nil {
+			return err
 		}
-	}()
-	return nil
-}
-
-// change applies pathRestart, pathStop or pathStart.
-func (n *netNode) change(path string) error {
-	if path == pathStart {
-		return n.listen()
+		u.accepted.Add(1)
+		go func() {
+			defer conn.Close()
+			serve(node, conn)
+		}()
 	}
-	if path == pathStop {
-		n.ln.Close()
-	}
-	for conn := range n.conns.Range {
-		conn.(net.Conn).Close()
-	}
-	return nil
 }
 
 // tlsServer serves HTTP/1.1, but only with the TLS parameters required of all contestants. A
@@ -133,9 +88,6 @@ func (u *upstream) tlsServer(pair tls.Certificate) func(node int, conn net.Conn)
 				return
 			}
 			answer := u.answer(&c, text)
-			if c.late {
-				time.Sleep(lateBy)
-			}
 			if _, err := conn.Write(answer); err != nil || h.close {
 				return
 			}

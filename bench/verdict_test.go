@@ -129,7 +129,7 @@ func TestGrowthIsRelativeToTheSmallerCase(t *testing.T) {
 }
 
 func TestContextRowGetsNoVerdictAndIsNeverTheBetterPeer(t *testing.T) {
-	r := Result{Rows: []Row{{Name: "nginx", Peer: true, Rounds: cpu(20)}, {Name: "caddy", Context: true, Rounds: cpu(1)}, {Name: "roost", Rounds: cpu(10)}}}
+	r := Result{Rows: []Row{{Name: "nginx", Peer: true, Rounds: cpu(20)}, {Name: blindRelay, Context: true, Rounds: cpu(1)}, {Name: "roost", Rounds: cpu(10)}}}
 	r.settle()
 	if vs := r.verdicts(); len(vs) != 1 || vs[0].Name != "roost" || vs[0].Peer != "nginx" {
 		t.Errorf("verdicts = %+v, want only roost against nginx", vs)
