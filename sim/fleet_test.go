@@ -75,6 +75,9 @@ func (f *fleet) run() {
 	if f.owner == core.Strict && !f.gentle {
 		f.after(f.randomTime(begin, f.end-time.Second), func() { f.after(f.end-time.Duration(f.now), f.split()) })
 	}
+	if f.gentle && f.chance(0.3) { // by chance alone, a move rarely meets a balancer that lags
+		f.after(begin, func() { f.after(f.end-begin, f.slowFetches()) })
+	}
 	f.runTrouble(begin)
 	f.checkSettled()
 	f.runQuiet()
