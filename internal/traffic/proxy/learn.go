@@ -57,13 +57,18 @@ func (x *Exchange) learn(h *h1.Head, text string, now mono.Time) {
 // MayIssue reports whether the request is of a kind that creates sessions: a POST, or one without a key.
 func (x *Exchange) MayIssue() bool { return x.program == 0 || x.method == h1.POST }
 
+const (
+	cookieRecallTimeout = time.Second
+	keyRecallTimeout    = 200 * time.Millisecond
+)
+
 // RecallTimeout returns how long a request with an unknown session waits for a silent balancer. Clients
 // may choose other keys themselves, and all new ones then wait, but a cookie always comes from a node.
 func (x *Exchange) RecallTimeout() time.Duration {
 	if route.IssuedIn(&x.Record.Route.Keys[x.program-1]) == route.InCookie {
-		return time.Second
+		return cookieRecallTimeout
 	}
-	return 200 * time.Millisecond
+	return keyRecallTimeout
 }
 
 func (x *Exchange) learnField(name, value string, now mono.Time) {
