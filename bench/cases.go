@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // Case is one benchmark scenario, which is the same for every contestant.
 type Case struct {
 	Name  string `json:"name"`
@@ -66,6 +68,8 @@ type Case struct {
 	Realistic bool `json:"realistic,omitempty"`
 	// NoRing runs the proxies under a seccomp filter that refuses io_uring, as in a container.
 	NoRing bool `json:"no_io_uring,omitempty"`
+	// AddedLatency also sends the load directly to a node in each round, and shows the difference.
+	AddedLatency bool `json:"added_latency,omitempty"`
 	// Longer multiplies the length of a run, so that a low rate yields enough requests.
 	Longer int `json:"longer,omitempty"`
 	// Members is the number of balancers in a gossip cluster. If it is set, only Roost runs.
@@ -178,7 +182,7 @@ const (
 	maxGrowth = 4
 )
 
-var cases = append([]Case{
+var cases = slices.Concat(ordinaryRates(), []Case{
 	{Name: "small-c64", About: "100 B keep-alive GET, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64, Path: pathSmall,
 		Goal: Goal{CPU, 0.75, 0.60}},
 	{Name: "no-uring", About: "100 B keep-alive GET with io_uring refused, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64,
@@ -188,14 +192,6 @@ var cases = append([]Case{
 	{Name: saturation, About: "100 B keep-alive GET, 64 connections, two cores shared by all", Threads: 2, Conns: 64, Path: pathSmall},
 	{Name: "open-1", About: "100 B GET at 1 req/s, two cores shared by all", Threads: 2, Conns: 1, Rate: 1, Path: pathSmall, Longer: 20,
 		Goal: Goal{CPU, 3, 3}},
-	{Name: "open-46", About: "100 B GET at 46 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 46, Path: pathSmall, Longer: 4,
-		Goal: Goal{CPU, 1, 1}},
-	{Name: "open-500", About: "100 B GET at 500 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 500, Path: pathSmall, Longer: 2,
-		Goal: Goal{CPU, 0.75, 0.70}},
-	{Name: "open-2k", About: "100 B GET at 2,000 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 2000, Path: pathSmall,
-		Goal: Goal{CPU, 0.75, 0.70}},
-	{Name: "open-10k", About: "100 B GET at 10,000 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 10000, Path: pathSmall,
-		Goal: Goal{CPU, 0.75, 0.70}},
 	{Name: "64k", About: "64 KiB keep-alive GET, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64, Path: path64K, Tuned: true,
 		Goal: Goal{CPU, 0.80, 0.60}},
 	{Name: "1m", About: "1 MiB keep-alive GET, 32 connections, one core", Pinned: true, Threads: 1, Conns: 32, Path: path1M, Tuned: true,
@@ -312,7 +308,7 @@ var cases = append([]Case{
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, Goal: Goal{CPU, 1.05, 1}},
 	{Name: "service-node-new-3", About: "a connection per 100 B GET of three instances of a node.js server, 32 at once, two cores shared by all",
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, PerRequest: true, Goal: Goal{CPU, 1.05, 1}},
-}, growthCases()...)
+}, growthCases())
 
 // body returns the first n bytes of the pattern used for all bodies. The pattern is printable and
 // has a prime period, so that lost, duplicated or swapped chunks are detected.

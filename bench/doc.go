@@ -23,6 +23,7 @@
 //   - CPU time covers all threads of the proxy, from the kernel's accounting. In cases with one core,
 //     the load generator and the upstream share the other.
 //   - Latency counts from the time for which a request was scheduled, so a stalled proxy cannot hide it.
+//     The added latency is the difference to the same load sent directly to a node, in the same round.
 //   - Memory per connection is the growth of anonymous memory after each connection has made one
 //     request and been idle for 3 s. Private memory is also anonymous memory.
 //   - A proxy at rest has no clients or health checks. A wake-up is a switch to one of its threads.

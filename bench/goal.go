@@ -22,6 +22,7 @@ type Figure string
 
 const (
 	CPU       Figure = ""           // CPU time per request
+	P50       Figure = "p50"        // median latency
 	P99       Figure = "p99"        // latency
 	Size      Figure = "size"       // of a compressed body
 	Memory    Figure = "memory"     // per idle connection
@@ -40,6 +41,7 @@ var figures = map[Figure]struct {
 	of       func(Sample) float64
 }{
 	CPU:       {"us", 2, func(s Sample) float64 { return s.CPU }},
+	P50:       {"us", 0, func(s Sample) float64 { return s.P50 }},
 	P99:       {"us", 0, func(s Sample) float64 { return s.P99 }},
 	Size:      {"KiB", 2, func(s Sample) float64 { return s.Size / 1024 }},
 	Memory:    {"KiB", 2, func(s Sample) float64 { return s.Memory / 1024 }},
@@ -52,7 +54,7 @@ var figures = map[Figure]struct {
 }
 
 // relative reports whether goals for f are ratios to the better peer. Other goals are in f's unit.
-func (f Figure) relative() bool { return f == CPU || f == P99 || f == Size || f == AllServed }
+func (f Figure) relative() bool { return slices.Contains([]Figure{CPU, P50, P99, Size, AllServed}, f) }
 
 // of returns the figure of a sample, in its unit.
 func (f Figure) of(s Sample) float64 { return figures[f].of(s) }
@@ -70,7 +72,7 @@ func (f Figure) number(x float64) string { return fmt.Sprintf("%.*f", figures[f]
 
 // format formats a value with its unit.
 func (f Figure) format(x float64) string {
-	if f == P99 {
+	if f == P50 || f == P99 {
 		return human.LatencyFromMicros(x)
 	}
 	return f.number(x) + " " + figures[f].unit

@@ -63,6 +63,14 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 			}
 			row.Rounds = append(row.Rounds, s)
 		}
+		if c.AddedLatency {
+			node := &runner{target: c.target(ports[0], nil), process: up, pids: []int{up.cmd.Process.Pid}}
+			s, err := h.sample(ctx, c, node, own)
+			if err != nil {
+				return res, fmt.Errorf("load a node directly: %w", err)
+			}
+			res.Direct = append(res.Direct, s)
+		}
 		h.note("%s: round %d of %d", c.Name, n+1, rounds)
 	}
 	res.settle()

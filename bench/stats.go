@@ -69,6 +69,8 @@ type Result struct {
 	Case   Case   `json:"case"`
 	Better string `json:"better_peer,omitempty"`
 	Rows   []Row  `json:"rows"`
+	// Direct has the rounds without a proxy, in a case with AddedLatency.
+	Direct []Sample `json:"direct,omitempty"`
 }
 
 // settle fills in medians and ratios.

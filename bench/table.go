@@ -86,6 +86,11 @@ func columns(c Case) []column {
 // table prints the results of a case in human-readable form.
 func table(w io.Writer, r Result) error {
 	cs := columns(r.Case)
+	if r.Direct != nil {
+		for _, f := range []Figure{P50, P99} {
+			cs = append(cs, column{"added " + string(f), func(row Row) string { return f.number(r.addedLatency(row, f)) + " us" }})
+		}
+	}
 	head := []string{""}
 	for _, c := range cs {
 		head = append(head, c.name)
