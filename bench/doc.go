@@ -46,8 +46,10 @@
 //
 // # Known costs
 //
-// At low rates only one connection is ready at a time, so Roost cannot batch system calls, its code
-// runs with cold CPU caches, and each event passes through the Go scheduler. With a connection for
+// At low rates only one connection is ready at a time, so Roost cannot batch system calls, and its code
+// runs with cold CPU caches. Below about 100 requests a second for each loop, each event also passes
+// through the Go scheduler, which doubles the system calls. Above that, the runtime's monitor thread
+// wakes 100 times a second, which is 6 % of the CPU time at 200 requests a second. With a connection for
 // each request, only the reads and writes can be batched. An idle cluster member spends its time on
 // memberlist's probes. crypto/tls keeps a buffer as large as the largest record that a connection has
 // received. A reload reads and checks the whole file.

@@ -1,10 +1,10 @@
 package kernel
 
 import (
+	"cmp"
 	"net/netip"
 	"runtime"
 	"syscall"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +20,8 @@ type epoll struct {
 	wakeFD int32 // an eventfd that wakes wait
 	ring   *ring // nil if io_uring is unavailable
 
+	alarm   alarm
+	yielder yielder
 	parking *parking
 	// poll is the callback for a parked wait. It is created once, so that waiting does not allocate,
 	// and passes its arguments and results in polled.
@@ -27,7 +29,6 @@ type epoll struct {
 	polled struct {
 		events []Event
 		n      int
-		limit  time.Duration // 0 once the timer is set
 	}
 }
 
@@ -41,66 +42,29 @@ func openEpoll() (*epoll, error) {
 		unix.Close(ep)
 		return nil, err
 	}
-	parking, err := openParking()
+	timer, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
 	if err != nil {
 		unix.Close(ep)
 		unix.Close(bell)
 		return nil, err
 	}
-	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing(), parking: parking}
+	parking, err := openParking()
+	if err != nil {
+		unix.Close(ep)
+		unix.Close(bell)
+		unix.Close(timer)
+		return nil, err
+	}
+	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing(), alarm: alarm{fd: timer}, parking: parking}
 	s.poll = s.pollParked
-	if errno := s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, Token{Index: TokenWake}); errno != 0 {
+	errno := cmp.Or(
+		s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, Token{Index: TokenWake}),
+		s.ctl(unix.EPOLL_CTL_ADD, int32(timer), unix.EPOLLIN|unix.EPOLLET, Token{Index: tokenAlarm}))
+	if errno != 0 {
 		s.Release()
 		return nil, errno
 	}
 	return s, nil
-}
-
-// Wait avoids ordinary blocking system calls. After each of those, the Go runtime's monitor thread
-// polls at short intervals, which costs more than a whole request.
-//
-// If hold is set, wait blocks without releasing its Go processor (P). Events then cost nothing
-// extra, but the runtime interrupts the loop 100 times a second. The garbage collector also must
-// wait for this goroutine: its signal interrupts the system call, and the goroutine stops only at
-// the next function entry. So wait returns after a signal and never retries.
-//
-// Otherwise wait parks in Go's network poller. That costs nothing while there are no events, but
-// each wake-up goes through the scheduler.
-func (s *epoll) Wait(events []Event, d time.Duration, hold bool) (int, syscall.Errno) {
-	switch {
-	case hold:
-		s.parking.detach(s.fd)
-		return s.rawWait(events, d)
-	case d == 0:
-		return s.rawWait(events, 0)
-	case s.parking.attach(s.fd):
-		s.polled.events, s.polled.n, s.polled.limit = events, 0, d
-		s.parking.raw.Read(s.poll) // cannot fail while the file is open
-		return s.polled.n, 0
-	}
-	return s.rawWait(events, min(d, 100*time.Millisecond)) // the kernel is out of memory or of epoll watches
-}
-
-// pollParked is called before the loop parks, and after the poller has woken it. It reports whether
-// the wait is over. The poller forgets earlier events before the first call, so the timer is set here.
-func (s *epoll) pollParked(uintptr) bool {
-	p := &s.polled
-	p.n, _ = s.rawWait(p.events, 0)
-	if p.n > 0 || p.limit == 0 {
-		return true
-	}
-	s.parking.setTimer(p.limit)
-	p.limit = 0
-	return false
-}
-
-func (s *epoll) rawWait(events []Event, d time.Duration) (int, syscall.Errno) {
-	ms := (d + time.Millisecond - 1) / time.Millisecond
-	n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(s.fd), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), uintptr(ms), 0, 0)
-	if errno != 0 {
-		return 0, errno
-	}
-	return int(n), 0
 }
 
 func (s *epoll) Wake() {
@@ -118,6 +82,7 @@ func (s *epoll) Release() {
 		s.ring.close()
 	}
 	s.parking.close()
+	unix.Close(s.alarm.fd)
 	unix.Close(int(s.wakeFD))
 	unix.Close(int(s.fd))
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/core/mono"
 	"roost/internal/machine/waittest"
 )
 
@@ -92,6 +93,70 @@ func TestAWakeUpEndsTheNextWait(t *testing.T) {
 		s.ClearWake()
 		if n, _ := s.Wait(evs, 0, true); n != 0 {
 			t.Errorf("wait after ClearWake returned %d events, want 0", n)
+		}
+	}
+}
+
+// A wait must not inherit a later alarm, miss one that has rung before, or report the alarm as an event.
+func TestShortWaitsEndAfterALongOne(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
+	for _, hold := range []bool{true, false} {
+		s, err := openEpoll()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Release()
+		rescue := time.AfterFunc(waittest.HangTimeout, s.Wake)
+		defer rescue.Stop()
+		events := make([]Event, 8)
+		wait := func(d time.Duration) int {
+			for {
+				if n, errno := s.Wait(events, d, hold); errno != syscall.EINTR {
+					return n
+				}
+			}
+		}
+		s.Wake()
+		wait(time.Hour)
+		s.ClearWake()
+		for _, d := range []time.Duration{time.Millisecond, time.Millisecond, 1, 1} {
+			if n := wait(d); n != 0 {
+				t.Fatalf("hold %v: a wait of %v returned the events %v, want none", hold, d, events[:n])
+			}
+		}
+	}
+}
+
+func TestAlarmIsSetOnlyIfItWouldRingLateOrFarTooEarly(t *testing.T) {
+	const now, wait = mono.Time(time.Hour), 100 * time.Millisecond
+	for left, want := range map[time.Duration]time.Duration{-1: 100, 50: 100, 51: 51, 101: 101, 102: 100} {
+		a := alarm{fd: -1, due: now.Add(left * time.Millisecond)}
+		a.ringWithin(wait, now)
+		if got := a.due.Sub(now); got != want*time.Millisecond {
+			t.Errorf("an alarm with %d ms left now rings in %v, want %d ms", left, got, want)
+		}
+	}
+}
+
+// A loop comes out of a parked wait on the thread that has watched the timers, and is never preempted while it is hot.
+func TestTimersFireAfterALoopBecomesHot(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
+	s, err := openEpoll()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Release()
+	events := make([]Event, 8)
+	for range 20 {
+		var fired atomic.Int32
+		for range 8 { // some of these timers belong to other Ps than the loop's
+			go time.AfterFunc(8*time.Millisecond, func() { fired.Add(1) })
+		}
+		s.Wait(events, 3*time.Millisecond, false)
+		for began := time.Now(); fired.Load() < 8; s.Wait(events, time.Millisecond, true) {
+			if time.Since(began) > waittest.HangTimeout {
+				t.Fatalf("%d of 8 timers have fired", fired.Load())
+			}
 		}
 	}
 }
