@@ -68,6 +68,9 @@ type Options struct {
 	// Topics stay in effect when their member becomes unreachable, and after it restarts until it
 	// sends new ones. They are delivered again when the member returns.
 	OnTopic func(from core.Member, topic string, body []byte)
+	// OnLateTopic is like OnTopic, for a version that the member's own leave message has overtaken. Members no longer
+	// lists that member. This is common after a stall, because memberlist handles its newest packets first.
+	OnLateTopic func(from core.Member, topic string, body []byte)
 	// Datagram receives messages that other balancers sent with Broadcast. If it is nil, they are
 	// dropped.
 	Datagram func(from core.Incarnation, topic string, body []byte)

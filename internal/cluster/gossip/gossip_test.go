@@ -364,6 +364,36 @@ func TestLastUpdateIsDeliveredBeforeLeaveEvent(t *testing.T) {
 	})
 }
 
+func TestUpdateThatTheLeaveHasOvertakenIsDeliveredUnlessTheMemberRestarted(t *testing.T) {
+	for restarts, want := range map[bool]int{false: 1, true: 0} {
+		bubble(t, func(t *testing.T) {
+			quick := gossiptest.Link{Delay: lan.Delay}
+			n := gossiptest.New(18, quick)
+			late := make(chan string, 10)
+			a := start(t, n, "a", "10.0.0.1", func(o *gossip.Options) {
+				o.OnLateTopic = func(_ core.Member, topic string, _ []byte) { late <- topic }
+			})
+			b := start(t, n, "b", "10.0.0.2", seeds("10.0.0.1:7946"))
+			timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
+			time.Sleep(20 * time.Second)
+
+			n.Set(b.ip, a.ip, gossiptest.Link{Delay: 10 * time.Second})
+			b.PublishTopic("state", []byte("leaves"))
+			time.Sleep(time.Second) // until the rumor is no longer repeated
+			n.Set(b.ip, a.ip, quick)
+			b.stop()
+			timeUntil(t, time.Second, "b has left", func() bool { return a.names() == "a" })
+			if restarts {
+				start(t, n, "b", "10.0.0.3", seeds("10.0.0.1:7946"))
+			}
+			time.Sleep(20 * time.Second)
+			if len(late) != want {
+				t.Errorf("restart %t: OnLateTopic was called %d times, want %d", restarts, len(late), want)
+			}
+		})
+	}
+}
+
 func TestMemberReportsWhetherLeaveWasAcknowledged(t *testing.T) {
 	for _, count := range []int{1, 2, 5, 12} {
 		for _, cut := range []bool{false, true} {

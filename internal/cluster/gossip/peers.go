@@ -211,6 +211,16 @@ func (p *peer) compareStart(q *peer) int {
 	return 1
 }
 
+// hasSuccessor reports whether a later process has had the name of p. Called with mu held.
+func (c *Cluster) hasSuccessor(p *peer) bool {
+	for _, q := range c.peers {
+		if q != p && q.member.ID == p.member.ID && q.after(p.nodeMeta) {
+			return true
+		}
+	}
+	return false
+}
+
 // isAgent reports whether p lacks the balancer role. Agents neither lead nor vote, so a balancer
 // wins a name conflict with an agent.
 func (p *peer) isAgent() bool { return p.member.Roles&core.Balancer == 0 }

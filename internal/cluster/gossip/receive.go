@@ -83,13 +83,13 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		from core.Member
 		entry
 	}
-	deliver := func(all []topicUpdate) {
+	deliver := func(all []topicUpdate, to func(core.Member, string, []byte)) {
 		slices.SortFunc(all, func(a, b topicUpdate) int { // in the order each member published them
 			return cmp.Or(cmp.Compare(a.from.ID, b.from.ID), cmp.Compare(a.version, b.version))
 		})
 		for _, n := range all {
-			if c.opts.OnTopic != nil {
-				c.opts.OnTopic(n.from, n.topic, n.body)
+			if to != nil {
+				to(n.from, n.topic, n.body)
 			}
 		}
 	}
@@ -105,7 +105,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 			continue
 		case <-c.wakeNotifier:
 		}
-		var all, last []topicUpdate // last holds topics of members that have just departed
+		var all, last, late []topicUpdate // of current members, of those that have just departed, and of earlier ones
 		c.mu.Lock()
 		current := c.current()
 		as := map[core.Incarnation]core.Member{}
@@ -119,7 +119,6 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 			// reported before the member was lost or before another process took its name, because
 			// the receiver may have discarded them since.
 			if lastReported[id] != incarnation {
-
 				lastReported[id] = incarnation
 				for _, topic := range c.topics.names(incarnation) {
 					c.unreported[key{incarnation, topic}] = struct{}{}
@@ -146,6 +145,12 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 						last = append(last, topicUpdate{from, e})
 					}
 				}
+				if _, pending := c.unreported[k]; pending && p.left {
+					delete(c.unreported, k)
+					if p.verified && !c.hasSuccessor(p) {
+						late = append(late, topicUpdate{p.member, e})
+					}
+				}
 			}
 		}
 		maps.DeleteFunc(lastReported, func(id core.MemberID, _ core.Incarnation) bool { return current[id].peer == nil })
@@ -155,7 +160,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		c.addressDropped = false
 		c.mu.Unlock()
 
-		deliver(last) // before Members drops them: a topic may explain the departure
+		deliver(last, c.opts.OnTopic) // before Members drops them: a topic may explain the departure
 		if members := sorted(current); first || !slices.Equal(members, before) {
 			c.logChange(before, members)
 			before, first = members, false
@@ -163,7 +168,8 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 				c.opts.Members(slices.Clone(members))
 			}
 		}
-		deliver(all)
+		deliver(all, c.opts.OnTopic)
+		deliver(late, c.opts.OnLateTopic)
 		if keys && c.opts.Rekeyed != nil {
 			c.opts.Rekeyed(c.Keys())
 		}

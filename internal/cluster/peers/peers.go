@@ -118,12 +118,13 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 	file := keyFile{p.o.Config.State, keysID(configured)}
 	p.gossip = gossip.Options{Self: p.o.Self, Cluster: p.o.Config.Cluster, Bind: g.Listen, Advertise: g.Advertise, Others: others(p.o.Config),
 		Keys: file.read(configured), Log: p.o.Log, Seeds: p.seeds, Known: p.savedAddresses(), KnownNames: p.savedNames(), AddressDropped: p.saveAddresses,
-		Members:  func(all []core.Member) { p.membersChanged(ctx, all) },
-		OnTopic:  func(from core.Member, topic string, body []byte) { p.receiveTopic(ctx, from, topic, body) },
-		Datagram: func(from core.Incarnation, topic string, body []byte) { p.receiveDatagram(ctx, from, topic, body) },
-		Answer:   p.answer,
-		Stream:   p.o.Stream,
-		Replaced: p.o.Replaced,
+		Members:     func(all []core.Member) { p.membersChanged(ctx, all) },
+		OnTopic:     func(from core.Member, topic string, body []byte) { p.receiveTopic(ctx, from, topic, body) },
+		OnLateTopic: func(from core.Member, topic string, body []byte) { p.receiveLateTopic(ctx, from, topic, body) },
+		Datagram:    func(from core.Incarnation, topic string, body []byte) { p.receiveDatagram(ctx, from, topic, body) },
+		Answer:      p.answer,
+		Stream:      p.o.Stream,
+		Replaced:    p.o.Replaced,
 		Rekeyed: func(keys [][]byte) {
 			if err := file.write(keys); err != nil {
 				p.o.Log.Warn("failed to save the gossip keys: put the new keys into the configuration", "error", err)
@@ -296,6 +297,14 @@ func (p *Peers) receiveTopic(ctx context.Context, from core.Member, topic string
 		p.Cluster().Retire(from.Incarnation)
 	}
 	p.handle(ctx, control.PeerMessage{From: from, Body: message})
+}
+
+// receiveLateTopic handles a topic of a member that has left. Only a balancer's last state still matters: without
+// it, an orderly stop looks like a crash, and a lent vote is lost.
+func (p *Peers) receiveLateTopic(ctx context.Context, from core.Member, topic string, body []byte) {
+	if wire.IsState(topic) && from.Roles&core.Balancer != 0 {
+		p.receiveTopic(ctx, from, topic, body)
+	}
 }
 
 func (p *Peers) handle(ctx context.Context, e control.Event) {

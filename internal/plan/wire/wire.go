@@ -205,3 +205,6 @@ func DecodeAnswer(b []byte) (a Answer, err error) {
 	}
 	return a, nil
 }
+
+// IsState reports whether a topic carries a [control.State].
+func IsState(topic string) bool { return topic == stateTopic }
