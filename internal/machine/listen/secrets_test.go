@@ -188,8 +188,10 @@ func TestSharedTicketKeysResumeSessionsDuringRotation(t *testing.T) {
 					t.Fatalf("handshake with listener %d: resumed = %v, error %v; want resumed = %v", i, state.DidResume, err, resumed)
 				}
 			}
+			// A reload can come between the two writes, so each write waits for its own.
 			change := func(h *tlsFiles, first, second string) {
 				write(t, h.file("1"), key(first))
+				j.wait("ticket keys reloaded")
 				write(t, h.file("2"), key(second))
 				j.wait("ticket keys reloaded")
 			}
