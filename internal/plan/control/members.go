@@ -88,6 +88,7 @@ type peer struct {
 	listsSaved bool   // lists were restored from disk, not received by this process
 	reports    map[nodeKey]NodeReport
 	lost       core.Incarnation // the incarnation that last became unreachable
+	voted      core.Incarnation // the last incarnation that was a voter
 	groups     Groups
 	histories  []moves.History     // not yet given to a planner; our own come from the previous process
 	memory     []core.MemoryReport // memory use of an agent's nodes

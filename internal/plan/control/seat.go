@@ -149,12 +149,19 @@ func (w *World) FinalSeat(now mono.Time) Seat {
 func (c *clusterState) othersKeepMajority(now mono.Time) bool {
 	voters := slices.DeleteFunc(slices.Clone(c.manifest.Voters), c.willNotReturn)
 	for id, p := range c.peers {
-		recent := p.reachable || now.Sub(p.since) < syncTimeout
-		if recent && p.member.Roles&core.Balancer != 0 && !c.isVoter(id) {
+		if !c.isVoter(id) && p.mayBeNewcomer(now) {
 			voters = append(voters, id)
 		}
 	}
 	return c.mostVoters(c.stays) && isMajority(voters, func(id core.MemberID) bool { return c.isVoter(id) && c.stays(c.currentName(id)) })
+}
+
+// mayBeNewcomer reports whether the leader could be admitting a peer that is not a voter. That rules out a
+// process that the leader has itself retired.
+func (p *peer) mayBeNewcomer(now mono.Time) bool {
+	recent := p.reachable || now.Sub(p.since) < syncTimeout
+	retired := p.state.Draining && p.voted == p.member.Incarnation
+	return p.member.Roles&core.Balancer != 0 && recent && !retired
 }
 
 // FinalSeat calls [World.FinalSeat] on the loop's goroutine.

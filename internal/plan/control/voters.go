@@ -77,6 +77,9 @@ func (c *clusterState) trackVoters(now mono.Time) {
 		if c.peers[id] == nil {
 			c.peers[id] = &peer{member: core.Member{ID: id}, since: now}
 		}
+		if p := c.peers[id]; c.isVoter(id) {
+			p.voted = p.member.Incarnation
+		}
 	}
 	c.noteCaughtUp()
 }
@@ -161,7 +164,8 @@ func (c *clusterState) missesVoter() bool {
 func (c *clusterState) missesNonVoter(now mono.Time) bool {
 	missing := false
 	for id, p := range c.peers {
-		neverAdmitted := p.member.Roles&core.Balancer != 0 && id == id.Name() && !c.isVoter(id) && p.state.Draining
+		sharesStore := p.member.Roles&core.Balancer != 0 && id == id.Name() && p.state.Store == c.store
+		neverAdmitted := sharesStore && !c.isVoter(id) && p.state.Draining
 		if (c.isRetired(id) || neverAdmitted) && !p.reachable && !c.hasExpired(now, id) {
 			missing = true // the loop goes on, because hasExpired sets timers
 		}

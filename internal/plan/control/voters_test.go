@@ -140,6 +140,19 @@ func TestLastBalancerKeepsTheMajorityAndStoppedOnesDoNotGetIt(t *testing.T) {
 	}
 }
 
+func TestQuickScaleDownKeepsThreeVoters(t *testing.T) {
+	c := newStrictCluster(t, "a", "b", "c", "d", "e")
+	for _, id := range []core.MemberID{"e", "d", "c"} {
+		c.drain(id)
+		c.step(id, Stopping{c.balancers[id].w.FinalSeat(c.now)})
+		delete(c.balancers, id)
+		c.gossip()
+		c.runFor(time.Second)
+	}
+	c.settle()
+	c.wantVoters("a", "b", "c")
+}
+
 func TestRestartedVoterMakesUpForOneThatCrashedMeanwhile(t *testing.T) {
 	c := newStrictCluster(t, "a", "b", "c")
 	a := c.shutDown("a")
