@@ -14,12 +14,12 @@ const TransferWait = 2 * time.Second
 type Transfer struct {
 	Table    *Table
 	Liveness *Liveness
-	Until    mono.Time //; package control normally ends the transfer earlier
+	Until    mono.Time // the latest end; package control normally ends the transfer earlier
 }
 
 // Includes reports whether a key has another owner in p than it had before the transfer.
-func (t *Transfer) Includes(p *PoolView, k KeyHash, now mono.Time) bool {
-	if now >= t.Until || t.Table.Hash != p.Table.Hash {
+func (t *Transfer) Includes(p *PoolView, k KeyHash) bool {
+	if t.Table.Hash != p.Table.Hash {
 		return false
 	}
 	was, is := t.Table.Owner(t.Liveness, k), p.Table.Owner(p.Liveness, k)

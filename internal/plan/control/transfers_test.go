@@ -31,7 +31,7 @@ func TestMovedKeysWaitUntilAllBalancersHaveTheTable(t *testing.T) {
 			p := c.pool(leader)
 			for i := range 100 {
 				k := p.Table.Hash.Sum([]byte{byte(i)})
-				if transfer := p.Live.Transfer.Load(); transfer != nil && transfer.Includes(p, k, c.now) {
+				if transfer := p.Live.Transfer.Load(); transfer != nil && transfer.Includes(p, k) {
 					if keys++; before.Table.Owner(nil, k) != 0 {
 						t.Fatalf("%s: a key of node b waits, want only those of node a", name)
 					}

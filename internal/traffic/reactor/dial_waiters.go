@@ -1,6 +1,7 @@
 package reactor
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -55,6 +56,7 @@ func (l *loop) runWaiters(all bool) {
 // runParked retries the parked dials. It lets at most maxParked of them proceed, to keep the turn
 // short.
 func (l *loop) runParked() {
+	clear(l.awaitedTransfers)
 	n, before := len(l.parkedDials), l.parked
 	for i := range n {
 		switch w := l.parkedDials[i]; {
@@ -97,25 +99,27 @@ func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool 
 	if refusal == core.RefusedEmpty {
 		limit = core.NodeWait
 	}
-	return l.parkFor(d, limit)
+	if !l.mayPark(d, limit) {
+		return false
+	}
+	l.addParked(d)
+	return true
 }
 
-// parkFor is like park, with a given limit for all the time that d is parked.
-func (l *loop) parkFor(d *dialing, limit time.Duration) bool {
-	if d.parkedAt == 0 {
-		d.parkedAt = l.now
-	}
+// mayPark reports whether there is room for d, and it has been parked for less than limit in all.
+func (l *loop) mayPark(d *dialing, limit time.Duration) bool {
 	full := l.parked-l.parkedTunnels == maxParked
 	if d.isLong() {
 		full = l.parkedTunnels == maxParkedTunnels
 	}
-	if full || l.now.Sub(d.parkedAt) >= limit {
-		return false
-	}
+	return !full && l.now.Sub(cmp.Or(d.parkedAt, l.now)) < limit
+}
+
+func (l *loop) addParked(d *dialing) {
+	d.parkedAt = cmp.Or(d.parkedAt, l.now)
 	l.countParked(d, 1)
 	*d.phase = phaseParked
 	l.parkedDials = append(l.parkedDials, pendingDial{d, d.id})
-	return true
 }
 
 func (l *loop) countParked(d *dialing, n int) {

@@ -67,7 +67,7 @@ func (l *loop) reuseNode(ex *exchange, conns *idleConns) bool {
 // llama.cpp closes its connection after a stream although it has announced keep-alive, and a
 // request that is sent at that moment cannot be repeated. Connecting is cheap beside a generation.
 func (ex *exchange) needsOwnConn() bool {
-	return ex.Settings().Keeps == core.KeepsConversations && !ex.Repeatable()
+	return ex.Settings().Keeps == core.KeepsConversations && !ex.Idempotent()
 }
 
 // releaseNode disposes of a connection whose request and response are complete.
