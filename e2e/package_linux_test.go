@@ -19,6 +19,7 @@ func TestPackageUnderSystemd(t *testing.T) {
 		"life":              (*packageSite).installAndRemove,
 		"failed upgrade":    (*packageSite).failUpgrades,
 		"stop":              (*packageSite).stopWithAConnection,
+		"own unit":          (*packageSite).upgradeInOwnUnit,
 		"render unit":       (*packageSite).upgradeRenderUnit,
 		"socket activation": (*packageSite).activateBySocket,
 		"services":          (*packageSite).scaleFromZero,
@@ -132,6 +133,17 @@ func (s *packageSite) stopWithAConnection(t *testing.T) {
 	s.sh(t, "systemctl stop roost")
 	s.awaitState(t, "roost", "inactive success")
 	s.await(t, "journalctl -u roost -p warning | grep -c 'drain deadline passed'", "1")
+}
+
+// upgradeInOwnUnit starts Roost through a symbolic link, in a unit that signals only its main process.
+func (s *packageSite) upgradeInOwnUnit(t *testing.T) {
+	s.override(t, "roost", "KillMode=mixed\nTimeoutStopSec=infinity\nExecStart=\nExecStart=/usr/bin/balancer serve --drain 1h -c "+packageConfig)
+	s.sh(t, "ln -s roost /usr/bin/balancer; systemctl restart roost")
+	s.hold(t, 7000)
+	s.sh(t, "roost upgrade")
+	s.await(t, "pgrep -cx balancer", "2")
+	s.sh(t, "systemctl stop --no-block roost")
+	s.awaitState(t, "roost", "inactive success")
 }
 
 func (s *packageSite) activateBySocket(t *testing.T) {

@@ -69,8 +69,10 @@ func TestFailedDeploymentIsRetriedByTimeAndFailsNoOtherReload(t *testing.T) {
 	d.serve(t, "v0", 2)
 	d.configure(t, "broken")
 	d.await(t, "a failure after the automatic reload", func(s core.ServiceStatus) bool { return s.DeployError != "" && s.Problem != "" })
-	if out, errs, code := d.roost(t, "reload"); code != 1 {
-		t.Errorf("the first roost reload after the change: exit code %d, want 1\n%s%s", code, out, errs)
+	for _, which := range []string{"first", "repeated"} {
+		if out, errs, code := d.roost(t, "reload"); code != 1 {
+			t.Errorf("the %s roost reload after the change: exit code %d, want 1\n%s%s", which, code, out, errs)
+		}
 	}
 	d.route["name"] = "unrelated"
 	d.configure(t, "broken")

@@ -23,10 +23,9 @@ func belongsTo(r *api.Reload, s *core.ServiceStatus) bool {
 	if r.Deploys == nil { // an earlier release, which tries all failed versions again at each reload
 		return true
 	}
-	// Repeating a reload that has timed out continues its wait.
+	// A job that repeats its reload after a timeout or a failure must not pass while the previous version serves.
 	repeated := len(r.Changes) == 0 && r.Automatic == nil
-	underWay := s.Deploying != "" && s.Problem == ""
-	return slices.Contains(r.Deploys, s.ID) || repeated && underWay
+	return repeated || slices.Contains(r.Deploys, s.ID)
 }
 
 // awaitDeployments waits for the deployments of a reload, and returns an error if a new version has failed.

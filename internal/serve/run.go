@@ -155,7 +155,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	b.features.save(b.support.ctx)
 	b.giveUpSeat()
 	programs.Wait()
-	// systemd has signaled the older processes too. It would signal them again when this one exits, and so abort their drain.
+	// systemd normally signals the older processes too. It would signal them again when this one exits, and so abort their drain.
 	stoppedBySystemd := ctx.Err() != nil && systemd.Manages()
 	switch {
 	case b.stopped.Load(), stoppedBySystemd:
@@ -173,6 +173,7 @@ func (b *Balancer) drainAfterUpgrade(ctx context.Context) error {
 	last, cancel := context.WithTimeout(b.drainAborted, b.o.UpgradeDrain)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
+		b.signaledAfterUpgrade.Store(true)
 		b.log.Info("draining", "deadline", b.o.Drain, "connections", b.open())
 		b.engine.ReleaseWithin(b.o.Drain)
 		b.awaitDrainDeadline(last)

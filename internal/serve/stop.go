@@ -42,7 +42,7 @@ func (b *Balancer) Stop(ctx context.Context) (api.Stop, error) {
 func (b *Balancer) awaitOlder(began time.Time) {
 	ctx, cancel := context.WithDeadline(b.drainAborted, began.Add(b.longestDrain()+olderExitTime))
 	defer cancel()
-	b.older.Wait(ctx)
+	b.older.Wait(ctx, began)
 	if n := b.older.Count(); n > 0 {
 		b.log.Warn("processes from before an upgrade are still running", "processes", n)
 	}

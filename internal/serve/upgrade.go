@@ -45,7 +45,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	left := b.open()
 	b.older.Detach()
 	replaced := upgrade.Replaced{Snapshot: &b.snapshot, Listeners: b.listenerStatus, StopPlan: b.stopControl, Census: b.engine.Census, Tables: tableCodec(), Log: b.log,
-		Answer: b.older.Answer}
+		Answer: b.older.Answer, Stopping: &b.signaledAfterUpgrade}
 	b.successor = child.Link
 	b.features.replaced()
 	b.support.start("latest process", func(ctx context.Context) error { return replaced.Follow(ctx, child.Link) })

@@ -1,11 +1,11 @@
 package fnlb
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -136,10 +136,7 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	case shutdown < 0 || shutdown > maxSeconds:
 		return f, fmt.Errorf("-shutdown-timeout %d: must be a number of seconds, or 0 for no limit", shutdown)
 	}
-	f.Shutdown = time.Duration(shutdown) * time.Second
-	if shutdown == 0 {
-		f.Shutdown = math.MaxInt64
-	}
+	f.Shutdown = time.Duration(cmp.Or(shutdown, maxSeconds)) * time.Second // finite, because other times are added to it
 	f.HC.Interval = time.Duration(interval) * time.Second
 	f.HC.Timeout = time.Duration(min(timeout, interval, 60)) * time.Second
 	return f, nil

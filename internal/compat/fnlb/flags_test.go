@@ -23,7 +23,7 @@ func TestFlagsTakeOneDashOrTwoAndHaveFnlbsDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !f.Shared() || f.DB != "sqlite3://:memory:" || f.HC.Path != "/version" || f.HC.Interval != 3*time.Second || f.HC.Timeout != 2*time.Second ||
-		f.HC.Unhealthy != 2 || f.HC.Healthy != 1 || f.HC.MinVersion != "0.0.235" || f.Shutdown < 24*time.Hour {
+		f.HC.Unhealthy != 2 || f.HC.Healthy != 1 || f.HC.MinVersion != "0.0.235" || f.Shutdown != maxSeconds*time.Second {
 		t.Errorf("Parse() = %+v, want a health check timeout of 2s and fnlb's defaults for the other settings", f)
 	}
 	if want := []string{"a:1", "b:2"}; !reflect.DeepEqual(f.Nodes, want) {

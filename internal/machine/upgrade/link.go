@@ -59,6 +59,7 @@ type Open struct {
 	Pools     []OpenPool     `json:"pools,omitempty"`
 	Census    []core.Census  `json:"census,omitempty"`
 	Answers   bool           `json:"answers,omitempty"` // the process replies to calls
+	Stays     bool           `json:"stays,omitempty"`   // the process has received no signal to stop; earlier releases do not report that
 }
 
 // OpenPool is a pool for which an older process accepts placements.

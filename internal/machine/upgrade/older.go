@@ -44,7 +44,8 @@ type OlderProcesses struct {
 
 type olderProcess struct {
 	link         *Link
-	open         Open          // last reported state
+	open         Open // last reported state
+	reportedAt   time.Time
 	firstMessage chan struct{} // closed after its first message, or when it exits
 	stop         func()        // stops receiving from the process
 
@@ -134,6 +135,7 @@ func (o *OlderProcesses) receive(p *olderProcess) {
 		if m.Open != nil {
 			o.countMoves(p.open.Pools, m.Open.Pools)
 			p.open = *m.Open
+			p.reportedAt = time.Now()
 		}
 		for i, open := range m.Older { // the parent reports for older processes that have sent us nothing yet
 			if i+1 < len(o.all) {

@@ -46,7 +46,7 @@ func RunIntermediate() (code int, done bool) {
 
 // runCopy runs this program again with all inherited descriptors, until it exits or sends dismissSignal.
 func runCopy() error {
-	path, err := os.Executable()
+	path, err := ownPath()
 	if err != nil {
 		return err
 	}
@@ -64,6 +64,25 @@ func runCopy() error {
 	case <-dismissed:
 	}
 	return err
+}
+
+// ownPath returns the path of this program. It prefers the name by which the program was called, which may be
+// a symbolic link, because the kernel names a process after it.
+func ownPath() (string, error) {
+	image, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	if called, err := exec.LookPath(os.Args[0]); err == nil && isSameFile(called, image) {
+		return called, nil
+	}
+	return image, nil
+}
+
+func isSameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 // takeIntermediate returns the ID of the intermediate process, or 0, and removes it from the environment.

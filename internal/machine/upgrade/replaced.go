@@ -24,7 +24,8 @@ type Replaced struct {
 	StopPlan  func()               // stops the other writers of Snapshot
 	Tables    Tables
 	Log       *slog.Logger
-	Answer    AnswerFunc // replies to the calls of the latest process; may be nil
+	Answer    AnswerFunc   // replies to the calls of the latest process; may be nil
+	Stopping  *atomic.Bool // whether this process has received a signal to stop; may be nil
 
 	// placed is this process's own last snapshot, with all placements since then applied. It is nil
 	// until the first rules arrive.
@@ -117,6 +118,7 @@ func (r *Replaced) place(all []Placement) {
 func (r *Replaced) open(census []core.Census) Open {
 	s := r.Snapshot.Load()
 	open := StillOpen(s, r.Listeners(), census)
+	open.Stays = r.Stopping != nil && !r.Stopping.Load()
 	for i := range open.Pools {
 		open.Pools[i].Stamp = r.pools[open.Pools[i].Pool].stamp
 	}

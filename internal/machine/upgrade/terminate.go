@@ -27,17 +27,32 @@ func (o *OlderProcesses) Terminate() error {
 	return errors.Join(errs...)
 }
 
-// Wait waits until all older processes have exited, or ctx is done.
-func (o *OlderProcesses) Wait(ctx context.Context) {
+// signalDelay is how long an older process may take to notice a signal that was sent to all processes.
+const signalDelay = 300 * time.Millisecond
+
+// Wait waits until all older processes have exited, or ctx is done. signaledAt is when they should have received
+// SIGTERM. Wait ignores those that report later that they have not, as with KillMode=mixed in systemd.
+func (o *OlderProcesses) Wait(ctx context.Context, signaledAt time.Time) {
 	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
-	for o.Count() > 0 {
+	for !o.allStayAfter(signaledAt.Add(signalDelay)) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+func (o *OlderProcesses) allStayAfter(t time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, p := range o.all {
+		if !p.open.Stays || p.reportedAt.Before(t) {
+			return false
+		}
+	}
+	return true
 }
 
 // peer returns the ID of the older process at the other end of the link. That process created the
