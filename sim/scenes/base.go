@@ -101,11 +101,12 @@ func commitOf(name string) (string, error) {
 	return "", fmt.Errorf("want release, haproxy, jitter, a checkout, or a commit that has %s: %w", folder, err)
 }
 
+func isModel(path string, d fs.DirEntry) bool {
+	return strings.HasSuffix(path, ".go") && !strings.HasPrefix(d.Name(), "roost")
+}
+
 // copyModels replaces the simulator in another checkout with ours, except for the files that connect Roost.
 func copyModels(checkout string) error {
-	isModel := func(path string, d fs.DirEntry) bool {
-		return strings.HasSuffix(path, ".go") && !strings.HasPrefix(d.Name(), "roost")
-	}
 	err := filepath.WalkDir(filepath.Join(checkout, folder), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !isModel(path, d) {
 			return err

@@ -1,10 +1,6 @@
 package play
 
-import (
-	"math"
-
-	"roost/internal/core/mono"
-)
+import "math"
 
 // clock runs functions in the order of their virtual times, in seconds.
 type clock struct {
@@ -21,8 +17,8 @@ type timer struct {
 
 func (t *timer) before(u *timer) bool { return t.at < u.at || t.at == u.at && t.order < u.order }
 
-// nanos returns the time as the balancers read it.
-func (c *clock) nanos() mono.Time { return mono.Time(1e18 + int64(math.Round(c.now*1e9))) }
+// nanos returns the time as Unix nanoseconds.
+func (c *clock) nanos() int64 { return 1e18 + int64(math.Round(c.now*1e9)) }
 
 func (c *clock) after(delay float64, run func()) {
 	c.added++

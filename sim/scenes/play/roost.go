@@ -78,9 +78,11 @@ func newRoostCluster(w *world) (*roostCluster, error) {
 	return c, c.err
 }
 
-func (c *roostCluster) readClock() (mono.Time, mono.Offset) { return c.nanos(), 0 }
+func (c *roostCluster) monoNow() mono.Time { return mono.Time(c.nanos()) }
 
-func (c *roostCluster) time() time.Time { return time.Unix(0, int64(c.nanos())) }
+func (c *roostCluster) readClock() (mono.Time, mono.Offset) { return c.monoNow(), 0 }
+
+func (c *roostCluster) time() time.Time { return time.Unix(0, c.nanos()) }
 
 func (r *roost) assemble() {
 	log := slog.New(slog.DiscardHandler)
@@ -98,7 +100,7 @@ func (r *roost) assemble() {
 		ReportLoad: func(report loads.Report) {
 			r.toPeers(func(peer *roost) { peer.step(control.LoadReported{From: r.self.Incarnation, Report: report}) })
 		}})
-	r.keys, r.keysTopic = remember.NewStepped(remember.Options{Snapshot: &r.snapshot, Older: new(upgrade.OlderProcesses), ReachesAll: r.control.ReachesAllBalancers, Log: log, Now: r.nanos}, r)
+	r.keys, r.keysTopic = remember.NewStepped(remember.Options{Snapshot: &r.snapshot, Older: new(upgrade.OlderProcesses), ReachesAll: r.control.ReachesAllBalancers, Log: log, Now: r.monoNow}, r)
 }
 
 func (r *roost) start(cfg *core.Config, members []core.Member) {
@@ -213,21 +215,21 @@ func (r *roost) Call(ctx context.Context, to core.MemberID, request any) ([]byte
 }
 
 func (r *roost) SetMissing(kind catchup.Kind, wants []catchup.Want) {
-	r.fetches.Set(kind, wants, r.nanos())
+	r.fetches.Set(kind, wants, r.monoNow())
 	r.fetchDue()
 }
 
 func (r *roost) fetchDue() {
-	due, next := r.fetches.Due(r.nanos())
+	due, next := r.fetches.Due(r.monoNow())
 	for _, f := range due {
 		r.after(2*gossipDelay, func() {
-			r.fetches.Done(f, r.fetch(f), r.nanos())
+			r.fetches.Done(f, r.fetch(f), r.monoNow())
 			r.fetchDue()
 		})
 	}
 	if next != catchup.Never && next != r.fetchAt {
 		r.fetchAt = next
-		r.after(float64(next.Sub(r.nanos()))/1e9+1e-6, r.fetchDue)
+		r.after(float64(next.Sub(r.monoNow()))/1e9+1e-6, r.fetchDue)
 	}
 }
 
@@ -238,7 +240,7 @@ func (r *roost) fetch(f catchup.Fetch) error {
 	case catchup.Addresses:
 		r.step(control.AddressesReceived{From: f.From, Version: f.Version, Nodes: peer.control.World().Lend(r.control.World().UnknownNodes())})
 	case catchup.GroupHistory:
-		r.step(control.HistoriesReceived{From: f.From, Pools: peer.control.World().Histories(r.nanos())})
+		r.step(control.HistoriesReceived{From: f.From, Pools: peer.control.World().Histories(r.monoNow())})
 	case catchup.Keys:
 		return r.keys.Fetch(context.Background(), f)
 	}

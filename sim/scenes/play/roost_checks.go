@@ -72,7 +72,7 @@ func (c *roostCheck) run() {
 			c.hurried = false
 			c.hurry()
 		}
-		result := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: found == checkPasses, At: c.nanos()}
+		result := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: found == checkPasses, At: c.monoNow()}
 		if !result.OK {
 			result.Reason = "the check failed"
 			result.Refused = found == checkRefused || found == checkFails
