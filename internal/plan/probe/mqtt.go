@@ -36,8 +36,9 @@ var errNoConnack = errors.New("the response is not a CONNACK")
 
 // mqttDialect is the choice of CONNECT for one node.
 type mqttDialect struct {
-	logsIn  bool // send mqttLogin
-	settled bool // a CONNACK has confirmed the choice
+	logsIn   bool // send mqttLogin
+	settled  bool // a CONNACK has confirmed the choice
+	loggedIn bool // an earlier mqttLogin has got a CONNACK
 }
 
 // connackError is the failure of a check whose CONNECT got no CONNACK.
@@ -45,7 +46,7 @@ type connackError struct{ error }
 
 func (e connackError) Unwrap() error { return e.error }
 
-// attemptAnyConnect is like attempt. Until a broker has sent a CONNACK, it alternates between the two packets: at once
+// attemptAnyConnect is like attempt. Until the choice is settled, it alternates between the two packets: at once
 // if the broker closes the connection, and in the next check after a timeout.
 func (p *Prober) attemptAnyConnect(ctx context.Context, t *core.Target, d *mqttDialect) (memory float64, err error) {
 	for range 2 {
@@ -83,10 +84,19 @@ func (d *mqttDialect) check(c io.ReadWriter) error {
 	if kind != mqttConnack || length < 2 || flags > 1 {
 		return errNoConnack
 	}
-	d.settled = true
+	d.noteConnack(code == 0)
 	if code == 0 {
-		d.logsIn = true
 		io.WriteString(c, mqttDisconnect) // avoids an error in the broker's log; failure is harmless
 	}
 	return nil
+}
+
+func (d *mqttDialect) noteConnack(accepted bool) {
+	if d.logsIn && !d.settled && !d.loggedIn {
+		// The broker may only have been starting or stalled when it got mqttWithoutID, so try that again.
+		*d = mqttDialect{loggedIn: true}
+		return
+	}
+	d.settled = true
+	d.logsIn = d.logsIn || accepted
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,26 +63,31 @@ func TestMQTTProbeSendsNoClientIDWithPROXYAndTLS(t *testing.T) {
 }
 
 func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
-	const accepts, refuses, closes, ignores = "\x20\x02\x00\x00", "\x20\x02\x00\x02", "", "-"
+	const accepts, refuses, closes, ignores, stalls = "\x20\x02\x00\x00", "\x20\x02\x00\x02", "", "-", "ignores, and then refuses"
 	for name, c := range map[string]struct {
 		withoutID, login string
 		want             string // packets in four checks: W without an ID, L for a login, and ! after a failure
 	}{
-		"mosquitto":       {refuses, accepts, "WWWW"},
-		"RabbitMQ":        {refuses, ignores, "WWWW"},
-		"NanoMQ":          {accepts, accepts, "WLLL"},
-		"MQTTnet":         {closes, refuses, "WLLLL"},
-		"a silent broker": {ignores, accepts, "W!LLL"},
-		"no broker":       {closes, closes, "WL!WL!WL!WL!"},
+		"mosquitto":        {refuses, accepts, "WWWW"},
+		"RabbitMQ":         {refuses, ignores, "WWWW"},
+		"NanoMQ":           {accepts, accepts, "WLLL"},
+		"MQTTnet":          {closes, refuses, "WLWLLL"},
+		"a silent broker":  {ignores, accepts, "W!LW!L"},
+		"a stalled broker": {stalls, refuses, "W!LWW"},
+		"no broker":        {closes, closes, "WL!WL!WL!WL!"},
 	} {
 		packets := make(chan string, 20)
+		var stalled atomic.Bool
 		tg := mqttTarget(node(t, func(conn net.Conn) {
 			defer conn.Close()
 			kind, answer := "W", c.withoutID
 			if packet := answerConnect(conn, ""); packet[9] == 2 && len(packet) == 14+23 { // a clean session, and an ID
 				kind, answer = "L", c.login
 			}
-			if packets <- kind; answer == ignores {
+			if answer == stalls && stalled.Swap(true) {
+				answer = refuses
+			}
+			if packets <- kind; answer == ignores || answer == stalls {
 				io.Copy(io.Discard, conn)
 			}
 			io.WriteString(conn, answer)
@@ -90,7 +96,7 @@ func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
 		got := ""
 		for n := range 4 {
 			tg.Settings.Timeout = longTimeout
-			if n == 0 && c.withoutID == ignores {
+			if n%2 == 0 && c.withoutID == ignores || n == 0 && c.withoutID == stalls {
 				tg.Settings.Timeout = time.Second
 			}
 			reason, _ := New(Options{}).Check(t.Context(), &tg, &last)
