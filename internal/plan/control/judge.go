@@ -101,7 +101,7 @@ func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 		n.fault.noteRequests(now, &passive, before.State)
 		p.noteListenersByRequests(n, &passive)
 		trouble := passive.ConnectFail+passive.Broken > 0
-		silent := p.adjustPassive(n, &passive)
+		silent := p.adjustPassive(now, n, &passive)
 		n.health.RequestsEnded(settings, now, passive)
 		n.deadByResponses = !silent && (n.deadByResponses || before.State != core.Unhealthy)
 		if before.State != core.Unhealthy && n.isEjectedForResponses() {
@@ -111,8 +111,8 @@ func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 			w.do(ProbeNow{p.conf.ID, n.conf.ID})
 		}
 	}
-	if n.isEjectedForResponses() && p.outliers.Crowded() {
-		n.health.Readmit(now)
+	if n.isEjectedForResponses() && p.outliers.Needs(&n.outlier, now) {
+		n.health.Readmit(settings, now)
 	}
 	if changed := n.health.Tick(settings, now); !changed && passive == (health.Passive{}) && w.isQuietNode(p, n) {
 		return
@@ -227,13 +227,13 @@ func takeDialError(l *core.Live) core.DialError {
 // was silent. A failed connection attempt counts as silence. A broken or timed-out connection may
 // be caused by a single function that crashes or hangs, so that case is left to the immediate probe
 // that follows.
-func (p *pool) adjustPassive(n *node, passive *health.Passive) (silent bool) {
+func (p *pool) adjustPassive(now mono.Time, n *node, passive *health.Passive) (silent bool) {
 	if passive.Errors+passive.Broken == 0 {
 		return passive.ConnectFail > 0
 	}
 	probed := p.healthSettings(n).Kind != core.HealthNone
 	silent = passive.ConnectFail > 0 || passive.Broken > 0 && !probed
-	if !silent && !p.outliers.MayEject() {
+	if !silent && !p.outliers.MayEject(&n.outlier, now) {
 		passive.Errors = 0
 		passive.Broken = 0
 		return false // without AtFault, or errors that were counted earlier would eject the node

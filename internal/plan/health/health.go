@@ -169,12 +169,14 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now mono.Time) {
 	n.returnedAt = now
 }
 
-// Readmit ends an ejection at once and without slow start, because the pool needs the node.
-func (n *Node) Readmit(now mono.Time) {
+// Readmit ends an ejection at once and without slow start, because the pool needs the node. Such an
+// ejection does not double the next.
+func (n *Node) Readmit(cfg *core.HealthSettings, now mono.Time) {
 	n.setState(core.Healthy, "", now)
 	n.ejectedUntil = now
 	n.errorsInRow = 0
-	n.returnedAt = 0
+	n.ejections = max(n.ejections-1, 0)
+	n.returnedAt = now.Add(-cfg.SlowStart)
 }
 
 // StartSlowly begins the slow start of a node that joins a pool which is already serving. With a

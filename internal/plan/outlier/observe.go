@@ -30,6 +30,7 @@ type observed struct {
 	slowAt     mono.Time   // its time
 
 	served     recentKeys
+	errorRun   errorRun
 	failedKeys core.KeySet // since the last good response
 	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
 	sentAt     *[core.SentSlots]mono.Time
@@ -91,9 +92,11 @@ func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
 	key := p.keys.get(s.Key)
 	switch {
 	case s.Result == core.Failed:
+		n.errorRun.add(now)
 		p.observeError(n, s, &key)
 		n.noteUnanswered(s, &key, now)
 	case s.Result == core.Succeeded:
+		n.errorRun = errorRun{}
 		p.observeTime(n, s, &key, now)
 		p.observeSuccess(n, s, &key, now)
 	case p.observeTime(n, s, &key, now):

@@ -71,8 +71,7 @@ type Pool struct {
 	noise     [2]float64 // by kind
 	steppedAt mono.Time
 	budget    budget
-	lag       float32 // of the nodes in good standing, in the last step in which they responded
-	crowded   bool
+	crowding  crowding
 }
 
 // A kind of bad response is an index of the scores.
@@ -187,7 +186,7 @@ func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
 func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	p.noteReturn(n, now)
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
-	needsRest := n.failing && !p.crowded
+	needsRest := n.failing && !p.Needs(n, now)
 	switch resting := n.restUntil != 0; {
 	case !maySuspect || resting && !needsRest:
 		if n.Evidence != "" {
@@ -288,7 +287,7 @@ func (p *Pool) step(nodes []*Node, now mono.Time) {
 			inFlight = mean{inFlight.sum + n.inFlight, inFlight.count + 1}
 		}
 	}
-	p.noteCrowding(others, inFlight)
+	p.crowding.update(nodes, others, inFlight, p.Queued)
 	for _, n := range nodes {
 		n.served.expire(now)
 		n.expireKeyTrials(now)
