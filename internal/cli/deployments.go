@@ -15,7 +15,7 @@ import (
 
 func deployError(s *core.ServiceStatus) error {
 	return fmt.Errorf("the new version failed, and the previous one stays in use: %s\n"+
-		"Roost keeps retrying. If two versions cannot run at once, set \"deploy: stop_first\"", clean(s.DeployError))
+		"Roost keeps retrying only a changed configuration. If two versions cannot run at once, set \"deploy: stop_first\"", clean(s.DeployError))
 }
 
 // belongsTo reports whether the deployment of a service decides the result of a reload.

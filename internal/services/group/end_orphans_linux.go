@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -11,13 +12,13 @@ import (
 
 const orphanCheckEvery = 10 * time.Millisecond
 
-// EndOrphans sends SIGTERM to processes that are not our children, thaws their groups, and sends SIGKILL after
-// termTime. It returns when they have exited, or after a further killTime.
+// EndOrphans sends SIGTERM to processes that are not our children, and thaws their groups. termTimes has the time
+// until SIGKILL for each process ID. EndOrphans returns when they have exited, or after a further killTime.
 //
 // It identifies a process by its start time, because old kernels and some sandboxes have no pidfd.
-func EndOrphans(pids []int, groups []*Group, termTime, killTime time.Duration) {
+func EndOrphans(termTimes map[int]time.Duration, groups []*Group, killTime time.Duration) {
 	var left []process
-	for _, pid := range pids {
+	for _, pid := range slices.Sorted(maps.Keys(termTimes)) {
 		if p, err := readProcess(pid); err == nil {
 			left = append(left, p)
 			SignalProcess(pid, unix.SIGTERM)
@@ -27,20 +28,16 @@ func EndOrphans(pids []int, groups []*Group, termTime, killTime time.Duration) {
 	for _, g := range groups {
 		g.Thaw()
 	}
-	left = awaitExits(left, termTime)
-	for _, p := range left {
-		unix.Kill(p.pid, unix.SIGKILL)
-	}
-	awaitExits(left, killTime)
-}
-
-// awaitExits returns the processes that still run after limit.
-func awaitExits(all []process, limit time.Duration) []process {
-	for began := time.Now(); ; time.Sleep(orphanCheckEvery) {
-		all = slices.DeleteFunc(all, process.hasExited)
-		if len(all) == 0 || time.Since(began) >= limit {
-			return all
+	for began := time.Now(); len(left) > 0; {
+		time.Sleep(orphanCheckEvery)
+		waited := time.Since(began)
+		left = slices.DeleteFunc(left, process.hasExited)
+		for _, p := range left {
+			if waited >= termTimes[p.pid] {
+				unix.Kill(p.pid, unix.SIGKILL)
+			}
 		}
+		left = slices.DeleteFunc(left, func(p process) bool { return waited >= termTimes[p.pid]+killTime })
 	}
 }
 

@@ -28,6 +28,7 @@ func TestBacklogTellsAQueueFromParallelWork(t *testing.T) {
 		"event loop":                   {threads: many, rate: 200, takes: []time.Duration{page}},
 		"event loop with quick files":  {threads: many, rate: 50, takes: []time.Duration{page, time.Millisecond}},
 		"long polls beside pages":      {threads: many, rate: 10, takes: []time.Duration{25 * time.Second, time.Millisecond, 5 * time.Millisecond}},
+		"idle long polls":              {threads: many, clients: 12, takes: []time.Duration{25 * time.Second, time.Millisecond}},
 		"two slow exports":             {threads: many, clients: 2, takes: []time.Duration{20 * time.Second}},
 	} {
 		type call struct {

@@ -62,6 +62,9 @@ func (m *Machine) Failing() string {
 	return m.Checks.Failure
 }
 
+// AwaitsCheck reports whether the latest check has had no response.
+func (m *Machine) AwaitsCheck() bool { return m.Checks.Count > 0 && m.Checks.Error == "" }
+
 // resetChecks treats the program as if it had just passed its first check.
 func (m *Machine) resetChecks() {
 	m.Checks = Checks{PassedAt: m.now, PassingSince: m.now}
@@ -149,6 +152,7 @@ func (m *Machine) passed() {
 		m.Checks.PassingSince = was.PassingSince
 	}
 	m.Progress.StalledAt = 0
+	m.Progress.Unconfirmed = UnconfirmedVisits{}
 }
 
 // judgeChecks sets Checks.Failure if the program has not passed for too long.
@@ -193,6 +197,8 @@ func (m *Machine) isBeyondRecovery(e Observed) bool {
 	useless := max(c.Since, m.Since, p.AnsweredAt) // since then, it has served neither a check nor a client
 	switch {
 	case c.Shunned:
+	case silent && p.Unconfirmed.clientsGiveUp():
+		useless = max(c.Since, m.Since, p.Unconfirmed.Since)
 	case silent && p.StalledAt != 0:
 		useless = max(useless, p.StalledAt)
 	default:

@@ -79,6 +79,32 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 	}
 }
 
+// No check gets a response. A client comes between any two observations, and some are seen waiting.
+func TestProgramWhoseClientsGiveUpIsStopped(t *testing.T) {
+	for name, c := range map[string]struct {
+		stuckEvery           int
+		closesFirst, stopped bool
+	}{
+		"hangs in its event loop":        {stuckEvery: 2, stopped: true},
+		"has some slow pages":            {stuckEvery: 10},
+		"closes after each of its pages": {stuckEvery: 2, closesFirst: true},
+	} {
+		m, began := &Machine{}, int64(time.Hour)
+		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
+		m.Step(began, Listening{Instance: 1, Port: 3000})
+		for n := 1; m.State == Running && m.Next < began+int64(time.Hour); n++ {
+			seen := Observed{LastArrival: m.Next, Processes: 1, ClosedFirst: c.closesFirst}
+			if n%c.stuckEvery == 0 {
+				seen.Open, seen.Unanswered, seen.Awaited, seen.Stuck = 1, 1, 1, 1
+			}
+			m.Step(m.Next, seen)
+		}
+		if after := time.Duration(m.Since - began); (m.State == Ending) != c.stopped || after > 90*time.Second {
+			t.Errorf("program that %s: %v after %v; want a stop within 90 s: %v", name, m.State, after, c.stopped)
+		}
+	}
+}
+
 func TestSlowCheckTakesLittleOfAProgramsTime(t *testing.T) {
 	m, began := &Machine{}, int64(time.Hour)
 	m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})

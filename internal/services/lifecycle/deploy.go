@@ -38,6 +38,17 @@ type Setback struct {
 	Attempts int
 	Timeouts int   // attempts whose successor never got ready
 	RetryAt  int64 // time of the next attempt
+	Excused  bool  // the first failure has not counted; see Order
+	// Final is set after an operator's Restart, which is not retried. The operator may be replacing the program's files.
+	Final bool
+}
+
+// Failure returns why the last attempt failed, or "". It leaves out a failure that Order may still excuse.
+func (d *Deployment) Failure() string {
+	if d.Phase == Failing && d.Attempts == 1 {
+		return ""
+	}
+	return d.Problem
 }
 
 const (
@@ -218,6 +229,8 @@ func (d *Deployment) fail(now int64, all Instances, problem string) {
 	d.Problem = problem
 	d.RetryAt = now + int64(min(firstRetryPause<<min(d.Attempts, maxDoublings), longestRetryPause))
 	d.Attempts++
+	current, _ := all.Machines()
+	d.Final = !slices.ContainsFunc(current, func(m *Machine) bool { return !sameProgram(m.Service, d.Service) })
 }
 
 // stopFirst restarts the outdated instances in their places.

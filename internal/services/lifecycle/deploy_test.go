@@ -28,6 +28,27 @@ func TestStoppedServiceKeepsItsVersionWhenAFailedOneIsTriedAgain(t *testing.T) {
 	}
 }
 
+func TestFailedRestartIsNotRetried(t *testing.T) {
+	s := newSite(0)
+	s.repaired = true
+	s.shop.Dir = "bad files"
+	s.configure()
+	s.settle()
+	d, first := &s.members[0].deployment, s.members[0].current[0]
+	s.repaired = false
+	s.command(Restart)
+	s.wait(4*time.Second, 0)
+	s.repaired = true
+	s.wait(time.Hour, 0)
+	if d.Failure() == "" || s.members[0].current[0] != first || s.bad != "" {
+		t.Errorf("after an hour the deployment has %+v, want its failure and the old instance. %s", d.Setback, s.bad)
+	}
+	s.configure()
+	if d.Phase != Deployed || s.members[0].current[0] != first {
+		t.Errorf("after a reload the phase is %v, want Deployed with the old instance", d.Phase)
+	}
+}
+
 func TestSuccessorGetsLongerAfterEachTimeout(t *testing.T) {
 	s := newSite(0)
 	s.configure()
@@ -76,7 +97,11 @@ func TestOrderOfDeployments(t *testing.T) {
 		m.ID, m.Group, m.DependsOn = id, id, dependsOn
 		return m
 	}
-	shop, single := service("shop", serving, "db"), service("shop", Member{Phase: Queued}, "db")
+	shop, single := service("shop", serving, "db"), service("shop", Member{Phase: Queued, Serves: true}, "db")
+	restarts := service("db", Member{Restarts: true})
+	shopIn := func(p Phase, s Setback) Member {
+		return service("shop", Member{Phase: p, Overlaps: true, Serves: true, Setback: s}, "db")
+	}
 	for name, c := range map[string]struct {
 		all  []Member
 		want []Phase
@@ -89,8 +114,14 @@ func TestOrderOfDeployments(t *testing.T) {
 		"retry is due":              {[]Member{{Phase: RolledBack, Overlaps: true, Setback: Setback{RetryAt: now}}}, []Phase{Replacing}},
 		"stopping first":            {[]Member{{Phase: Queued}, {Phase: Queued}}, []Phase{Replacing, Replacing}},
 		"dependency is deployed":    {[]Member{single, service("db", serving)}, []Phase{Queued, Replacing}},
-		"dependency restarts":       {[]Member{shop, service("db", Member{Restarts: true})}, []Phase{Queued, Deployed}},
-		"both stop first":           {[]Member{single, service("db", Member{Restarts: true})}, []Phase{Replacing, Deployed}},
+		"dependency restarts":       {[]Member{shop, restarts}, []Phase{Replacing, Deployed}},
+		"failure during a restart":  {[]Member{shopIn(Failing, Setback{Attempts: 1}), restarts}, []Phase{Queued, Deployed}},
+		"the restart is awaited":    {[]Member{shopIn(Queued, Setback{Excused: true, RetryAt: now + 1}), restarts}, []Phase{Queued, Deployed}},
+		"but not for ever":          {[]Member{shopIn(Queued, Setback{Excused: true, RetryAt: now}), restarts}, []Phase{Replacing, Deployed}},
+		"the next failure counts":   {[]Member{shopIn(Failing, Setback{Attempts: 1, Excused: true}), restarts}, []Phase{RolledBack, Deployed}},
+		"dependency is overdue":     {[]Member{shop, service("db", Member{Phase: Replacing, Overdue: true})}, []Phase{Replacing, Replacing}},
+		"a stopped service goes on": {[]Member{service("shop", stopped, "db"), service("db", serving)}, []Phase{Replacing, Replacing}},
+		"both stop first":           {[]Member{single, restarts}, []Phase{Replacing, Deployed}},
 		"dependency is being tried": {[]Member{shop, service("db", Member{Phase: Replacing, Setback: later})}, []Phase{Replacing, Replacing}},
 		"indirect dependency":       {[]Member{shop, service("db", Member{}, "disk"), service("disk", serving)}, []Phase{Queued, Deployed, Replacing}},
 		"cycle":                     {[]Member{shop, service("db", serving, "shop")}, []Phase{Queued, Replacing}},

@@ -68,9 +68,11 @@ type (
 		Uploaded   uint64        // bytes sent on the program's open outbound connections
 		Processes  int
 		Awaited    int // connections whose client is still there, and awaits or has just received data
+		Stuck      int // unanswered connections whose request came one to a few seconds ago
 
 		LastSent    int64 // like LastByte, for data that the program sent
 		LastArrival int64 // when Arrived was last set for any instance at the service's address
+		ClosedFirst bool  // the program has just closed a connection before its client did; needed only while AwaitsCheck
 		CheckQueued bool  // the program has not accepted its latest check
 		Needed      bool  // other instances use its sockets, so it must stay awake
 	}

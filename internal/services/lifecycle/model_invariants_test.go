@@ -114,13 +114,14 @@ func (s *site) checkHang(p *process) {
 
 func (s *site) checkSuccessor() {
 	db := s.processOf(s.database.current[0])
+	excused := slices.ContainsFunc(s.members, func(v *member) bool { return v.deployment.Excused && v.deployment.Attempts == 0 })
 	switch {
 	case slices.ContainsFunc(s.members, func(v *member) bool { return v.successor != nil }):
 		s.fail("two successors start at once")
-	case s.calm && s.failedAt > s.orderedAt && s.since(s.failedAt) < 5*time.Second:
+	case s.calm && !excused && s.failedAt > s.orderedAt && s.since(s.failedAt) < 5*time.Second:
 		s.fail("a failed version starts again without a pause")
-	case db != nil && db.version != s.db.Dir:
-		s.fail("a new version starts before that of its database")
+	case db != nil && db.version != s.db.Dir && db.machine.Serves():
+		s.fail("a new version can reach the old version of its database")
 	}
 }
 
@@ -132,7 +133,7 @@ func (s *site) checkDeployment(v *member) {
 			s.fail("a successor that never gets ready stays")
 		}
 	}
-	if v.deployment.Phase != RolledBack {
+	if v.deployment.Phase != RolledBack || v.deployment.Final {
 		v.triedAt = s.now
 	} else if v.deployment.Problem == "" {
 		s.fail("a failed deployment is not reported")

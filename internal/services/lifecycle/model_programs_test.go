@@ -46,6 +46,7 @@ type process struct {
 	requests  []*request // in progress
 
 	checkedAt, observedAt, clientAt int64
+	closedAt                        int64 // when it last finished a client's request
 	mayDrainAt                      int64 // when a long drain was last justified
 	lastCheckPassed                 bool
 	shunned                         bool
@@ -135,6 +136,8 @@ func (s *site) serve(p *process) {
 			p.requests = slices.Delete(p.requests, at, at+1)
 			if r.isCheck {
 				s.answerCheck(p)
+			} else {
+				p.closedAt = s.now
 			}
 		case len(p.queue) > 0 && (!p.serial || len(p.requests) == 0):
 			r := p.queue[0]
@@ -161,6 +164,7 @@ func (p *process) observe(now int64) (e Observed) {
 	e.Processes = 1
 	e.Arrived = p.member.lastArrival > p.observedAt
 	e.LastArrival = p.member.lastArrival
+	e.ClosedFirst = p.closedAt >= now-int64(5*time.Second)
 	p.observedAt = now
 	for _, r := range p.queue {
 		if r.isCheck {
@@ -178,6 +182,9 @@ func (p *process) observe(now int64) (e Observed) {
 		e.LastByte = max(e.LastByte, r.sentAt)
 		if !r.isStream {
 			e.Unanswered++
+			if waited := time.Duration(now - r.sentAt); waited >= time.Second && waited < 6*time.Second {
+				e.Stuck++
+			}
 		} else if p.hungAt == 0 {
 			e.LastByte = now
 			e.LastSent = now

@@ -3,17 +3,22 @@ package lifecycle
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"roost/internal/core"
 )
 
 // Order decides which deployments may proceed:
 //
-//  1. A service waits for the first attempt of the services that it depends on, so that its new version
-//     meets theirs. It proceeds even if that attempt fails.
+//  1. A running service waits until new connections to its dependencies reach their new versions. It
+//     proceeds if their first attempt fails, or is overdue.
 //  2. The members of a group that overlaps go one at a time. Those that are not serving go last, so that
 //     they get only a version that has started elsewhere. Other groups go all at once.
 //  3. A failure ends the attempts of the whole group, and all its members try again at the same time.
+//  4. The first failure does not count if a dependency was restarting. The next attempt follows that restart.
+
+// restartWait limits the wait of rule 4, because dependencies that take turns may restart all the time.
+const restartWait = 30 * time.Second
 
 // Member is the state of one service's Deployment. A service that is in no group forms its own.
 type Member struct {
@@ -22,18 +27,23 @@ type Member struct {
 	Phase     Phase
 	Overlaps  bool
 	Serves    bool
+	Overdue   bool // its successor has not got ready in the usual time
 	Restarts  bool // its clients wait for a start, which has neither failed nor become overdue
 	Setback
 }
 
 // Member returns the input for Order.
 func (d *Deployment) Member(all Instances) Member {
-	current, _ := all.Machines()
+	current, successor := all.Machines()
 	s, first := &d.Service, current[0]
 	starts := first.State == Starting && !first.Late || first.AwaitsTurn
 	return Member{ID: s.ID, Group: cmp.Or(s.Group, s.ID), DependsOn: s.DependsOn, Phase: d.Phase, Setback: d.Setback,
-		Overlaps: d.overlaps(first), Serves: first.Serves(), Restarts: first.isStopping() || starts && first.Problem == ""}
+		Overlaps: d.overlaps(first), Serves: first.Serves(), Restarts: first.isStopping() || starts && first.Problem == "",
+		Overdue: successor != nil && successor.Late}
 }
+
+// AwaitsRetry reports whether another attempt follows at RetryAt.
+func (m *Member) AwaitsRetry() bool { return m.Phase == RolledBack && !m.Final }
 
 // Follow applies a decision of Order that was based on was, unless the deployment has moved on since.
 func (d *Deployment) Follow(all Instances, was, next Member) {
@@ -43,42 +53,49 @@ func (d *Deployment) Follow(all Instances, was, next Member) {
 	d.enter(all, next.Phase)
 	d.Setback = next.Setback
 	d.Doubted = d.Doubted || next.Phase == RolledBack
+	if d.Final {
+		markStale(all, false)
+	}
 }
 
 // Order returns the members with their next phases. It must be called again when a phase has changed,
-// soon if a member is still Queued, and at the RetryAt of one that is RolledBack.
+// soon if a member is still Queued, and at the RetryAt of one that AwaitsRetry.
 func Order(now int64, all []Member) []Member {
 	next := slices.Clone(all)
 	groups := map[core.ServiceID][]*Member{}
-	deps := dependencies{members: map[core.ServiceID]*Member{}, found: map[core.ServiceID]unrest{}}
+	deps := dependencies{members: map[core.ServiceID]*Member{}, overdue: map[core.ServiceID]bool{}, found: map[core.ServiceID]unrest{}}
 	for i := range next {
 		m := &next[i]
-		if m.Phase == RolledBack && now >= m.RetryAt {
+		if m.AwaitsRetry() && now >= m.RetryAt {
 			m.Phase = Queued
 		}
 		groups[m.Group] = append(groups[m.Group], m)
 		deps.members[m.ID] = &all[i]
+		deps.overdue[m.Group] = deps.overdue[m.Group] || m.Overdue
 	}
 	for i := range next {
 		if group := groups[next[i].Group]; group[0] == &next[i] {
-			orderGroup(group, deps)
+			orderGroup(now, group, deps)
 		}
 	}
 	return next
 }
 
-func orderGroup(group []*Member, deps dependencies) {
+func orderGroup(now int64, group []*Member, deps dependencies) {
 	queued := inPhase(group, Queued)
-	rollBack := func(cause *Member) {
+	endAttempts := func(next Phase, s Setback) {
 		for _, m := range slices.Concat(queued, inPhase(group, Failing)) {
-			m.Phase = RolledBack
-			m.Setback = cause.Setback
+			m.Phase = next
+			m.Setback = s
 		}
 	}
 	switch failing, keptOld := inPhase(group, Failing), firstServing(inPhase(group, RolledBack)); {
+	case len(failing) > 0 && deps.excuse(failing[0]):
+		endAttempts(Queued, Setback{Excused: true, RetryAt: now + int64(restartWait)})
 	case len(failing) > 0:
-		rollBack(failing[0])
-	case len(queued) == 0 || deps.holdUp(queued[0]):
+		endAttempts(RolledBack, failing[0].Setback)
+	case len(queued) == 0:
+	case firstServing(group) != nil && deps.holdUp(now, queued[0]):
 	case !queued[0].Overlaps:
 		for _, m := range queued {
 			m.Phase = Replacing
@@ -87,7 +104,7 @@ func orderGroup(group []*Member, deps dependencies) {
 	case firstServing(queued) != nil:
 		firstServing(queued).Phase = Replacing
 	case keptOld != nil:
-		rollBack(keptOld)
+		endAttempts(RolledBack, keptOld.Setback)
 	default:
 		queued[0].Phase = Replacing
 	}
@@ -117,14 +134,21 @@ const (
 // dependencies finds the unrest below each service.
 type dependencies struct {
 	members map[core.ServiceID]*Member
+	overdue map[core.ServiceID]bool // by group
 	found   map[core.ServiceID]unrest
 }
 
-// holdUp reports whether a deployment must wait for the service's dependencies. A service that stops first
-// does not wait for their restart, because its own open connections would delay that.
-func (d dependencies) holdUp(m *Member) bool {
+// holdUp reports whether a deployment must wait for the service's dependencies. At first it does not wait for their
+// restart, because the old version may be unable to work from then on.
+func (d dependencies) holdUp(now int64, m *Member) bool {
 	below := d.below(m)
-	return below == deploying || below == restarting && m.Overlaps
+	awaitsRestart := m.Excused && now < m.RetryAt
+	return below == deploying || below == restarting && awaitsRestart
+}
+
+// excuse reports whether the failure of a successor may be due to a dependency, and so does not count.
+func (d dependencies) excuse(m *Member) bool {
+	return m.Attempts == 1 && !m.Excused && d.below(m) == restarting
 }
 
 // below returns the highest unrest of the services that m depends on, directly or not.
@@ -135,16 +159,16 @@ func (d dependencies) below(m *Member) (highest unrest) {
 	d.found[m.ID] = visiting
 	for _, id := range m.DependsOn {
 		if other := d.members[id]; other != nil && d.found[id] != visiting { // an agent's files may have a cycle
-			highest = max(highest, other.unrest(), d.below(other))
+			highest = max(highest, d.unrestOf(other), d.below(other))
 		}
 	}
 	d.found[m.ID] = highest
 	return highest
 }
 
-func (m *Member) unrest() unrest {
+func (d dependencies) unrestOf(m *Member) unrest {
 	switch {
-	case m.Phase != Deployed && m.Problem == "":
+	case m.Phase != Deployed && m.Problem == "" && !d.overdue[m.Group]:
 		return deploying
 	case m.Restarts:
 		return restarting

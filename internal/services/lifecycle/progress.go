@@ -6,6 +6,12 @@ import "time"
 // they gave up.
 const stallTime = 30 * time.Second
 
+// Clients are giving up if at least minStuckVisits of the UnconfirmedVisits, and minStuckPart of them, were stuck.
+const (
+	minStuckVisits = 3
+	minStuckPart   = 0.25
+)
+
 // Progress is the part of a Machine that records whether the current program serves its clients. Roost
 // does not see their requests, so this is inferred from the kernel's counts. In doubt, a client counts
 // as served.
@@ -15,7 +21,32 @@ type Progress struct {
 	StalledAt  int64 // since when clients have waited without any response, or 0
 	ComputedAt int64 // start of the last interval in which the program used more CPU time than an idle one
 	Backlog    int   // clients that were queued or had no response at the last observation
+	Stuck      int   // Observed.Stuck at that time
 	Fewest     int   // lowest number of processes at any observation
+
+	Unconfirmed UnconfirmedVisits
+}
+
+// UnconfirmedVisits counts the observations of clients since the last certain response to a client or a check.
+// A program with an event loop accepts and closes connections even while all its requests hang, so that its clients
+// seem to be served. Unlike served ones, however, they are often seen waiting.
+type UnconfirmedVisits struct {
+	Since      int64
+	All, Stuck int
+}
+
+func (u *UnconfirmedVisits) add(now int64, stuck bool) {
+	if u.All == 0 {
+		u.Since = now
+	}
+	u.All++
+	if stuck {
+		u.Stuck++
+	}
+}
+
+func (u *UnconfirmedVisits) clientsGiveUp() bool {
+	return u.Stuck >= minStuckVisits && float64(u.Stuck) >= minStuckPart*float64(u.All)
 }
 
 // noteProgress updates m.Progress from an observation. previous is the time of the one before.
@@ -42,4 +73,11 @@ func (m *Machine) noteProgress(e Observed, previous int64) {
 	if p.StalledAt == 0 && (grew || queued) {
 		p.StalledAt = m.now
 	}
+	switch {
+	case !m.AwaitsCheck() || e.LastSent > previous || e.ClosedFirst:
+		p.Unconfirmed = UnconfirmedVisits{}
+	case arrived || e.Stuck > p.Stuck:
+		p.Unconfirmed.add(m.now, e.Stuck > 0)
+	}
+	p.Stuck = e.Stuck
 }

@@ -30,6 +30,12 @@ const (
 		1<<unix.BPF_TCP_CLOSE_WAIT | 1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING | 1<<newSynRecv
 )
 
+// These limit the wait of Connections.Stuck. An older request may be a long poll, or was counted by an earlier look.
+const (
+	stuckFrom  = time.Second
+	stuckUntil = 6 * time.Second
+)
+
 // Observe returns the state of the connections on a local port. Without processes, it counts all
 // accepted connections. With processes, it counts only theirs, including their clients on other
 // ports and on unix sockets. A connection that is just being accepted may be missed unless the
@@ -79,6 +85,9 @@ func look(s Scope) (c Connections, listeners map[uint32]holder, err error) {
 		}
 		if a.unanswered {
 			c.Unanswered++
+		}
+		if a.unanswered && a.silence >= stuckFrom && a.silence < stuckUntil {
+			c.Stuck++
 		}
 		if !a.closed && (a.unanswered || a.silence < time.Minute) {
 			c.Awaited++
@@ -194,7 +203,7 @@ func diagnose(port uint16) (c Connections, all []accepted, err error) {
 	return c, all, err
 }
 
-// LastClient returns the client of a connection that has just ended on a local port, for display.
+// LastClient returns the client of a connection that has just ended on a local port.
 // It returns "" if the client closed first, because only the other order leaves a TIME_WAIT entry.
 func LastClient(port uint16) (client string) {
 	const timeWait, recent, enough = time.Minute, 5 * time.Second, 1000

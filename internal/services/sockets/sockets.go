@@ -19,6 +19,7 @@ type Connections struct {
 	Accepted   int       // accepted by the program and not yet closed
 	Unanswered int       // accepted connections on which the client sent data last
 	Awaited    int       // accepted connections whose client is still there, and sent data last or received some within a minute
+	Stuck      int       // those of Unanswered whose request came one to a few seconds ago
 	Waiting    int       // in a listener's accept queue
 	Handshakes int       // with a TCP handshake in progress
 	LastByte   time.Time // last data transfer on an open connection; zero if unknown

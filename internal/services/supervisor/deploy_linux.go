@@ -161,10 +161,10 @@ func (s *supervisor) orderDeployments() (again time.Duration) {
 				v.changed = true
 			})
 		}
-		switch next.Phase {
-		case lifecycle.Queued:
+		switch {
+		case next.Phase == lifecycle.Queued:
 			wait = earliest(wait, int64(orderEvery))
-		case lifecycle.RolledBack:
+		case next.AwaitsRetry():
 			wait = earliest(wait, max(next.RetryAt-began, 1))
 		}
 	}
@@ -175,11 +175,14 @@ func (s *supervisor) orderDeployments() (again time.Duration) {
 // first attempt.
 func (s *service) describeDeployment() string {
 	d := &s.deployment
-	if d.Phase == lifecycle.Deployed || d.Problem != "" {
+	if d.Phase == lifecycle.Deployed || d.Failure() != "" {
 		return ""
 	}
 	if i := s.successor(); i != nil {
 		return "waiting for the new instance: " + cmp.Or(i.machine.Problem, i.machine.NotReady, "it is starting")
+	}
+	if len(d.Service.DependsOn) > 0 {
+		return "waiting for its turn, after the services in depends_on"
 	}
 	return "waiting for its turn"
 }

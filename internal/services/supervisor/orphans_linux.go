@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"time"
 
@@ -67,13 +66,18 @@ func (s *supervisor) endOrphans() {
 		}
 	}
 	groups, pids := s.markedOrphans()
-	recorded, engines, stopTimeout := readRunningFiles(files)
-	for _, g := range recorded {
-		groups, pids = append(groups, g), append(pids, g.Orphans()...)
+	termTimes := map[int]time.Duration{}
+	for _, pid := range pids {
+		termTimes[pid] = minOrphanTime
 	}
-	slices.Sort(pids)
-	pids = slices.Compact(pids)
-	group.EndOrphans(pids, groups, min(max(stopTimeout, minOrphanTime), maxOrphanTime), minOrphanTime)
+	stopTimeouts, engines := readRunningFiles(files)
+	for g, stopTimeout := range stopTimeouts {
+		groups = append(groups, g)
+		for _, pid := range g.Orphans() {
+			termTimes[pid] = min(max(stopTimeout, minOrphanTime), maxOrphanTime)
+		}
+	}
+	group.EndOrphans(termTimes, groups, minOrphanTime)
 	for _, g := range groups {
 		g.Remove()
 	}
@@ -85,28 +89,28 @@ func (s *supervisor) endOrphans() {
 	for _, file := range files {
 		os.Remove(file)
 	}
-	if len(pids) > 0 {
+	if len(termTimes) > 0 {
 		s.log(true, "the previous supervisor was killed; its programs were stopped, and will restart on demand")
 	}
 }
 
-func readRunningFiles(files []string) (groups []*group.Group, engines []*containerEngine, longestStop time.Duration) {
+func readRunningFiles(files []string) (stopTimeouts map[*group.Group]time.Duration, engines []*containerEngine) {
+	stopTimeouts = map[*group.Group]time.Duration{}
 	for _, path := range files {
 		var file runningFile
 		if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &file) != nil || file.Boot != bootID() {
 			continue
 		}
-		longestStop = max(longestStop, file.StopTimeout)
 		if file.Engine != nil {
 			engines = append(engines, file.Engine)
 		}
 		for _, saved := range file.Groups {
 			if g, err := group.Resume(saved); err == nil { // otherwise its cgroup is gone
-				groups = append(groups, g)
+				stopTimeouts[g] = file.StopTimeout
 			}
 		}
 	}
-	return groups, engines, longestStop
+	return stopTimeouts, engines
 }
 
 // markedOrphans finds orphaned processes by their environment, which works unless they have

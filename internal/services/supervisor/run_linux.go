@@ -102,7 +102,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		s.log(true, "no balancer has been connected for "+o.Alone.String()+"; stopping all services")
 	case <-s.over:
 	}
-	s.end(0)
+	s.end(o.shutdownTime())
 	<-s.over
 	os.Remove(o.Socket)
 	s.listener.Close()
@@ -116,6 +116,17 @@ func Run(ctx context.Context, o Options) (err error) {
 		os.Remove(filepath.Dir(o.Socket)) // fails unless the directory is empty
 	}
 	return s.lock.Close()
+}
+
+// ownShutdownTime is the TimeoutStopSec of roost-services.service.
+const ownShutdownTime = time.Minute
+
+// shutdownTime returns the deadline of a shutdown that no balancer has requested, or 0 if it is unknown.
+func (o *Options) shutdownTime() time.Duration {
+	if o.WithBalancer {
+		return 0
+	}
+	return ownShutdownTime
 }
 
 // open ensures that this is the only supervisor, and listens on its socket.
