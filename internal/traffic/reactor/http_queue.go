@@ -253,18 +253,16 @@ func (l *loop) sendOffers() {
 
 // tryOffer tries to choose a node for a queued request, and makes the offers that follow from the result.
 func (l *loop) tryOffer(e *queued) {
-	if e.ex != nil {
-		l.refreshQueued(e.ex)
-	}
 	ex, q := e.ex, e.queue
 	var refusal core.Refusal
 	outage := false
 	if ex != nil {
+		ex.Refresh(l.engine.opts.Snapshot.Load())
 		outage = e.refusal == core.RefusedEmpty && ex.Pool.ActiveNodes == 0 && ex.Pool.KeepsConversations()
 		if !ex.Pool.WaitsForNodes() {
 			e.ticket.Drop() // the slots of the other tickets stay promised
 		}
-		refusal = ex.Choose(l.random(), l.now)
+		refusal = l.chooseForQueued(ex)
 		if !ex.MayQueue(refusal) {
 			l.dequeue(ex)
 		}
@@ -292,16 +290,6 @@ func (l *loop) tryOffer(e *queued) {
 	})
 	if ex != nil && e.ex == nil {
 		l.admitted(ex, refusal)
-	}
-}
-
-// refreshQueued gives a queued request the current snapshot. If its key has just moved, it leaves the queue to wait for
-// the transfer.
-func (l *loop) refreshQueued(ex *exchange) {
-	ex.Refresh(l.engine.opts.Snapshot.Load())
-	if t := l.transferToAwait(ex); t != nil {
-		l.dequeue(ex)
-		l.awaitTransfer(ex, t)
 	}
 }
 

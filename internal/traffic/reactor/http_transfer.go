@@ -1,17 +1,21 @@
 package reactor
 
-import "roost/internal/core"
+import (
+	"cmp"
+
+	"roost/internal/core"
+)
 
 // A room that has just moved may still be open on its previous owner, so its requests are parked during the
 // core.Transfer. On each loop, the transfer lasts until runParked resumes those requests. New ones
-// would otherwise overtake them.
+// would otherwise overtake them. Requests that were already queued keep their places instead.
 
 // transferToAwait returns the transfer for which an exchange has to be parked, or nil.
 func (l *loop) transferToAwait(ex *exchange) *core.Transfer {
 	if ex.Pool.Settings.Moves.Rate == 0 {
 		return nil
 	}
-	t := l.currentTransfer(ex.Pool.Live)
+	t := cmp.Or(l.awaitedTransfers[ex.Pool.Live], l.currentTransfer(ex.Pool.Live))
 	if t == nil || !ex.IsMovedBy(t) || !l.mayPark(ex.ownDial(), core.TransferWait) {
 		return nil
 	}
@@ -19,17 +23,28 @@ func (l *loop) transferToAwait(ex *exchange) *core.Transfer {
 }
 
 func (l *loop) currentTransfer(pool *core.PoolLive) *core.Transfer {
-	if t := l.awaitedTransfers[pool]; t != nil {
-		return t
-	}
 	if t := pool.Transfer.Load(); t != nil && l.now < t.Until {
 		return t
 	}
 	return nil
 }
 
-// awaitTransfer parks an exchange for the result of transferToAwait. runWaiter will retry it.
+// awaitTransfer parks an exchange for the result of transferToAwait. runWaiter will retry it. If the pool has a
+// queue, the exchange joins that instead, behind the earlier requests for its room.
 func (l *loop) awaitTransfer(ex *exchange, t *core.Transfer) {
+	ex.WaitForOwner()
+	if ex.Pool.Live.Waiting.Load() > 0 && l.enqueue(ex, core.RefusedFull) {
+		return
+	}
 	l.awaitedTransfers[ex.Pool.Live] = t
 	l.addParked(ex.ownDial())
+}
+
+// chooseForQueued is like Exchange.Choose, but treats the new owner as full during a transfer.
+func (l *loop) chooseForQueued(ex *exchange) core.Refusal {
+	if t := l.currentTransfer(ex.Pool.Live); t != nil && ex.IsMovedBy(t) {
+		ex.WaitForOwner()
+		return core.RefusedFull
+	}
+	return ex.Choose(l.random(), l.now)
 }

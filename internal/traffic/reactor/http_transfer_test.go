@@ -56,11 +56,12 @@ func TestNewRequestDoesNotOvertakeThoseThatAwaitedATransfer(t *testing.T) {
 	s.wantMethodsSent("after the transfer", "POST", "GET")
 }
 
-func TestQueuedRequestAwaitsATransfer(t *testing.T) {
+func TestQueuedRequestAwaitsATransferAndKeepsItsPlace(t *testing.T) {
 	s := newRoomsLoop(t, 1)
 	s.client(1<<20, emptyPost)
 	s.client(1<<20, getRequest)
 	end := s.beginTransfer()
+	s.client(1<<20, emptyPost)
 	s.run(500*time.Millisecond, nil)
 	s.wantMethodsSent("during the transfer", "POST")
 	end()
