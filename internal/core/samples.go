@@ -23,7 +23,7 @@ const (
 type Sample struct {
 	Key    keyload.Tag // 0 if the request has none
 	Result Result
-	Took   time.Duration // until the response head, in whole milliseconds; 0 for Failed
+	Took   time.Duration // until the response head, in whole milliseconds
 	Client uint8         // a hash of the client's address; only for Failed
 }
 
@@ -69,7 +69,7 @@ func (s *Samples) Add(x Sample) {
 	}
 	detail := uint64(min(max(x.Took.Milliseconds(), 0), math.MaxUint32>>2))
 	if x.Result == Failed {
-		detail = uint64(x.Client)
+		detail = min(detail, math.MaxUint32>>10)<<8 | uint64(x.Client)
 	}
 	s.ended[i].Store(uint64(x.Key)<<32 | detail<<2 | uint64(x.Result))
 	s.filled.Or(1 << i)
@@ -96,11 +96,12 @@ func (s *Samples) Take(yield func(Sample) bool) {
 	for rest := filled; rest != 0; rest &= rest - 1 {
 		w := s.ended[bits.TrailingZeros32(rest)].Load()
 		x := Sample{Key: keyload.Tag(w >> 32), Result: Result(w & 3)}
+		detail := uint32(w) >> 2
 		if x.Result == Failed {
-			x.Client = uint8(w >> 2)
-		} else {
-			x.Took = time.Duration(uint32(w)>>2) * time.Millisecond
+			x.Client = uint8(detail)
+			detail >>= 8
 		}
+		x.Took = time.Duration(detail) * time.Millisecond
 		if !yield(x) {
 			break
 		}

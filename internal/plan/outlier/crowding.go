@@ -2,74 +2,97 @@ package outlier
 
 import (
 	"math"
+	"time"
 
 	"roost/internal/core/mono"
 )
 
 // A node that fails some requests still serves the others, and without it the remaining nodes may collapse.
-// A pool is crowded while those cannot keep up. It then needs its failing nodes, except for one that fails
-// everything, which adds no capacity.
+// A pool is crowded while those cannot keep up:
+//
+//  1. They have a backlog: clearly more requests than usual. Open streams and steady batch jobs are none.
+//  2. And either most of them have a queue, which has doubled the response times, or the balancer's own
+//     queue refuses requests.
+//
+// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity.
 
 const (
-	// Nodes have queues if they take twice their usual time, and most of them have several requests. A single slow
-	// node is no reason to use a failing one.
-	crowdedLag      = 1
-	crowdedInFlight = 2
 	// A backlog exceeds the usual load by this many standard deviations of random arrivals.
 	backlogDeviations = 3
-	// usualLoadSteps is the number of steps over which the usual load is averaged.
-	usualLoadSteps = 60
+	// usualSteps is the number of steps over which the usual load is averaged.
+	usualSteps = 60
+	// crowdedLag is twice the usual response time.
+	crowdedLag = 1
+
+	// A node has a queue if it has queueInFlight requests, and its last queueRun responses had more than delayedLag.
+	// With varied response times and no queue, some are quick.
+	queueInFlight = 2
+	queueRun      = 8
+	delayedLag    = 0.5
+
 	// brokenAfter is the number of errors in a row after which a node is taken to fail everything.
 	brokenAfter = 12
 )
 
-// crowding follows the load of the nodes in good standing.
+// crowding follows the nodes in good standing.
 type crowding struct {
 	crowded   bool
 	lag       float32 // in the last step in which they responded
+	overflows uint64  // Pool.Overflows at the last step
+
 	usualLoad float64 // requests in flight or queued
-	steps     int     // at most usualLoadSteps
+	steps     int     // at most usualSteps
 }
 
-// update takes the figures of one step. queued is Pool.Queued.
-func (c *crowding) update(nodes []*Node, lag, inFlight mean, queued int64) {
+// updateCrowding takes one step's figures of the nodes in good standing.
+func (p *Pool) updateCrowding(nodes []*Node, lag, inFlight mean) {
+	c := &p.crowding
 	if lag.count > 0 {
 		c.lag = lag.value()
 	}
-	queuesAtNodes := c.lag > crowdedLag && 2*countBusy(nodes) > inFlight.count
-	// With limits.in_flight, the queue is here instead. At this length, it doubles the response time too.
-	queuesHere := inFlight.sum > 0 && float32(queued) > inFlight.sum
-
-	// Varied response times, open streams and batch jobs look like queues all the time, but their load does not grow.
-	load := float64(inFlight.sum) + float64(queued)
-	c.steps = min(c.steps+1, usualLoadSteps)
+	load := float64(inFlight.sum) + float64(p.Queued)
+	c.steps = min(c.steps+1, usualSteps)
 	c.usualLoad += (load - c.usualLoad) / float64(c.steps)
-	hasBacklog := load > c.usualLoad+backlogDeviations*math.Sqrt(c.usualLoad)
 
-	c.crowded = hasBacklog && (queuesAtNodes || queuesHere)
+	hasBacklog := load > c.usualLoad+backlogDeviations*math.Sqrt(c.usualLoad)
+	mostHadQueues := c.crowded || 2*countQueues(nodes) > inFlight.count // the nodes that have returned since have none yet
+	queuesAtNodes := mostHadQueues && c.lag > crowdedLag
+	overflows := p.Queued > 0 && p.Overflows > c.overflows
+	c.crowded = hasBacklog && (queuesAtNodes || overflows)
+	c.overflows = p.Overflows
 }
 
-func countBusy(nodes []*Node) (busy int) {
+func countQueues(nodes []*Node) (queues int) {
 	for _, n := range nodes {
-		if n.isModel() && n.inFlight >= crowdedInFlight {
-			busy++
+		if n.isModel() && n.inFlight >= queueInFlight && n.delayedRun >= queueRun {
+			queues++
 		}
 	}
-	return busy
+	return queues
+}
+
+func (n *Node) noteDelay(lag float32) {
+	if lag > delayedLag {
+		n.delayedRun++
+	} else {
+		n.delayedRun = 0
+	}
 }
 
 // errorRun holds a node's errors since its last good response.
 type errorRun struct {
 	count       int
 	first, last mono.Time
+	took        time.Duration // until the last error
 }
 
-func (r *errorRun) add(now mono.Time) {
+func (r *errorRun) add(now mono.Time, took time.Duration) {
 	if r.count == 0 {
 		r.first = now
 	}
 	r.count++
 	r.last = now
+	r.took = took
 }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.
@@ -78,6 +101,8 @@ func (p *Pool) Needs(n *Node, now mono.Time) bool {
 	switch {
 	case !p.crowding.crowded:
 		return false
+	case run.count >= minBad && run.took > stepEvery:
+		return false // it would take many requests before its next error
 	case run.count < brokenAfter:
 		return true
 	case p.Queued > 0:

@@ -34,22 +34,26 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, inFlight, queued int64
 		took                     time.Duration
-		crowded                  bool
+		overflows, crowded       bool
 	}{
-		"busy":                     {0, 4, 0, quick * 3 / 2, false},
-		"slow without a queue":     {0, 1, 0, 3 * quick, false},
-		"queues at the nodes":      {0, 2, 0, 3 * quick, true},
-		"a short queue here":       {0, 2, 6, quick, false},
-		"a long queue here":        {0, 2, 7, quick, true},
-		"slow with the usual load": {2, 4, 0, 3 * quick, false},
-		"slow with a backlog":      {1, 4, 0, 3 * quick, true},
+		"busy":                     {inFlight: 4, took: quick * 3 / 2},
+		"slow without a queue":     {inFlight: 1, took: 3 * quick},
+		"queues at the nodes":      {inFlight: 2, took: 3 * quick, crowded: true},
+		"a batch waits here":       {inFlight: 2, queued: 80, took: quick},
+		"the queue here overflows": {inFlight: 2, queued: 80, took: quick, overflows: true, crowded: true},
+		"slow with the usual load": {before: 2, inFlight: 4, took: 3 * quick},
+		"slow with a backlog":      {before: 1, inFlight: 4, took: 3 * quick, crowded: true},
 	} {
 		f := newFarm(1, 200)
 		f.loadOthers(c.before)
 		f.run(20, healthy)
 		f.failFirst(2, c.before, quick)
 		f.Queued = c.queued
-		f.failFirst(2, c.inFlight, c.took)
+		f.failFirst(1, c.inFlight, c.took)
+		if c.overflows {
+			f.Overflows++
+		}
+		f.failFirst(1, c.inFlight, c.took)
 		n := f.nodes[0]
 		rests, needed, mayEject := n.Share() == 0, f.Needs(n, f.now), f.MayEject(n, f.now)
 		if rests == c.crowded || needed != c.crowded || mayEject == c.crowded {
@@ -58,12 +62,38 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 	}
 }
 
-func TestOneSlowNodeOfTwoDoesNotCrowdThePool(t *testing.T) {
-	slow, idle := new(Node), new(Node)
-	slow.inFlight = 20
-	c := crowding{steps: usualLoadSteps}
-	if c.update([]*Node{slow, idle}, mean{sum: 30, count: 10}, mean{sum: 20, count: 2}, 0); c.crowded {
-		t.Error("the pool is crowded although one of two nodes is idle")
+func TestSlowResponsesWithoutQueuesDoNotCrowdThePool(t *testing.T) {
+	for name, c := range map[string]struct {
+		slowNodes, slowInRow int
+		wasCrowded           bool
+		crowded              bool
+	}{
+		"queues":                   {slowNodes: 2, slowInRow: 8, crowded: true},
+		"one slow node of two":     {slowNodes: 1, slowInRow: 8},
+		"some quick responses":     {slowNodes: 2, slowInRow: 7},
+		"a node has just returned": {slowNodes: 1, slowInRow: 8, wasCrowded: true, crowded: true},
+	} {
+		p, both := &Pool{crowding: crowding{steps: usualSteps, crowded: c.wasCrowded}}, []*Node{{}, {}}
+		for _, n := range both[:c.slowNodes] {
+			n.inFlight = 10
+			for _, lag := range append([]float32{3, delayedLag}, slices.Repeat([]float32{3}, c.slowInRow)...) {
+				n.noteDelay(lag)
+			}
+		}
+		if p.updateCrowding(both, mean{sum: 30, count: 10}, mean{sum: 20, count: 2}); p.crowding.crowded != c.crowded {
+			t.Errorf("%s: crowded = %t, want %t", name, p.crowding.crowded, c.crowded)
+		}
+	}
+}
+
+func TestCrowdedPoolDoesNotTryANodeThatTimesOut(t *testing.T) {
+	const now = mono.Time(time.Hour)
+	p, n := &Pool{crowding: crowding{crowded: true}}, new(Node)
+	for errors := range 20 {
+		if got, want := p.Needs(n, now.Add(time.Minute)), errors < 5; got != want {
+			t.Errorf("Needs() = %t after %d timeouts in a row, want %t", got, errors, want)
+		}
+		p.observe(n, core.Sample{Result: core.Failed, Took: 15 * time.Second}, now)
 	}
 }
 
@@ -75,7 +105,7 @@ func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
 			if !p.Needs(n, began) {
 				t.Fatalf("Needs() = false after %d errors in a row, want true", errors)
 			}
-			p.observe(n, core.Sample{Result: core.Failed}, began)
+			p.observe(n, core.Sample{Result: core.Failed, Took: time.Second}, began)
 		}
 		var tries []int
 		for second := range 60 {

@@ -31,6 +31,7 @@ type observed struct {
 
 	served     recentKeys
 	errorRun   errorRun
+	delayedRun int         // responses since the last one that was not delayed
 	failedKeys core.KeySet // since the last good response
 	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
 	sentAt     *[core.SentSlots]mono.Time
@@ -92,7 +93,7 @@ func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
 	key := p.keys.get(s.Key)
 	switch {
 	case s.Result == core.Failed:
-		n.errorRun.add(now)
+		n.errorRun.add(now, s.Took)
 		p.observeError(n, s, &key)
 		n.noteUnanswered(s, &key, now)
 	case s.Result == core.Succeeded:
@@ -167,6 +168,7 @@ func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time)
 		key.slowAt = nil
 	}
 	n.lag = mean{n.lag.sum + lag, n.lag.count + 1}
+	n.noteDelay(lag)
 	return isSlow
 }
 

@@ -63,6 +63,8 @@ type Pool struct {
 	IgnoreSlow bool
 	// Queued is the number of requests that wait in the balancer, and that any node could serve.
 	Queued int64
+	// Overflows counts the requests that the balancer has refused because the nodes were full.
+	Overflows uint64
 
 	keys      keyMemory
 	served    recentKeys
@@ -287,7 +289,7 @@ func (p *Pool) step(nodes []*Node, now mono.Time) {
 			inFlight = mean{inFlight.sum + n.inFlight, inFlight.count + 1}
 		}
 	}
-	p.crowding.update(nodes, others, inFlight, p.Queued)
+	p.updateCrowding(nodes, others, inFlight)
 	for _, n := range nodes {
 		n.served.expire(now)
 		n.expireKeyTrials(now)

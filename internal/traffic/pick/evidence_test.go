@@ -57,11 +57,8 @@ func TestOutcomesAreSampled(t *testing.T) {
 			if k != nil {
 				want[0].Key = keyload.Tag(k.Hash)
 			}
-			switch c.want {
-			case none:
+			if c.want == none {
 				want = nil
-			case core.Failed:
-				want[0].Took = 0
 			}
 			l := p.Nodes[0].Live
 			if errors := l.Errors.Load() + l.Broken.Load(); !slices.Equal(got, want) || errors != c.errors {

@@ -450,6 +450,9 @@ func (x *Exchange) Refused(r core.Refusal) LocalReply {
 	if x.fault != core.NoFault {
 		return x.Failed()
 	}
+	if r == core.RefusedFull {
+		x.Pool.Live.Overflows.Add(1)
+	}
 	return refusalReply(r)
 }
 
