@@ -85,6 +85,21 @@ func TestFailedDeploymentIsRetriedByTimeAndFailsNoOtherReload(t *testing.T) {
 	d.instances(t, "broken")
 }
 
+func TestRepeatedReloadTriesAFailedVersionAtOnce(t *testing.T) {
+	t.Parallel()
+	d := newDeployedService(t, true, map[string]any{"instances": 2})
+	d.serve(t, "v0", 2)
+	d.configure(t, "broken")
+	if out, errs, code := d.roost(t, "reload"); code != 1 {
+		t.Fatalf("roost reload: exit code %d, want 1\n%s%s", code, out, errs)
+	}
+	mustRun(t, d.dir, "install", "-D", files(d.dir).write(t, "empty", nil), "node_modules/module-of-broken.js")
+	if out, errs, code := d.roost(t, "reload"); code != 0 {
+		t.Fatalf("roost reload once the module exists: exit code %d, want 0\n%s%s", code, out, errs)
+	}
+	d.instances(t, "broken")
+}
+
 // With threads, gunicorn accepts every connection, and it uses no CPU while its requests wait for a database.
 func TestGunicornWithThreadsGetsMoreInstances(t *testing.T) {
 	t.Parallel()

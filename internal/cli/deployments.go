@@ -23,9 +23,17 @@ func belongsTo(r *api.Reload, s *core.ServiceStatus) bool {
 	if r.Deploys == nil { // an earlier release, which tries all failed versions again at each reload
 		return true
 	}
-	// A job that repeats its reload after a timeout or a failure must not pass while the previous version serves.
-	repeated := len(r.Changes) == 0 && r.Automatic == nil
-	return repeated || slices.Contains(r.Deploys, s.ID)
+	return isRepeated(r) || slices.Contains(r.Deploys, s.ID)
+}
+
+// isRepeated reports whether a reload has changed nothing. A job or an operator then tries again after a timeout or
+// a failure, and must not see success while the previous version serves.
+func isRepeated(r *api.Reload) bool { return len(r.Changes) == 0 && r.Automatic == nil }
+
+// retriesFailure reports whether a reload should try a failed version at once, because its cause may have been removed.
+func retriesFailure(r *api.Reload, s *core.ServiceStatus) bool {
+	failedEarlier := s.DeployError != "" && r.Deploys != nil && !slices.Contains(r.Deploys, s.ID)
+	return failedEarlier && isRepeated(r)
 }
 
 // awaitDeployments waits for the deployments of a reload, and returns an error if a new version has failed.
@@ -39,6 +47,13 @@ func awaitDeployments(ctx context.Context, c *client.Client, r *api.Reload, time
 	for i := range all {
 		s := &all[i]
 		awaited[s.ID] = belongsTo(r, s)
+		if retriesFailure(r, s) {
+			restarted, err := c.ControlService(ctx, s.ID, "restart")
+			if err != nil {
+				return err
+			}
+			*s = *restarted
+		}
 		if !awaited[s.ID] && s.DeployError != "" {
 			fmt.Fprintf(notes, "note: %s still has its previous version; 'roost services restart %[1]s' tries the new one now\n", s.ID)
 		}

@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/supervisor"
 )
@@ -21,7 +20,7 @@ func (s *Services) End(ctx context.Context, within time.Duration) {
 	s.mu.Lock()
 	client, ours := s.client, s.started || s.applied
 	s.mu.Unlock()
-	forwarding, cancel := context.WithTimeout(ctx, cmp.Or(within, shutdownTime(s.configured())))
+	forwarding, cancel := context.WithTimeout(ctx, cmp.Or(within, lifecycle.ShutdownTime(s.configured())))
 	defer cancel()
 	if ours && client.WithBalancer {
 		s.endSupervisor(ctx, client, within)
@@ -32,7 +31,7 @@ func (s *Services) End(ctx context.Context, within time.Duration) {
 
 func (s *Services) endSupervisor(ctx context.Context, client *supervisor.Client, within time.Duration) {
 	// The supervisor keeps the programs' timeouts itself, so this one ends only if the supervisor hangs.
-	ctx, cancel := context.WithTimeout(ctx, within+shutdownTime(s.configured())+callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, within+lifecycle.ShutdownTime(s.configured())+callTimeout)
 	defer cancel()
 	err := client.End(ctx, within)
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
@@ -47,31 +46,6 @@ func (s *Services) endSupervisor(ctx context.Context, client *supervisor.Client,
 	if s.temporary != "" {
 		os.RemoveAll(s.temporary)
 	}
-}
-
-// shutdownTime returns how long the slowest chain of dependent services may take to stop.
-func shutdownTime(all []core.Service) (longest time.Duration) {
-	byID := map[core.ServiceID]core.Service{}
-	for _, s := range all {
-		byID[s.ID] = s
-	}
-	times := map[core.ServiceID]time.Duration{}
-	var chain func(id core.ServiceID) time.Duration
-	chain = func(id core.ServiceID) time.Duration {
-		if _, seen := times[id]; !seen {
-			times[id] = 0 // ends a cycle
-			var rest time.Duration
-			for _, dependency := range byID[id].DependsOn {
-				rest = max(rest, chain(dependency))
-			}
-			times[id] = lifecycle.ShutdownTime(byID[id]) + rest
-		}
-		return times[id]
-	}
-	for _, s := range all {
-		longest = max(longest, chain(s.ID))
-	}
-	return longest
 }
 
 // awaitUnlocked waits until no supervisor holds the lock on dir. An exiting supervisor keeps

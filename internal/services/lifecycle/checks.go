@@ -62,9 +62,6 @@ func (m *Machine) Failing() string {
 	return m.Checks.Failure
 }
 
-// AwaitsCheck reports whether the latest check has had no response.
-func (m *Machine) AwaitsCheck() bool { return m.Checks.Count > 0 && m.Checks.Error == "" }
-
 // resetChecks treats the program as if it had just passed its first check.
 func (m *Machine) resetChecks() {
 	m.Checks = Checks{PassedAt: m.now, PassingSince: m.now}

@@ -84,13 +84,15 @@ func TestProgramWhoseClientsGiveUpIsStopped(t *testing.T) {
 	for name, c := range map[string]struct {
 		stuckEvery           int
 		closesFirst, stopped bool
+		listeners            []string
 	}{
 		"hangs in its event loop":        {stuckEvery: 2, stopped: true},
+		"has its own listener":           {stuckEvery: 2, listeners: []string{":80"}},
 		"has some slow pages":            {stuckEvery: 10},
 		"closes after each of its pages": {stuckEvery: 2, closesFirst: true},
 	} {
 		m, began := &Machine{}, int64(time.Hour)
-		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
+		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Listeners: c.listeners, Ready: core.Readiness{HTTP: "/up"}}})
 		m.Step(began, Listening{Instance: 1, Port: 3000})
 		for n := 1; m.State == Running && m.Next < began+int64(time.Hour); n++ {
 			seen := Observed{LastArrival: m.Next, Processes: 1, ClosedFirst: c.closesFirst}

@@ -20,7 +20,8 @@ type (
 		Last bool // Roost is shutting down with no successor, so do not wait for idle connections
 		Now  bool // kill the program without waiting for anything
 
-		Deadline int64 // with Last, the time by which Roost should have exited; 0 if it is unknown
+		Deadline int64         // with Last, the time by which Roost should have exited; 0 if it is unknown
+		Reserved time.Duration // the part of that time which its dependencies need afterwards
 	}
 	// Waiting is the response to Watch.
 	Waiting struct {
@@ -72,7 +73,7 @@ type (
 
 		LastSent    int64 // like LastByte, for data that the program sent
 		LastArrival int64 // when Arrived was last set for any instance at the service's address
-		ClosedFirst bool  // the program has just closed a connection before its client did; needed only while AwaitsCheck
+		ClosedFirst bool  // the program has just closed a connection before its client did; needed only while DoubtsResponses
 		CheckQueued bool  // the program has not accepted its latest check
 		Needed      bool  // other instances use its sockets, so it must stay awake
 	}

@@ -102,6 +102,7 @@ type Machine struct {
 	Gone         bool          // removed from the configuration
 	Last         bool          // as in Unwanted
 	Deadline     int64         // as in Unwanted
+	Reserved     time.Duration // as in Unwanted
 	Stale        bool          // started before an operator's Restart, which a Deployment carries out
 	Faults
 	Turn

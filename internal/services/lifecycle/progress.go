@@ -12,6 +12,9 @@ const (
 	minStuckPart   = 0.25
 )
 
+// stuckCheckInterval is how often a program with stuck clients is observed, so that no idle connection is missed.
+const stuckCheckInterval = time.Second
+
 // Progress is the part of a Machine that records whether the current program serves its clients. Roost
 // does not see their requests, so this is inferred from the kernel's counts. In doubt, a client counts
 // as served.
@@ -30,6 +33,9 @@ type Progress struct {
 // UnconfirmedVisits counts the observations of clients since the last certain response to a client or a check.
 // A program with an event loop accepts and closes connections even while all its requests hang, so that its clients
 // seem to be served. Unlike served ones, however, they are often seen waiting.
+//
+// This applies only behind a pool, where every response leaves a trace: the balancer keeps the connection open, or the
+// program closes it. On the program's own listener, curl leaves none after a slow page.
 type UnconfirmedVisits struct {
 	Since      int64
 	All, Stuck int
@@ -47,6 +53,11 @@ func (u *UnconfirmedVisits) add(now int64, stuck bool) {
 
 func (u *UnconfirmedVisits) clientsGiveUp() bool {
 	return u.Stuck >= minStuckVisits && float64(u.Stuck) >= minStuckPart*float64(u.All)
+}
+
+// DoubtsResponses reports whether UnconfirmedVisits are counted, because the latest check has had no response.
+func (m *Machine) DoubtsResponses() bool {
+	return m.Pooled() && m.Checks.Count > 0 && m.Checks.Error == ""
 }
 
 // noteProgress updates m.Progress from an observation. previous is the time of the one before.
@@ -74,7 +85,7 @@ func (m *Machine) noteProgress(e Observed, previous int64) {
 		p.StalledAt = m.now
 	}
 	switch {
-	case !m.AwaitsCheck() || e.LastSent > previous || e.ClosedFirst:
+	case !m.DoubtsResponses() || e.LastSent > previous || e.ClosedFirst:
 		p.Unconfirmed = UnconfirmedVisits{}
 	case arrived || e.Stuck > p.Stuck:
 		p.Unconfirmed.add(m.now, e.Stuck > 0)

@@ -198,6 +198,8 @@ func (m *Machine) stopAt() int64 {
 func (m *Machine) checkInterval() time.Duration {
 	freeze, stop := m.freezeAfter(), m.Service.Stop
 	switch {
+	case m.Progress.Unconfirmed.Stuck > 0 && m.CloseBy == 0:
+		return stuckCheckInterval
 	case m.alwaysRuns() || freeze == 0 && stop == 0:
 		if m.Service.Ready.HTTP != "" {
 			return slowCheckInterval

@@ -1,4 +1,4 @@
-package services
+package lifecycle
 
 import (
 	"testing"
@@ -14,7 +14,7 @@ func TestShutdownTimeCoversTheSlowestChain(t *testing.T) {
 		{ID: "db", StopTimeout: 30 * time.Second},
 		{ID: "mail", StopTimeout: 40 * time.Second},
 	}
-	if got := shutdownTime(all); got != time.Minute {
-		t.Errorf("shutdownTime() = %v, want 20 s for shop and 40 s for db", got)
+	if got := ShutdownTime(all); got != time.Minute {
+		t.Errorf("ShutdownTime() = %v, want 20 s for shop and 40 s for db", got)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -14,8 +13,8 @@ import (
 //  2. Open connections get drainTime.
 //  3. A request without a response gets StopTimeout, if that is longer. So does a response that is
 //     still streaming behind a pool, unless new clients have to wait for the program's exit.
-//  4. A shutdown allows the longer drain only as far as StopTimeout still fits before its deadline.
-//     At the deadline, every drain ends.
+//  4. A shutdown allows the longer drain only as far as StopTimeout and the stops of the dependencies
+//     still fit before its deadline. At the deadline, every drain ends.
 //  5. Only Unwanted.Now shortens the time after SIGTERM, in which a database saves its data.
 
 const (
@@ -25,9 +24,6 @@ const (
 	endTime = 10 * time.Second
 )
 
-// ShutdownTime returns the longest time that a service needs to stop at a shutdown without a deadline.
-func ShutdownTime(s core.Service) time.Duration { return drainTime + cmp.Or(s.StopTimeout, endTime) }
-
 func (m *Machine) stopTimeout() time.Duration { return cmp.Or(m.Service.StopTimeout, endTime) }
 
 func (m *Machine) unwanted(e Unwanted) {
@@ -35,6 +31,7 @@ func (m *Machine) unwanted(e Unwanted) {
 	if e.Last {
 		m.Last = true
 		m.Deadline = e.Deadline
+		m.Reserved = e.Reserved
 	}
 	if e.Now && m.hasProcesses() {
 		m.Then = ThenStop
@@ -90,7 +87,7 @@ func (m *Machine) drainEnd(e Observed) int64 {
 	if e.Unanswered > 0 || streams && m.Gone {
 		longer := m.Since + int64(m.stopTimeout())
 		if m.Last {
-			longer = min(longer, m.Deadline-int64(m.stopTimeout()))
+			longer = min(longer, m.Deadline-int64(m.stopTimeout()+m.Reserved))
 		}
 		end = max(end, longer)
 	}

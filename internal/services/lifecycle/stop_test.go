@@ -34,6 +34,7 @@ func TestTimeUntilSIGTERMAndSIGKILL(t *testing.T) {
 		"shutdown without a deadline":       {own, request, Unwanted{Last: true}, 10 * time.Second},
 		"shutdown with a short deadline":    {own, request, shutdown(2 * time.Second), 2 * time.Second},
 		"shutdown with some time to spare":  {own, request, shutdown(90 * time.Second), 30 * time.Second},
+		"the same, before a database":       {own, request, Unwanted{Last: true, Deadline: began + int64(90*time.Second), Reserved: 15 * time.Second}, 15 * time.Second},
 		"shutdown with ample time to spare": {nil, stream, shutdown(10 * time.Minute), stopTimeout},
 	} {
 		m := &Machine{}

@@ -131,8 +131,11 @@ func (s *service) deploy() {
 	}
 	s.phase = d.Phase
 	if d.Phase == lifecycle.Failing {
-		pause := human.DurationRounded(time.Duration(d.RetryAt - now()).Round(time.Second))
-		s.first.log(true, "the new version failed, so the previous one stays: "+d.Problem+"; retrying in "+pause)
+		text := "the new version failed, so the previous one stays: " + d.Problem
+		if !d.Final {
+			text += "; retrying in " + human.DurationRounded(time.Duration(d.RetryAt-now()).Round(time.Second))
+		}
+		s.first.log(true, text)
 	}
 	s.sup.deploymentsDue.signal()
 }

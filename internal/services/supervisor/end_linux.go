@@ -23,6 +23,11 @@ func (s *supervisor) end(within time.Duration) {
 	if within > 0 {
 		s.deadline = now() + int64(within)
 	}
+	var all []core.Service
+	for _, v := range s.services {
+		v.do(func() { all = append(all, v.first.machine.Service) })
+	}
+	s.reserved = lifecycle.DependencyTimes(all)
 	// A service that an earlier reload removed may still be in a long drain.
 	removed := slices.DeleteFunc(slices.Collect(maps.Keys(s.services)), func(id core.ServiceID) bool { return s.keys[id] != "" })
 	s.leave(removed)

@@ -101,7 +101,7 @@ func (i *instance) observe() (seen lifecycle.Observed, err error) {
 	}
 	seen.LastArrival = s.lastArrival
 	seen.Stuck = c.Stuck
-	seen.ClosedFirst = i.machine.AwaitsCheck() && sockets.LastClient(i.port()) != ""
+	seen.ClosedFirst = i.machine.DoubtsResponses() && sockets.LastClient(i.port()) != ""
 	seen.CheckQueued = p.hasQueuedCheck()
 	if i.shares() && seen.Open == 0 { // every new connection wakes it, even if it may not accept any, so CPU time is no sign of work
 		seen.CPU = 0

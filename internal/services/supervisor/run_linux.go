@@ -44,7 +44,8 @@ type supervisor struct {
 	addresses map[string]*address // by keyOf; includes addresses held only by a stopping program
 	keys      map[core.ServiceID]string
 	ending    bool
-	deadline  int64 // of the shutdown, as in lifecycle.Unwanted
+	deadline  int64                            // of the shutdown, as in lifecycle.Unwanted
+	reserved  map[core.ServiceID]time.Duration // likewise
 
 	mu       sync.Mutex // guards the fields below
 	alone    *time.Timer
@@ -376,7 +377,7 @@ func (s *supervisor) leave(ids []core.ServiceID) {
 	for _, id := range ids {
 		delete(s.keys, id)
 		v := s.services[id]
-		v.do(func() { v.step(lifecycle.Unwanted{Last: s.ending, Deadline: s.deadline}) })
+		v.do(func() { v.step(lifecycle.Unwanted{Last: s.ending, Deadline: s.deadline, Reserved: s.reserved[id]}) })
 	}
 }
 
