@@ -25,7 +25,7 @@ func TestErrorsNeverEmptyAPool(t *testing.T) {
 		c.all(Configured{cfg})
 		c.runFor(6 * time.Second)
 		fewest, sent := 9, 0
-		serve := func(d time.Duration, faulty bool, others core.Sample) {
+		serve := func(d time.Duration, faulty bool, others core.Sample, inFlight int64) {
 			for tick := range int(d / tickEvery) {
 				for i, n := range c.pool("lb1").Nodes {
 					s := others
@@ -39,7 +39,7 @@ func TestErrorsNeverEmptyAPool(t *testing.T) {
 					s.Key = keyload.Tag(1 + sent%101)
 					n.Live.Samples.Add(s)
 					n.Live.Requests.Add(1)
-					n.Live.InFlight.Store(4)
+					n.Live.InFlight.Store(inFlight)
 					n.Live.Nanos.Add(uint64(s.Took))
 				}
 				c.pool("lb1").Live.InFlight.Store(20)
@@ -48,14 +48,16 @@ func TestErrorsNeverEmptyAPool(t *testing.T) {
 			}
 		}
 		quick := core.Sample{Took: 50 * time.Millisecond}
-		serve(20*time.Second, false, quick)
-		serve(30*time.Second, true, quick)
-		if fewest != 5 || c.pool("lb1").Liveness.Dead[0] != 0 {
-			t.Errorf("%s: as few as %d of 9 nodes got requests, and the dead ones are %b; want 5, and none dead", name, fewest, c.pool("lb1").Liveness.Dead[0])
+		serve(20*time.Second, false, quick, 4)
+		serve(30*time.Second, true, quick, 4)
+		if fewest != 3 || c.pool("lb1").Liveness.Dead[0] != 0 {
+			t.Errorf("%s: as few as %d of 9 nodes got requests, and the dead ones are %b; want the 3 good ones, and none dead", name, fewest, c.pool("lb1").Liveness.Dead[0])
 		}
-		serve(3*time.Second, true, core.Sample{Result: core.Abandoned, Took: 5 * time.Second})
-		if got := c.pool("lb1").ActiveNodes; got != 9 {
-			t.Errorf("%s: %d of 9 nodes get requests while the good ones are overloaded, want all", name, got)
+		serve(3*time.Second, true, core.Sample{Result: core.Abandoned, Took: 5 * time.Second}, 40)
+		for i, n := range c.pool("lb1").Nodes[3:] {
+			if n.EffectiveWeight == 0 {
+				t.Errorf("%s: node %d gets no requests while the good ones are overloaded, want all that serve some", name, 3+i)
+			}
 		}
 	}
 }

@@ -73,7 +73,7 @@ func countQueues(nodes []*Node) (queues int) {
 
 func (n *Node) noteDelay(lag float32) {
 	if lag > delayedLag {
-		n.delayedRun++
+		n.delayedRun = min(n.delayedRun+1, queueRun)
 	} else {
 		n.delayedRun = 0
 	}

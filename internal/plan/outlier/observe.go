@@ -26,12 +26,12 @@ type observed struct {
 	lag        mean        // levels above the usual ones, since the last step
 	level      float32     // follows the median of the good responses; 0 if there was none
 	unanswered float32     // the recent part of requests without a good response, also of keys that do not count
+	delayedRun uint8       // responses since the last one that was not delayed, at most queueRun
 	slowResult core.Result // of the last slow request
 	slowAt     mono.Time   // its time
 
 	served     recentKeys
 	errorRun   errorRun
-	delayedRun int         // responses since the last one that was not delayed
 	failedKeys core.KeySet // since the last good response
 	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
 	sentAt     *[core.SentSlots]mono.Time

@@ -92,14 +92,14 @@ type Node struct {
 	Ejected bool
 
 	wasOut    bool
-	failing   bool // its errors stand out
-	scores    [2]score
+	failing   bool      // its errors stand out
 	cut       uint32    // fullShare minus the share
 	changedAt mono.Time // time of the share's last change
 	restUntil mono.Time
 	rests     int // recent ones, at most maxDoublings
 
 	observed
+	scores    [2]score
 	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
 	keyTrials [len(core.AvoidedKeys{})]keyTrial
 	slowTrial slowTrial
