@@ -78,6 +78,12 @@ func (e *entry) redate(now tick) {
 	}
 }
 
+// hasUnsentMove reports whether an entry is about to be redated, and so to win on all balancers.
+func (l *level) hasUnsentMove(e *entry, key uint64, now tick) bool {
+	b := l.bucket(key)
+	return b.moved.Load()&b.bitOf(e) != 0 && e.load().at().age(now) < redateWithin
+}
+
 // Merge adds entries that were encoded delay ago. With resend, they count as changes of this process.
 func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lifetime, now mono.Time) {
 	at := tickOf(now)
@@ -107,7 +113,8 @@ func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lif
 			if lead > 0 {
 				l.markChanged(e, key) // corrects the sender
 			}
-			if lead > 0 || lead == 0 && last.at().age(at) < age {
+			oursIsLater := last.at().age(at) < age || l.hasUnsentMove(e, key, at)
+			if lead > 0 || lead == 0 && oursIsLater {
 				continue
 			}
 		}
