@@ -206,6 +206,13 @@ func (s *packageSite) rotateLogs(t *testing.T) {
 		awaitLine()
 	}
 	s.sh(t, "test -s /var/log/roost/access.log.4.gz")
+
+	// An operator's own rule may lack "su".
+	s.override(t, "roost", "User=roost")
+	s.sh(t, "systemctl restart roost")
+	s.sh(t, "logrotate --force /etc/logrotate.d/roost")
+	s.sh(t, `echo line >/var/log/roost/own.json; printf '/var/log/roost/*.json {\nrotate 1\n}\n' >/etc/own-rule`)
+	s.sh(t, "logrotate --force /etc/own-rule && test -s /var/log/roost/own.json.1")
 }
 
 func (s *packageSite) reportErrors(t *testing.T) {
