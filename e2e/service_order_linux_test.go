@@ -120,3 +120,19 @@ def app(request, respond):
 	load.finish(t)
 	waittest.For(t, "one instance serves again", func() bool { return len(d.instances(t, "v0")) == 1 })
 }
+
+func TestReloadReportsABrokenVersionOfRooms(t *testing.T) {
+	t.Parallel()
+	d := newDeployedService(t, true, map[string]any{"instances": "1-2"})
+	d.pool["keeps"] = "rooms"
+	d.serve(t, "v0", 1)
+	d.configure(t, "broken")
+	if out, errs, code := d.roost(t, "reload"); code != 1 || !strings.Contains(errs, "module-of-broken") {
+		t.Errorf("roost reload: exit code %d, want 1 and the program's error\n%s%s", code, out, errs)
+	}
+	d.configure(t, "v0")
+	if out, errs, code := d.roost(t, "reload"); code != 0 {
+		t.Errorf("roost reload of the previous version: exit code %d, want 0\n%s%s", code, out, errs)
+	}
+	d.instances(t, "v0")
+}

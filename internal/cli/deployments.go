@@ -14,6 +14,9 @@ import (
 )
 
 func deployError(s *core.ServiceStatus) error {
+	if s.Refusing {
+		return fmt.Errorf("the new version failed, and clients are being refused: %s", clean(s.DeployError))
+	}
 	return fmt.Errorf("the new version failed, and the previous one stays in use: %s\n"+
 		"Roost keeps retrying only a changed configuration. If two versions cannot run at once, set \"deploy: stop_first\"", clean(s.DeployError))
 }
@@ -54,7 +57,7 @@ func awaitDeployments(ctx context.Context, c *client.Client, r *api.Reload, time
 			}
 			*s = *restarted
 		}
-		if !awaited[s.ID] && s.DeployError != "" {
+		if !awaited[s.ID] && s.DeployError != "" && !s.Refusing {
 			fmt.Fprintf(notes, "note: %s still has its previous version; 'roost services restart %[1]s' tries the new one now\n", s.ID)
 		}
 	}

@@ -85,7 +85,7 @@ type ServiceStatus struct {
 	Memory     int64   `json:"memory,omitempty"`      // in bytes
 
 	Deploying   string `json:"deploying,omitempty"`    // what the replacement of its running instances is waiting for
-	DeployError string `json:"deploy_error,omitempty"` // why the new version failed; the previous one is still in use
+	DeployError string `json:"deploy_error,omitempty"` // why the new version failed; the previous one is still in use, unless Refusing is set
 }
 
 // StoreStatus is the status of a balancer's store.

@@ -138,3 +138,38 @@ func TestHungInstanceIsShunnedOnceASpareIsReady(t *testing.T) {
 		t.Errorf("Shunned() = %v, and the others are %v; want true, and one running. %s", v.current[0].Shunned(), states, s.bad)
 	}
 }
+
+func TestSpareThatNeverGetsReadyStopsWhenItIsNotNeeded(t *testing.T) {
+	const began, idle = int64(time.Hour), 2 * time.Minute
+	for name, c := range map[string]struct {
+		startedBy Event
+		exits     bool
+		want      State
+	}{
+		"fails its check":         {StandIn{}, false, Stopped},
+		"exits at each start":     {StandIn{}, true, Stopped},
+		"was started by a client": {Waiting{}, false, Starting},
+	} {
+		m := &Machine{}
+		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Max: 1, Stop: idle}})
+		m.Step(began, c.startedBy)
+		lastNeeded := began + int64(5*idle)
+		for now := began; now < lastNeeded+int64(2*idle); now += int64(time.Second) {
+			if now < lastNeeded+int64(idle) && m.State == Stopped {
+				t.Fatalf("a spare that %s has stopped early, after %v", name, time.Duration(now-began))
+			}
+			if now <= lastNeeded {
+				m.Step(now, StandIn{})
+			}
+			if m.Next != 0 && now >= m.Next {
+				m.Step(now, Tick{})
+			}
+			if m.State == Ending || m.State == Starting && c.exits {
+				m.Step(now, Ended{Instance: m.Instance, Status: 1})
+			}
+		}
+		if m.State != c.want || m.State == Stopped && m.Problem != "" {
+			t.Errorf("a spare that %s is %v with the problem %q; want %v, and no problem if stopped", name, m.State, m.Problem, c.want)
+		}
+	}
+}

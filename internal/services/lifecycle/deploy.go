@@ -29,6 +29,7 @@ type Deployment struct {
 	Phase    Phase
 	Doubted  bool  // the last attempt has failed, so even a service that is stopped tries a successor first
 	GiveUpAt int64 // when Advance must be called to stop a successor that is not ready; 0 if there is none
+	InPlace  bool  // one of several instances has stopped first, and has yet to serve with the new version
 	Setback
 }
 
@@ -44,7 +45,10 @@ type Setback struct {
 }
 
 // Failure returns why the last attempt failed, or "". It leaves out a failure that Order may still excuse.
-func (d *Deployment) Failure() string {
+func (d *Deployment) Failure(first *Machine) string {
+	if d.InPlace && first.Refusing && first.Failures > 0 {
+		return first.Problem
+	}
 	if d.Phase == Failing && d.Attempts == 1 {
 		return ""
 	}
@@ -96,9 +100,11 @@ func (d *Deployment) overlaps(first *Machine) bool {
 	if s.Deploy != core.DeployAuto {
 		return s.Deploy == core.Overlap
 	}
-	several := s.Max > 1 || s.Group != "" // a single instance may hold a lock
-	return several && !s.OwnsKeys && !sameContainerName(s.Command, first.Service.Command)
+	// A single instance may hold a lock.
+	return d.allowsSeveral() && !s.OwnsKeys && !sameContainerName(s.Command, first.Service.Command)
 }
+
+func (d *Deployment) allowsSeveral() bool { return d.Service.Max > 1 || d.Service.Group != "" }
 
 // sameContainerName reports whether two commands give their containers the same name.
 func sameContainerName(a, b []string) bool {
@@ -211,6 +217,7 @@ func (d *Deployment) enter(all Instances, p Phase) {
 // begin queues the first attempt for a version.
 func (d *Deployment) begin(all Instances) {
 	d.enter(all, Queued)
+	d.InPlace = false
 	d.Setback = Setback{}
 }
 
@@ -235,8 +242,13 @@ func (d *Deployment) fail(now int64, all Instances, problem string) {
 
 // stopFirst restarts the outdated instances in their places.
 func (d *Deployment) stopFirst(all Instances) {
+	current, _ := all.Machines()
+	first := current[0]
+	if first.State != Stopped && d.outdated(first) {
+		d.InPlace = d.allowsSeveral() && !d.overlaps(first)
+	}
 	all.Broadcast(Wanted{Service: d.Service})
-	if current, _ := all.Machines(); current[0].Stale {
+	if first.Stale {
 		all.Broadcast(Restart)
 	}
 	d.end(all)
@@ -244,6 +256,10 @@ func (d *Deployment) stopFirst(all Instances) {
 
 // Advance takes the steps that have become possible. Call it whenever a machine has changed its state.
 func (d *Deployment) Advance(now int64, all Instances) {
+	if d.InPlace {
+		current, _ := all.Machines()
+		d.InPlace = !current[0].Serves() && current[0].State != Stopped
+	}
 	for d.Phase == Replacing {
 		current, successor := all.Machines()
 		first, old := current[0], d.nextToReplace(current, successor)

@@ -40,7 +40,7 @@ func TestFailedRestartIsNotRetried(t *testing.T) {
 	s.wait(4*time.Second, 0)
 	s.repaired = true
 	s.wait(time.Hour, 0)
-	if d.Failure() == "" || s.members[0].current[0] != first || s.bad != "" {
+	if d.Failure(&Machine{}) == "" || s.members[0].current[0] != first || s.bad != "" {
 		t.Errorf("after an hour the deployment has %+v, want its failure and the old instance. %s", d.Setback, s.bad)
 	}
 	s.configure()

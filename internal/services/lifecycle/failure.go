@@ -174,7 +174,7 @@ func (m *Machine) restartsItself() bool {
 
 // endPause ends the backoff.
 func (m *Machine) endPause() {
-	if m.restartsItself() {
+	if m.restartsItself() && !m.isIdleSpare() {
 		m.start()
 		return
 	}
@@ -257,6 +257,7 @@ func (m *Machine) listening(e Listening) {
 	}
 	m.Listened, m.Active, m.Problem = m.now, m.now, ""
 	m.Traffic = m.now
+	m.SpareAt = 0
 	m.resetChecks()
 	m.log(false, "listens after %s", human.DurationRounded(time.Duration(m.now-m.Since)))
 	m.enter(Running)

@@ -23,6 +23,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -104,6 +105,7 @@ type Machine struct {
 	Deadline     int64         // as in Unwanted
 	Reserved     time.Duration // as in Unwanted
 	Stale        bool          // started before an operator's Restart, which a Deployment carries out
+	SpareAt      int64         // last StandIn, if that has started it and it is not ready yet; otherwise 0
 	Faults
 	Turn
 	Checks   Checks
@@ -150,6 +152,8 @@ func (m *Machine) Step(now int64, e Event) []Action {
 		m.checked(e)
 	case Recheck:
 		m.recheck()
+	case StandIn:
+		m.standIn()
 	case Shun:
 		m.shun(e.On)
 	case Unfrozen:
@@ -181,6 +185,9 @@ func (m *Machine) enter(s State) {
 
 // past reports whether d has elapsed since at.
 func (m *Machine) past(at int64, d time.Duration) bool { return m.now-at >= int64(d) }
+
+// Earliest returns the earlier of two times, where 0 means never.
+func Earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 func (m *Machine) alwaysRuns() bool { return m.Service.Min > 0 && !m.Held && !m.Gone }
 
@@ -225,6 +232,7 @@ func (m *Machine) wanted(s core.Service) {
 }
 
 func (m *Machine) handleCommand(a Command) {
+	m.SpareAt = 0
 	switch a {
 	case Wake:
 		m.Held = false
@@ -285,6 +293,10 @@ func (m *Machine) launch() {
 func (m *Machine) stopped() {
 	m.refuse(false, 0)
 	m.Failures = 0
+	if m.isIdleSpare() {
+		m.Problem = "" // no later start may come to clear it
+	}
+	m.SpareAt = 0
 	if m.Gone {
 		m.enter(Removed)
 		return
@@ -317,7 +329,12 @@ func (m *Machine) unfrozen(e Unfrozen) {
 func (m *Machine) tick() {
 	switch m.State {
 	case Starting:
-		m.reportSlowStart()
+		if m.isIdleSpare() {
+			m.log(false, "is no longer needed as a spare; stopping")
+			m.finish(ThenStop)
+		} else {
+			m.reportSlowStart()
+		}
 	case Running, Draining:
 		m.do(Observe{})
 	case Frozen:
@@ -339,7 +356,7 @@ func (m *Machine) tick() {
 func (m *Machine) next() int64 {
 	switch m.State {
 	case Starting:
-		return m.slowStartAt()
+		return Earliest(m.slowStartAt(), m.spareEndsAt())
 	case Running:
 		if every := m.checkInterval(); every > 0 {
 			return max(m.ObservedAt, m.Since) + int64(every)

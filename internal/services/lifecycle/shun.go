@@ -12,10 +12,13 @@ type (
 	Shun struct{ On bool }
 	// Recheck requests a check, even if the instance has had no client.
 	Recheck struct{}
+	// StandIn starts or thaws a spare instance. It is repeated for as long as the spare is needed and not ready.
+	StandIn struct{}
 )
 
 func (Shun) event()    {}
 func (Recheck) event() {}
+func (StandIn) event() {}
 
 // Shunned reports whether new clients should go to other instances.
 func (m *Machine) Shunned() bool { return m.Checks.Shunned && m.Failing() != "" }
@@ -35,6 +38,27 @@ func (m *Machine) recheck() {
 		m.Checks.Requested = true
 		m.do(Observe{})
 	}
+}
+
+func (m *Machine) standIn() {
+	if m.State == Stopped || m.SpareAt != 0 {
+		m.SpareAt = m.now
+	}
+	m.waiting(Waiting{})
+}
+
+// spareEndsAt returns when a spare that is not ready will have been unneeded for its idle time, or 0. Its readiness
+// checks would otherwise keep it, and its database, awake for as long as the fault lasts.
+func (m *Machine) spareEndsAt() int64 {
+	if m.SpareAt == 0 || m.Service.Stop == 0 || m.alwaysRuns() {
+		return 0
+	}
+	return m.SpareAt + int64(max(m.Service.Stop, failTime))
+}
+
+func (m *Machine) isIdleSpare() bool {
+	at := m.spareEndsAt()
+	return at != 0 && m.now >= at
 }
 
 func works(m *Machine) bool { return m.State == Running && m.Failing() == "" }
@@ -87,7 +111,11 @@ func compareWithWorking(all []*Machine, n int, events []Event) {
 func wakeSpare(all []*Machine, events []Event) {
 	comes := func(m *Machine) bool { return m.State == Starting || m.State == Paused }
 	sleeps := func(m *Machine) bool { return m.State == Stopped || m.State == Frozen }
-	if at := slices.IndexFunc(all, sleeps); at >= 0 && !slices.ContainsFunc(all, comes) {
-		events[at] = Waiting{}
+	at := slices.IndexFunc(all, comes)
+	if at < 0 {
+		at = slices.IndexFunc(all, sleeps)
+	}
+	if at >= 0 {
+		events[at] = StandIn{}
 	}
 }

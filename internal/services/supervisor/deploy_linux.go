@@ -166,9 +166,9 @@ func (s *supervisor) orderDeployments() (again time.Duration) {
 		}
 		switch {
 		case next.Phase == lifecycle.Queued:
-			wait = earliest(wait, int64(orderEvery))
+			wait = lifecycle.Earliest(wait, int64(orderEvery))
 		case next.AwaitsRetry():
-			wait = earliest(wait, max(next.RetryAt-began, 1))
+			wait = lifecycle.Earliest(wait, max(next.RetryAt-began, 1))
 		}
 	}
 	return time.Duration(wait)
@@ -178,13 +178,19 @@ func (s *supervisor) orderDeployments() (again time.Duration) {
 // first attempt.
 func (s *service) describeDeployment() string {
 	d := &s.deployment
-	if d.Phase == lifecycle.Deployed || d.Failure() != "" {
-		return ""
-	}
-	if i := s.successor(); i != nil {
+	describeStart := func(i *instance) string {
 		return "waiting for the new instance: " + cmp.Or(i.machine.Problem, i.machine.NotReady, "it is starting")
 	}
-	if len(d.Service.DependsOn) > 0 {
+	switch {
+	case d.Failure(&s.first.machine) != "":
+		return ""
+	case d.InPlace:
+		return describeStart(s.first)
+	case d.Phase == lifecycle.Deployed:
+		return ""
+	case s.successor() != nil:
+		return describeStart(s.successor())
+	case len(d.Service.DependsOn) > 0:
 		return "waiting for its turn, after the services in depends_on"
 	}
 	return "waiting for its turn"

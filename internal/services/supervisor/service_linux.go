@@ -59,9 +59,9 @@ func (s *service) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		next := earliest(s.scale.Next, s.deployment.GiveUpAt)
+		next := lifecycle.Earliest(s.scale.Next, s.deployment.GiveUpAt)
 		for _, i := range s.instances() {
-			next = earliest(next, i.machine.Next)
+			next = lifecycle.Earliest(next, i.machine.Next)
 		}
 		if next > 0 {
 			timer.Reset(time.Duration(next - now()))
@@ -79,9 +79,6 @@ func (s *service) run() {
 		}
 	}
 }
-
-// earliest returns the earlier of two times, where 0 means never.
-func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 func (s *service) tick() {
 	due := func(at int64) bool { return at > 0 && now() >= at }

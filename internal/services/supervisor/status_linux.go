@@ -25,7 +25,7 @@ func (s *service) publish() {
 	}
 	s.status.Diverted = s.diverted
 	s.status.Deploying = s.describeDeployment()
-	s.status.DeployError = s.deployment.Failure()
+	s.status.DeployError = s.deployment.Failure(m)
 	if s.status.Port != m.Service.Port {
 		s.status.ContainerPort = m.Service.Port
 	}
