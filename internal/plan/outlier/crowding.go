@@ -32,6 +32,8 @@ const (
 
 	// brokenAfter is the number of errors in a row after which a node is taken to fail everything.
 	brokenAfter = 12
+	// recursWithin is the longest time between two runs of errors that belong to one fault.
+	recursWithin = 5 * time.Second
 )
 
 // crowding follows the nodes in good standing.
@@ -81,7 +83,8 @@ func (n *Node) noteDelay(lag float32) {
 
 // errorRun holds a node's errors since its last good response.
 type errorRun struct {
-	count       int
+	count       int32
+	recurs      bool // an earlier run has ended just before, so the node fails only some requests
 	first, last mono.Time
 	took        time.Duration // until the last error
 }
@@ -89,10 +92,15 @@ type errorRun struct {
 func (r *errorRun) add(now mono.Time, took time.Duration) {
 	if r.count == 0 {
 		r.first = now
+		r.recurs = r.last != 0 && now.Sub(r.last) <= recursWithin
 	}
-	r.count++
+	r.count = min(r.count+1, brokenAfter)
 	r.last = now
 	r.took = took
+}
+
+func (r *errorRun) showsGoodResponses() bool {
+	return r.count == 0 || r.recurs && r.count < brokenAfter
 }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.
@@ -103,10 +111,10 @@ func (p *Pool) Needs(n *Node, now mono.Time) bool {
 		return false
 	case run.count >= minBad && run.took > stepEvery:
 		return false // it would take many requests before its next error
+	case p.Queued > 0:
+		return run.showsGoodResponses() // otherwise it would fail the whole queue at once
 	case run.count < brokenAfter:
 		return true
-	case p.Queued > 0:
-		return false // it would fail the whole queue at once
 	}
 	// It may have recovered. The pauses between tries grow with the length of the fault.
 	return now.Sub(run.last) >= max(stepEvery, run.last.Sub(run.first)/2)

@@ -15,7 +15,7 @@ func (f *farm) loadOthers(inFlight int64) {
 	}
 }
 
-// failFirst makes node 0 fail four of five requests, while the others have some requests in flight and take a given time.
+// failFirst makes node 0 fail two of three requests, while the others have some requests in flight and take a given time.
 func (f *farm) failFirst(seconds float64, inFlight int64, took time.Duration) {
 	f.loadOthers(inFlight)
 	requests := 0
@@ -23,7 +23,7 @@ func (f *farm) failFirst(seconds float64, inFlight int64, took time.Duration) {
 		if node != 0 {
 			return core.Sample{Took: took}
 		}
-		if requests++; requests%5 == 0 {
+		if requests++; requests%3 == 0 {
 			return core.Sample{Took: quick}
 		}
 		return core.Sample{Result: core.Failed}
@@ -101,6 +101,8 @@ func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
 	for queued, want := range map[int64][]int{0: {1, 2, 3, 5, 8, 12, 18, 27, 41}, 1: nil} {
 		const began = mono.Time(time.Hour)
 		p, n := &Pool{Queued: queued, crowding: crowding{crowded: true}}, new(Node)
+		p.observe(n, core.Sample{Result: core.Failed}, began)
+		p.observe(n, core.Sample{Took: quick}, began)
 		for errors := 0; errors < 12; errors++ {
 			if !p.Needs(n, began) {
 				t.Fatalf("Needs() = false after %d errors in a row, want true", errors)
@@ -120,6 +122,23 @@ func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
 		end := began.Add(time.Minute)
 		if p.observe(n, core.Sample{Took: quick}, end); !p.Needs(n, end) {
 			t.Errorf("with %d queued, Needs() = false after a good response, want true", queued)
+		}
+	}
+}
+
+func TestQueueGoesOnlyToANodeWithGoodResponsesAmongItsErrors(t *testing.T) {
+	const now = mono.Time(time.Hour)
+	for earlier, want := range map[time.Duration]bool{0: false, 5 * time.Second: true, 6 * time.Second: false} {
+		p, n := &Pool{Queued: 100, crowding: crowding{crowded: true}}, new(Node)
+		if earlier > 0 {
+			p.observe(n, core.Sample{Result: core.Failed}, now.Add(-earlier))
+		}
+		p.observe(n, core.Sample{Took: quick}, now)
+		for range 5 {
+			p.observe(n, core.Sample{Result: core.Failed}, now)
+		}
+		if got := p.Needs(n, now); got != want {
+			t.Errorf("with another error %v earlier (0 is none), Needs() = %t, want %t", earlier, got, want)
 		}
 	}
 }
