@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
+	"math/bits"
 	"syscall"
 
 	"roost/internal/core"
@@ -15,8 +16,10 @@ import (
 //	broker      mqttWithoutID                      mqttLogin
 //	most        refuse it at once                  accept or refuse it at once
 //	RabbitMQ    refuses it at once                 refuses it after 3 s
-//	NanoMQ      accepts it, and keeps a session    accepts or refuses it at once
+//	NanoMQ      accepts it, and keeps a session    accepts it at once
 //	MQTTnet     closes without a CONNACK           accepts or refuses it at once
+//
+// If NanoMQ requires passwords, it closes without a CONNACK for both, and still keeps the session.
 //
 // A check prefers mqttWithoutID, which reaches no login backend. A node that does not refuse it gets mqttLogin.
 
@@ -39,6 +42,21 @@ type mqttDialect struct {
 	logsIn   bool // send mqttLogin
 	settled  bool // a CONNACK has confirmed the choice
 	loggedIn bool // an earlier mqttLogin has got a CONNACK
+
+	closedLogins uint // times that the broker has closed the connection after mqttLogin
+}
+
+// switchPacket chooses the other packet after one has got no CONNACK, and reports whether it has. A broker that
+// closes on both gets mqttWithoutID ever more rarely, because each may leave a session.
+func (d *mqttDialect) switchPacket(timedOut bool) bool {
+	if d.logsIn && !timedOut {
+		d.closedLogins++
+		if isPowerOfTwo := bits.OnesCount(d.closedLogins) == 1; !isPowerOfTwo {
+			return false
+		}
+	}
+	d.logsIn = !d.logsIn
+	return true
 }
 
 // connackError is the failure of a check whose CONNECT got no CONNACK.
@@ -57,8 +75,7 @@ func (p *Prober) attemptAnyConnect(ctx context.Context, t *core.Target, d *mqttD
 		if d.settled || !errors.As(err, new(connackError)) {
 			break
 		}
-		d.logsIn = !d.logsIn
-		if ctx.Err() != nil {
+		if timedOut := ctx.Err() != nil; !d.switchPacket(timedOut) || timedOut {
 			break
 		}
 	}

@@ -74,7 +74,7 @@ func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
 		"MQTTnet":          {closes, refuses, "WLWLLL"},
 		"a silent broker":  {ignores, accepts, "W!LW!L"},
 		"a stalled broker": {stalls, refuses, "W!LWW"},
-		"no broker":        {closes, closes, "WL!WL!WL!WL!"},
+		"no broker":        {closes, closes, "WL!WL!WL!LW!"},
 	} {
 		packets := make(chan string, 20)
 		var stalled atomic.Bool
@@ -108,6 +108,23 @@ func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
 			}
 		}
 		want(t, "the packets for "+name, got, c.want)
+	}
+}
+
+func TestBrokerThatClosesOnBothPacketsRarelyGetsOneWithoutAnID(t *testing.T) {
+	var d mqttDialect
+	withoutID := 0
+	for range 1_000_000 {
+		if !d.logsIn {
+			withoutID++
+		}
+		d.switchPacket(false)
+	}
+	if withoutID > 25 {
+		t.Errorf("%d of a million packets have no ID, want at most 25", withoutID)
+	}
+	if d.switchPacket(true); d.logsIn {
+		t.Error("a login that has timed out is repeated, want the packet without an ID")
 	}
 }
 
