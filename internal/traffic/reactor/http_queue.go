@@ -124,11 +124,11 @@ func (e *queued) noteRefusal(refusal core.Refusal, rest time.Duration) {
 	if rest > 0 {
 		e.restUntil = e.loop.now.Add(rest)
 	}
+	e.key = e.ex.KeyHash()
 	e.waitsFor = core.NoNode
 	if p := e.ex.Pool; p.WaitsForNodes() {
 		e.waitsFor = e.ex.WaitsFor()
 	} else {
-		e.key = e.ex.KeyHash()
 		e.homes = admit.HomesOf(p, e.key, e.loop.now)
 	}
 	e.ticket.WaitFor(e.ex.Pool, e.waitsFor)

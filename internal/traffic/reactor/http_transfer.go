@@ -2,6 +2,7 @@ package reactor
 
 import (
 	"cmp"
+	"slices"
 
 	"roost/internal/core"
 )
@@ -29,21 +30,35 @@ func (l *loop) currentTransfer(pool *core.PoolLive) *core.Transfer {
 	return nil
 }
 
-// awaitTransfer parks an exchange for the result of transferToAwait. runWaiter will retry it. If the pool has a
-// queue, the exchange joins that instead, behind the earlier requests for its room.
+// awaitTransfer parks an exchange for the result of transferToAwait. runWaiter will retry it. If earlier
+// requests for its room are in the pool's queue, the exchange joins them instead.
 func (l *loop) awaitTransfer(ex *exchange, t *core.Transfer) {
 	ex.WaitForOwner()
-	if ex.Pool.Live.Waiting.Load() > 0 && l.enqueue(ex, core.RefusedFull) {
+	if l.hasQueuedKeyOf(ex) && l.enqueue(ex, core.RefusedFull) {
 		return
 	}
 	l.awaitedTransfers[ex.Pool.Live] = t
 	l.addParked(ex.ownDial())
 }
 
-// chooseForQueued is like Exchange.Choose, but treats the new owner as full during a transfer.
+func (l *loop) hasQueuedKeyOf(ex *exchange) (found bool) {
+	if ex.Pool.Live.Waiting.Load() == 0 {
+		return false
+	}
+	key := ex.KeyHash()
+	l.lockQueues(func() {
+		q := l.engine.queues.of[ex.Pool.Live]
+		found = q != nil && slices.ContainsFunc(q.entries, func(e *queued) bool { return e.key == key })
+	})
+	return found
+}
+
+// chooseForQueued is like Exchange.Choose, but treats the new owner as full during a transfer. The queue's timeout
+// starts again, because it may be shorter than the transfer.
 func (l *loop) chooseForQueued(ex *exchange) core.Refusal {
 	if t := l.currentTransfer(ex.Pool.Live); t != nil && ex.IsMovedBy(t) {
 		ex.WaitForOwner()
+		l.arm(ex.client, max(ex.Pool.Settings.QueueTimeout, 2*queueCheckEvery))
 		return core.RefusedFull
 	}
 	return ex.Choose(l.random(), l.now)

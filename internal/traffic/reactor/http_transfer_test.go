@@ -58,6 +58,7 @@ func TestNewRequestDoesNotOvertakeThoseThatAwaitedATransfer(t *testing.T) {
 
 func TestQueuedRequestAwaitsATransferAndKeepsItsPlace(t *testing.T) {
 	s := newRoomsLoop(t, 1)
+	s.changePool(func(p *core.PoolView) { p.Settings.QueueTimeout = 250 * time.Millisecond }) // shorter than the transfer
 	s.client(1<<20, emptyPost)
 	s.client(1<<20, getRequest)
 	end := s.beginTransfer()
