@@ -36,7 +36,7 @@ func isRepeated(r *api.Reload) bool { return len(r.Changes) == 0 && r.Automatic 
 // retriesFailure reports whether a reload should try a failed version at once, because its cause may have been removed.
 func retriesFailure(r *api.Reload, s *core.ServiceStatus) bool {
 	failedEarlier := s.DeployError != "" && r.Deploys != nil && !slices.Contains(r.Deploys, s.ID)
-	return failedEarlier && isRepeated(r)
+	return failedEarlier && s.Deploying == "" && isRepeated(r)
 }
 
 // awaitDeployments waits for the deployments of a reload, and returns an error if a new version has failed.

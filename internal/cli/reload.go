@@ -84,8 +84,8 @@ func reloadCommand() *cobra.Command {
 		Short: "Read the configuration again, without dropping a connection",
 		Long: "Reload makes the balancer read its configuration again, and shows what changed. It returns once the change is applied.\n" +
 			"If the configuration has errors, nothing changes: they are shown as by 'roost check', and the exit code is 1.\n" +
-			"It also waits for a changed service whose versions overlap. If the new one fails, the exit code is 1, and after\n" +
-			"--timeout it is 3. The previous version then keeps serving.\n" +
+			"It also waits for a changed service that overlaps or has several instances. If it fails, the exit code is 1, and after\n" +
+			"--timeout it is 3. If versions overlap, the previous one then keeps serving.\n" +
 			"A balancer that was started with flags rereads the files that they name, such as certificates.",
 		Example: "  roost reload --dry-run\n  roost reload",
 		Args:    arguments(0, 0),

@@ -463,6 +463,7 @@ type Service struct {
 	Listeners   []string      `setting:"-"`                  // addresses on which the program accepts connections
 	Group       ServiceID     `setting:"-"`                  // set by package services to the configured name, if there may be several instances
 	OwnsKeys    bool          `setting:"-"`                  // set by package services if it serves a pool with owners
+	GetsRawTCP  bool          `setting:"-"`                  // set by package services if a TCP listener routes to its pool
 	Deploy      DeployOrder   `setting:"deploy,words=auto|overlap|stop_first"`
 	Ready       Readiness     `setting:"ready"`
 	StopTimeout time.Duration `setting:"stop_timeout"` // time from SIGTERM to SIGKILL; 0 means 10 s

@@ -56,6 +56,7 @@ func mergeStatuses(all []core.ServiceStatus) (services []core.ServiceStatus) {
 		byService[name] = append(byService[name], s)
 	}
 	for _, list := range byService {
+		excuseFailedStarts(list)
 		s := sum(list)
 		if s.Problem == "" && s.DeployError != "" {
 			s.Problem = "keeps its previous version, because the new one failed: " + s.DeployError
@@ -64,6 +65,19 @@ func mergeStatuses(all []core.ServiceStatus) (services []core.ServiceStatus) {
 	}
 	slices.SortFunc(services, func(a, b core.ServiceStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return services
+}
+
+// excuseFailedStarts clears the DeployError of instances that cannot start while another one serves. The version
+// then works, and they may only have lost the race for a migration's lock. Their Problem stays.
+func excuseFailedStarts(list []core.ServiceStatus) {
+	if !slices.ContainsFunc(list, func(s core.ServiceStatus) bool { return s.State == "running" || s.State == "frozen" }) {
+		return
+	}
+	for i := range list {
+		if list[i].Refusing {
+			list[i].DeployError = ""
+		}
+	}
 }
 
 // sum combines the statuses of one service's instances. The state is taken from an instance in

@@ -77,12 +77,7 @@ func (s *Services) wokenBy(status *supervisor.Status) string {
 
 // routedHost returns a host for which routes lead to a service, or "". It prefers one without a wildcard.
 func routedHost(cfg *core.Config, id core.ServiceID) (host string) {
-	var pools []core.PoolID
-	for i := range cfg.Pools {
-		if cfg.Pools[i].Service == id {
-			pools = append(pools, cfg.Pools[i].ID)
-		}
-	}
+	pools := poolsOf(cfg, id)
 	for i := range cfg.Listeners {
 		for _, r := range cfg.Listeners[i].Routes {
 			if !slices.Contains(pools, r.PoolID) {

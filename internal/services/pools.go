@@ -42,6 +42,7 @@ func supervised(cfg *core.Config) (all []core.Service) {
 			continue
 		}
 		s.Ready.Host = routedHost(cfg, s.ID)
+		s.GetsRawTCP = getsRawTCP(cfg, s.ID)
 		s.OwnsKeys = slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID && p.Intent.Policy.Owner != core.Shared })
 		for i := 1; i <= s.Max; i++ {
 			one := s
@@ -60,6 +61,23 @@ func supervised(cfg *core.Config) (all []core.Service) {
 		all[i].DependsOn = ids
 	}
 	return all
+}
+
+func poolsOf(cfg *core.Config, id core.ServiceID) (pools []core.PoolID) {
+	for i := range cfg.Pools {
+		if cfg.Pools[i].Service == id {
+			pools = append(pools, cfg.Pools[i].ID)
+		}
+	}
+	return pools
+}
+
+func getsRawTCP(cfg *core.Config, id core.ServiceID) bool {
+	pools := poolsOf(cfg, id)
+	leadsThere := func(r *core.Route) bool { return slices.Contains(pools, r.PoolID) }
+	return slices.ContainsFunc(cfg.Listeners, func(l core.Listener) bool {
+		return l.Settings.Protocol == core.ServesTCP && slices.ContainsFunc(l.Routes, leadsThere)
+	})
 }
 
 // leavingInstances returns the previously wanted instances that are missing from wanted.

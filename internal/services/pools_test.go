@@ -85,3 +85,23 @@ func TestMergedLogsKeepLinesIntact(t *testing.T) {
 		}
 	}
 }
+
+func TestVersionHasNotFailedWhileAnInstanceServesIt(t *testing.T) {
+	failed := core.ServiceStatus{ID: "chat@1", State: "paused", Refusing: true, Problem: "locked", DeployError: "locked"}
+	for state, want := range map[string]string{"running": "", "frozen": "", "stopped": "locked"} {
+		got := mergeStatuses([]core.ServiceStatus{failed, {ID: "chat@2", State: state}})[0]
+		if got.DeployError != want || got.Problem == "" {
+			t.Errorf("beside a %s instance, DeployError = %q and Problem = %q; want %q and a problem", state, got.DeployError, got.Problem, want)
+		}
+	}
+}
+
+func TestServiceBehindATCPListenerIsMarked(t *testing.T) {
+	for protocol, want := range map[core.ListenProtocol]bool{core.ServesHTTP: false, core.ServesTCP: true} {
+		cfg := config("shop")
+		cfg.Listeners = []core.Listener{{Settings: core.ListenerSettings{Protocol: protocol}, Routes: []*core.Route{{PoolID: "web"}}}}
+		if got := supervised(cfg)[1].GetsRawTCP; got != want {
+			t.Errorf("with protocol %d, GetsRawTCP = %v, want %v", protocol, got, want)
+		}
+	}
+}

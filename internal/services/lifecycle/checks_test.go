@@ -85,14 +85,16 @@ func TestProgramWhoseClientsGiveUpIsStopped(t *testing.T) {
 		stuckEvery           int
 		closesFirst, stopped bool
 		listeners            []string
+		rawTCP               bool
 	}{
 		"hangs in its event loop":        {stuckEvery: 2, stopped: true},
 		"has its own listener":           {stuckEvery: 2, listeners: []string{":80"}},
+		"is behind a TCP listener":       {stuckEvery: 2, rawTCP: true},
 		"has some slow pages":            {stuckEvery: 10},
 		"closes after each of its pages": {stuckEvery: 2, closesFirst: true},
 	} {
 		m, began := &Machine{}, int64(time.Hour)
-		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Listeners: c.listeners, Ready: core.Readiness{HTTP: "/up"}}})
+		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Listeners: c.listeners, GetsRawTCP: c.rawTCP, Ready: core.Readiness{HTTP: "/up"}}})
 		m.Step(began, Listening{Instance: 1, Port: 3000})
 		for n := 1; m.State == Running && m.Next < began+int64(time.Hour); n++ {
 			seen := Observed{LastArrival: m.Next, Processes: 1, ClosedFirst: c.closesFirst}
@@ -144,11 +146,13 @@ func TestSpareThatNeverGetsReadyStopsWhenItIsNotNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		startedBy Event
 		exits     bool
+		queued    int
 		want      State
 	}{
-		"fails its check":         {StandIn{}, false, Stopped},
-		"exits at each start":     {StandIn{}, true, Stopped},
-		"was started by a client": {Waiting{}, false, Starting},
+		"fails its check":         {StandIn{}, false, 0, Stopped},
+		"exits at each start":     {StandIn{}, true, 0, Stopped},
+		"has a waiting client":    {StandIn{}, false, 1, Starting},
+		"was started by a client": {Waiting{}, false, 0, Starting},
 	} {
 		m := &Machine{}
 		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Max: 1, Stop: idle}})
@@ -161,8 +165,8 @@ func TestSpareThatNeverGetsReadyStopsWhenItIsNotNeeded(t *testing.T) {
 			if now <= lastNeeded {
 				m.Step(now, StandIn{})
 			}
-			if m.Next != 0 && now >= m.Next {
-				m.Step(now, Tick{})
+			if m.Next != 0 && now >= m.Next && slices.Contains(m.Step(now, Tick{}), Action(Observe{})) {
+				m.Step(now, Observed{Waiting: c.queued})
 			}
 			if m.State == Ending || m.State == Starting && c.exits {
 				m.Step(now, Ended{Instance: m.Instance, Status: 1})

@@ -55,7 +55,7 @@ type (
 		Relay    bool   // the program can start, but cannot be given a listener
 		Again    bool   // the next start uses different settings, so retry immediately
 	}
-	// Observed is the response to Observe.
+	// Observed is the response to Observe. A starting program has only Waiting.
 	Observed struct {
 		Open       int           // connections that the program has accepted
 		Arrived    bool          // a client has connected since the last Observed, even if it has left again

@@ -329,11 +329,9 @@ func (m *Machine) unfrozen(e Unfrozen) {
 func (m *Machine) tick() {
 	switch m.State {
 	case Starting:
+		m.reportSlowStart()
 		if m.isIdleSpare() {
-			m.log(false, "is no longer needed as a spare; stopping")
-			m.finish(ThenStop)
-		} else {
-			m.reportSlowStart()
+			m.do(Observe{})
 		}
 	case Running, Draining:
 		m.do(Observe{})

@@ -38,7 +38,7 @@ func (d *Deployment) Member(all Instances) Member {
 	s, first := &d.Service, current[0]
 	starts := first.State == Starting && !first.Late || first.AwaitsTurn
 	return Member{ID: s.ID, Group: cmp.Or(s.Group, s.ID), DependsOn: s.DependsOn, Phase: d.Phase, Setback: d.Setback,
-		Overlaps: d.overlaps(first), Serves: first.Serves(), Restarts: first.isStopping() || starts && first.Problem == "",
+		Overlaps: d.overlaps(first), Serves: first.Serves(), Restarts: first.IsStopping() || starts && first.Problem == "",
 		Overdue: successor != nil && successor.Late}
 }
 

@@ -34,8 +34,8 @@ type Progress struct {
 // A program with an event loop accepts and closes connections even while all its requests hang, so that its clients
 // seem to be served. Unlike served ones, however, they are often seen waiting.
 //
-// This applies only behind a pool, where every response leaves a trace: the balancer keeps the connection open, or the
-// program closes it. On the program's own listener, curl leaves none after a slow page.
+// This applies only behind an HTTP route, where every response leaves a trace: the balancer keeps the connection open, or the
+// program closes it. Otherwise curl leaves none after a slow page.
 type UnconfirmedVisits struct {
 	Since      int64
 	All, Stuck int
@@ -57,7 +57,8 @@ func (u *UnconfirmedVisits) clientsGiveUp() bool {
 
 // DoubtsResponses reports whether UnconfirmedVisits are counted, because the latest check has had no response.
 func (m *Machine) DoubtsResponses() bool {
-	return m.Pooled() && m.Checks.Count > 0 && m.Checks.Error == ""
+	leaveTraces := m.Pooled() && !m.Service.GetsRawTCP
+	return leaveTraces && m.Checks.Count > 0 && m.Checks.Error == ""
 }
 
 // noteProgress updates m.Progress from an observation. previous is the time of the one before.

@@ -23,6 +23,10 @@ const tickTime = 20 * time.Millisecond
 
 // seen handles the kernel's data on the program's connections.
 func (m *Machine) seen(e Observed) {
+	if m.State == Starting {
+		m.endIdleSpare(e)
+		return
+	}
 	open, cpu, since := m.Open, m.CPU, max(m.ObservedAt, m.Since)
 	first, uploaded := m.ObservedAt == 0, e.Uploaded-min(m.Uploaded, e.Uploaded)
 	m.Open, m.CPU, m.Uploaded, m.ObservedAt = e.Open, e.CPU, e.Uploaded, m.now

@@ -61,6 +61,18 @@ func (m *Machine) isIdleSpare() bool {
 	return at != 0 && m.now >= at
 }
 
+// endIdleSpare stops a starting spare that is no longer needed, unless clients of its own wait for it.
+func (m *Machine) endIdleSpare(e Observed) {
+	switch {
+	case !m.isIdleSpare():
+	case e.Waiting > 0:
+		m.SpareAt = m.now
+	default:
+		m.log(false, "is no longer needed as a spare; stopping")
+		m.finish(ThenStop)
+	}
+}
+
 func works(m *Machine) bool { return m.State == Running && m.Failing() == "" }
 
 // CompareChecks returns the next event, or nil, for each instance of one service. It must be called

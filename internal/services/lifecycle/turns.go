@@ -70,7 +70,8 @@ func (m *Machine) servesBeforeYielding(e Observed) bool {
 
 func (m *Machine) hasProcesses() bool { return m.State >= Starting && m.State <= Ending }
 
-func (m *Machine) isStopping() bool { return m.State == Draining || m.State == Ending }
+// IsStopping reports whether the program is draining, or has been sent SIGTERM.
+func (m *Machine) IsStopping() bool { return m.State == Draining || m.State == Ending }
 
 func (m *Machine) excludes(other *Machine) bool {
 	return slices.ContainsFunc(m.Service.Exclusive, func(name string) bool { return slices.Contains(other.Service.Exclusive, name) })
@@ -97,7 +98,7 @@ func Turns(now int64, all []*Machine) []Event {
 		if m.AwaitsTurn || m.hasProcesses() && len(m.Service.Exclusive) > 0 {
 			order = append(order, i)
 		}
-		if m.isStopping() && m.Service.Group != "" {
+		if m.IsStopping() && m.Service.Group != "" {
 			stopping[m.Service.Group] = true
 		}
 	}

@@ -184,6 +184,8 @@ func (s *service) describeDeployment() string {
 	switch {
 	case d.Failure(&s.first.machine) != "":
 		return ""
+	case d.InPlace && s.first.machine.IsStopping():
+		return "waiting for an old instance to finish its requests and exit"
 	case d.InPlace:
 		return describeStart(s.first)
 	case d.Phase == lifecycle.Deployed:

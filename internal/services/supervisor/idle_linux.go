@@ -58,6 +58,9 @@ func (i *instance) woken() {
 }
 
 func (i *instance) look() lifecycle.Event {
+	if i.machine.State == lifecycle.Starting {
+		return lifecycle.Observed{Waiting: i.service.address.queuedClients()}
+	}
 	seen, err := i.observe()
 	if err == nil && i.machine.State == lifecycle.Draining && seen.Open+seen.Waiting == 0 {
 		// The program is stopped next, so the count must be exact. A running program could accept a
@@ -73,6 +76,15 @@ func (i *instance) look() lifecycle.Event {
 		return lifecycle.Observed{Open: 1, Unanswered: 1, LastByte: now()}
 	}
 	return seen
+}
+
+// queuedClients leaves out the empty connections with which readiness checks wake the program.
+func (a *address) queuedClients() int {
+	all, err := sockets.Waiters(a.port())
+	if err != nil { // assume that there is one
+		return 1
+	}
+	return len(slices.DeleteFunc(all, func(w sockets.Waiter) bool { return w.Gone }))
 }
 
 // observe queries the kernel for the program's connections and CPU time.
