@@ -32,6 +32,8 @@ const (
 
 	// brokenAfter is the number of errors in a row after which a node is taken to fail everything.
 	brokenAfter = 12
+	// partialAfter is the number of good responses between errors that show that a node fails only some requests.
+	partialAfter = 3
 	// recursWithin is the longest time between two runs of errors that belong to one fault.
 	recursWithin = 5 * time.Second
 )
@@ -84,7 +86,7 @@ func (n *Node) noteDelay(lag float32) {
 // errorRun holds a node's errors since its last good response.
 type errorRun struct {
 	count       int32
-	recurs      bool // an earlier run has ended just before, so the node fails only some requests
+	earlier     uint8 // runs of the same fault that a good response has ended, at most partialAfter
 	first, last mono.Time
 	took        time.Duration // until the last error
 }
@@ -92,16 +94,23 @@ type errorRun struct {
 func (r *errorRun) add(now mono.Time, took time.Duration) {
 	if r.count == 0 {
 		r.first = now
-		r.recurs = r.last != 0 && now.Sub(r.last) <= recursWithin
+		if now.Sub(r.last) > recursWithin {
+			r.earlier = 0
+		}
 	}
 	r.count = min(r.count+1, brokenAfter)
 	r.last = now
 	r.took = took
 }
 
-func (r *errorRun) showsGoodResponses() bool {
-	return r.count == 0 || r.recurs && r.count < brokenAfter
+func (r *errorRun) end() {
+	if r.count > 0 {
+		r.earlier = min(r.earlier+1, partialAfter)
+	}
+	r.count = 0
 }
+
+func (r *errorRun) isPartial() bool { return r.earlier == partialAfter && r.count < brokenAfter }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.
 func (p *Pool) Needs(n *Node, now mono.Time) bool {
@@ -112,7 +121,7 @@ func (p *Pool) Needs(n *Node, now mono.Time) bool {
 	case run.count >= minBad && run.took > stepEvery:
 		return false // it would take many requests before its next error
 	case p.Queued > 0:
-		return run.showsGoodResponses() // otherwise it would fail the whole queue at once
+		return run.isPartial() // otherwise it would fail the whole queue at once
 	case run.count < brokenAfter:
 		return true
 	}

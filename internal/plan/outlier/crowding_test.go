@@ -15,7 +15,7 @@ func (f *farm) loadOthers(inFlight int64) {
 	}
 }
 
-// failFirst makes node 0 fail two of three requests, while the others have some requests in flight and take a given time.
+// failFirst makes node 0 fail four of five requests, while the others have some requests in flight and take a given time.
 func (f *farm) failFirst(seconds float64, inFlight int64, took time.Duration) {
 	f.loadOthers(inFlight)
 	requests := 0
@@ -23,7 +23,7 @@ func (f *farm) failFirst(seconds float64, inFlight int64, took time.Duration) {
 		if node != 0 {
 			return core.Sample{Took: took}
 		}
-		if requests++; requests%3 == 0 {
+		if requests++; requests%5 == 0 {
 			return core.Sample{Took: quick}
 		}
 		return core.Sample{Result: core.Failed}
@@ -52,6 +52,7 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 		f.failFirst(1, c.inFlight, c.took)
 		if c.overflows {
 			f.Overflows++
+			f.nodes[0].errorRun.earlier = partialAfter
 		}
 		f.failFirst(1, c.inFlight, c.took)
 		n := f.nodes[0]
@@ -101,8 +102,7 @@ func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
 	for queued, want := range map[int64][]int{0: {1, 2, 3, 5, 8, 12, 18, 27, 41}, 1: nil} {
 		const began = mono.Time(time.Hour)
 		p, n := &Pool{Queued: queued, crowding: crowding{crowded: true}}, new(Node)
-		p.observe(n, core.Sample{Result: core.Failed}, began)
-		p.observe(n, core.Sample{Took: quick}, began)
+		failByTurns(p, n, 3, began)
 		for errors := 0; errors < 12; errors++ {
 			if !p.Needs(n, began) {
 				t.Fatalf("Needs() = false after %d errors in a row, want true", errors)
@@ -126,19 +126,27 @@ func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
 	}
 }
 
+// failByTurns gives a node some errors, each followed by two good responses.
+func failByTurns(p *Pool, n *Node, errors int, now mono.Time) {
+	for _, result := range slices.Repeat([]core.Result{core.Failed, core.Succeeded, core.Succeeded}, errors) {
+		p.observe(n, core.Sample{Result: result, Took: quick}, now)
+	}
+}
+
 func TestQueueGoesOnlyToANodeWithGoodResponsesAmongItsErrors(t *testing.T) {
 	const now = mono.Time(time.Hour)
-	for earlier, want := range map[time.Duration]bool{0: false, 5 * time.Second: true, 6 * time.Second: false} {
+	for _, c := range []struct {
+		turns int
+		ago   time.Duration
+		want  bool
+	}{{0, 0, false}, {2, 0, false}, {3, 5 * time.Second, true}, {4, 0, true}, {3, 6 * time.Second, false}} {
 		p, n := &Pool{Queued: 100, crowding: crowding{crowded: true}}, new(Node)
-		if earlier > 0 {
-			p.observe(n, core.Sample{Result: core.Failed}, now.Add(-earlier))
-		}
-		p.observe(n, core.Sample{Took: quick}, now)
+		failByTurns(p, n, c.turns, now.Add(-c.ago))
 		for range 5 {
 			p.observe(n, core.Sample{Result: core.Failed}, now)
 		}
-		if got := p.Needs(n, now); got != want {
-			t.Errorf("with another error %v earlier (0 is none), Needs() = %t, want %t", earlier, got, want)
+		if got := p.Needs(n, now); got != c.want {
+			t.Errorf("with %d single errors %v before a run of five, Needs() = %t, want %t", c.turns, c.ago, got, c.want)
 		}
 	}
 }
