@@ -281,7 +281,10 @@ func (l *loop) tryOffer(e *queued) {
 		}
 		e.noteRefusal(refusal, ex.StillQueued(refusal))
 		retry := ex.Record.Tries > 0 && e.waitsFor == core.NoNode // a node that it has tried may have room
-		if retry || e.probe == probeNone && ex.Pool.WaitsForNodes() && refusal != core.RefusedEmpty {
+		ownerChanged := ex.Pool.HasOwners() && e.waitsFor != e.slot
+		if ownerChanged && e.probe == probeEach { // later requests may wait for the previous owner too
+			l.makeOffers(q, slices.Index(q.entries, e)+1, probeEach)
+		} else if retry || e.probe == probeNone && ex.Pool.WaitsForNodes() && refusal != core.RefusedEmpty {
 			l.makeOffers(q, slices.Index(q.entries, e)+1, min(e.probe, probeAny))
 		}
 		if e.round != q.round { // this offer may have hidden a slot that was freed meanwhile

@@ -70,6 +70,21 @@ func TestQueuedRequestAwaitsATransferAndKeepsItsPlace(t *testing.T) {
 	s.wantMethodsSent("after the transfer", "POST", "GET")
 }
 
+func TestNoQueuedRequestTimesOutDuringATransfer(t *testing.T) {
+	s := newRoomsLoop(t, 1)
+	var live *core.PoolLive
+	s.changePool(func(p *core.PoolView) {
+		p.Settings.QueueTimeout = 400 * time.Millisecond
+		live = p.Live
+	})
+	s.clients(1+10, getRequest)
+	s.beginTransfer()
+	s.run(time.Second, nil)
+	if waiting := live.Waiting.Load(); waiting != 10 {
+		t.Errorf("%d requests are still queued, want all 10", waiting)
+	}
+}
+
 func TestTransferThatNeverEndsDelaysRequestsOnlyUntilItsLimit(t *testing.T) {
 	s := newRoomsLoop(t, 0)
 	s.beginTransfer()
