@@ -136,6 +136,11 @@ func (o *Outcome) ClosedWhileIdle() bool {
 	return o.Reused && o.Fault == FaultReset && beforeResponse
 }
 
+// PeerDialError is the cause of a FaultRelay if the peer works, but cannot connect to the node either.
+type PeerDialError string
+
+func (e PeerDialError) Error() string { return string(e) }
+
 // Load is the load that a node reported in a response. The zero value means no report.
 type Load struct {
 	Has      bool

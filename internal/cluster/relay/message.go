@@ -127,8 +127,16 @@ func (req ConnectRequest) roundTrip(stream net.Conn) error {
 	if _, err := io.ReadFull(stream, b[:n]); err != nil {
 		return err
 	}
-	if words := string(b[:n]); words != overloadedOnWire {
+	return decodeReason(string(b[:n]))
+}
+
+// decodeReason returns the error for the text of a refusal, which is all that the format carries.
+func decodeReason(words string) error {
+	switch words {
+	case overloadedOnWire:
+		return errOverloaded
+	case errUnknown.Error(), errNoPort.Error(): // the peer may only lack the latest configuration
 		return errors.New(words)
 	}
-	return errOverloaded
+	return core.PeerDialError(words)
 }

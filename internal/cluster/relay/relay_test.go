@@ -317,3 +317,14 @@ func TestPoolsWithOwnersHaveASeparateLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyFailuresOfTheNodeArePeerDialErrors(t *testing.T) {
+	h := open(t)
+	h.fail, h.fault = errors.New("connection refused"), core.FaultRefused
+	for node, want := range map[core.NodeID]bool{"n": true, "down": true, "nowhere": false} {
+		_, err := h.connect("fn", node)
+		if _, got := errors.AsType[core.PeerDialError](err); got != want {
+			t.Errorf("Connect to node %s = %#v; want a PeerDialError: %t", node, err, want)
+		}
+	}
+}

@@ -12,8 +12,9 @@ type Request struct {
 	History retry.History
 
 	// The caller sets these fields.
-	QueuedAt mono.Time // when the request began to wait in the queue, or 0
-	Kind     core.RequestKind
+	QueuedAt       mono.Time // when the request began to wait in the queue, or 0
+	Kind           core.RequestKind
+	PeerDialFailed bool // an attempt has ended with a core.PeerDialError
 
 	// Awaited is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
 	Awaited core.NodeRef

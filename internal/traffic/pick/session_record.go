@@ -50,7 +50,7 @@ func Accepted(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) {
 	}
 }
 
-// learnedMeanwhile reports whether a session is remembered on an untried node that can serve it, as when
+// learnedMeanwhile reports whether a session is remembered on another node that can serve it, as when
 // a peer's update arrives during the attempt. The attempt was then a wrong guess, and is no move.
 func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) bool {
 	m, ok := choices.Of(p)
@@ -59,5 +59,6 @@ func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Ti
 	}
 	s := search{pool: p, request: r, now: now}
 	known := m.Get(a.Key, now)
-	return !r.History.Tried(known.Node) && s.keepsSession(m, known)
+	failedForPeer := r.PeerDialFailed && r.History.Tried(known.Node) // the loss of only the peer moves no session
+	return known.Node != a.Node && !failedForPeer && s.keepsSession(m, known)
 }

@@ -242,19 +242,21 @@ func TestNewSessionDoesNotAllocate(t *testing.T) {
 }
 
 // Just after a node has died, the other balancers still offer to relay to it.
-func TestSessionMovesAfterARelayedAttemptHasFailed(t *testing.T) {
-	p, m := sessionPool(t, core.NewKeysAuto, equal(3)...)
-	k := key("login")
-	o := order(p, k)
-	pick.Bind(p, pick.HashOf(p, k), o[0], now)
-	p.Nodes[o[0]].Via = &core.RelayPath{}
-	p.Seal()
+func TestRelayedSessionMovesOnlyIfItsNodeHasFailed(t *testing.T) {
+	for _, nodeFailed := range []bool{true, false} {
+		p, m := sessionPool(t, core.NewKeysAuto, equal(3)...)
+		k := key("login")
+		first := order(p, k)[0]
+		pick.Bind(p, pick.HashOf(p, k), first, now)
+		p.Nodes[first].Via = &core.RelayPath{}
 
-	var r pick.Request
-	begin(t, p, k, &r, o[0], core.WhyRemembered)
-	second, _ := pick.Begin(p, k, &r, 1, now)
-	pick.Accepted(p, &second, &r, now)
-	if got := m.Get(k.Hash, now).Node; got != o[1] {
-		t.Errorf("the session is on node %d after a response from node %d, want %d", got, second.Node, o[1])
+		var r pick.Request
+		begin(t, p, k, &r, first, core.WhyRemembered)
+		r.PeerDialFailed = nodeFailed
+		second, _ := pick.Begin(p, k, &r, 1, now)
+		pick.Accepted(p, &second, &r, now)
+		if moved := m.Get(k.Hash, now).Node != first; moved != nodeFailed {
+			t.Errorf("with PeerDialFailed = %t, the session has moved: %t", nodeFailed, moved)
+		}
 	}
 }

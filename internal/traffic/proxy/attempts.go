@@ -337,8 +337,12 @@ type NotListeningError struct{ Err error }
 func (e NotListeningError) Error() string { return e.Err.Error() }
 
 // reportDialError passes Record.Cause on to health tracking if the attempt failed to connect or to
-// complete its TLS handshake. Without health checks, nothing else would report the cause.
+// complete its TLS handshake. Without health checks, nothing else would report the cause. A peer's
+// failure to connect concerns only this request.
 func (x *attempts) reportDialError(fault core.Fault, cause error) {
+	if _, ok := errors.AsType[core.PeerDialError](cause); ok {
+		x.tried.PeerDialFailed = true
+	}
 	if fault < core.FaultRefused || fault > core.FaultTLS || x.Attempt.Live == nil {
 		return
 	}
