@@ -135,3 +135,14 @@ func TestOrderOfDeployments(t *testing.T) {
 		}
 	}
 }
+
+func TestRestartDuringARetryDoesNotReportTheEarlierFailure(t *testing.T) {
+	m, d := &Machine{}, Deployment{InPlace: true}
+	m.Step(1, Wanted{Service: core.Service{ID: "chat", Port: 3000, Min: 1, Max: 1}})
+	m.Step(2, Ended{Instance: 1, Status: 1})
+	m.Step(m.Next, Tick{})
+	before := d.Failure(m)
+	if m.Step(m.Since, Restart); before == "" || d.Failure(m) != "" {
+		t.Errorf("Failure() = %q before the restart and %q after it; want one only before", before, d.Failure(m))
+	}
+}

@@ -264,9 +264,9 @@ func (m *Machine) handleCommand(a Command) {
 		}
 	case Restart:
 		m.Held, m.Relayed = false, ""
+		m.Failures = 0
 		switch m.State {
 		case Stopped, Paused:
-			m.Failures = 0
 			m.start()
 		case Starting, Running, Frozen:
 			m.finish(ThenStart)
