@@ -136,7 +136,7 @@ func (o *Outcome) ClosedWhileIdle() bool {
 	return o.Reused && o.Fault == FaultReset && beforeResponse
 }
 
-// PeerDialError is the cause of a FaultRelay if the peer works, but cannot connect to the node either.
+// PeerDialError is the cause of a FaultRelay if the node itself has refused the peer, or is down.
 type PeerDialError string
 
 func (e PeerDialError) Error() string { return string(e) }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
+	"syscall"
 	"time"
 
 	"roost/internal/core"
@@ -132,11 +134,11 @@ func (req ConnectRequest) roundTrip(stream net.Conn) error {
 
 // decodeReason returns the error for the text of a refusal, which is all that the format carries.
 func decodeReason(words string) error {
-	switch words {
-	case overloadedOnWire:
+	switch {
+	case words == overloadedOnWire:
 		return errOverloaded
-	case errUnknown.Error(), errNoPort.Error(): // the peer may only lack the latest configuration
-		return errors.New(words)
+	case words == errClosed.Error(), strings.HasSuffix(words, syscall.ECONNREFUSED.Error()):
+		return core.PeerDialError(words)
 	}
-	return core.PeerDialError(words)
+	return errors.New(words) // the cause may lie in the peer or its network
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -319,12 +320,12 @@ func TestPoolsWithOwnersHaveASeparateLimit(t *testing.T) {
 }
 
 func TestOnlyFailuresOfTheNodeArePeerDialErrors(t *testing.T) {
-	h := open(t)
-	h.fail, h.fault = errors.New("connection refused"), core.FaultRefused
-	for node, want := range map[core.NodeID]bool{"n": true, "down": true, "nowhere": false} {
-		_, err := h.connect("fn", node)
+	for errno, want := range map[syscall.Errno]bool{syscall.ECONNREFUSED: true, syscall.EADDRNOTAVAIL: false, syscall.EHOSTUNREACH: false} {
+		h := open(t)
+		h.fail = &net.OpError{Op: "dial", Err: errno}
+		_, err := h.connect("fn", "n")
 		if _, got := errors.AsType[core.PeerDialError](err); got != want {
-			t.Errorf("Connect to node %s = %#v; want a PeerDialError: %t", node, err, want)
+			t.Errorf("Connect() = %#v; want a PeerDialError: %t", err, want)
 		}
 	}
 }
