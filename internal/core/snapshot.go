@@ -364,7 +364,6 @@ type PoolLive struct {
 	Panics    atomic.Uint64 // attempts made although every node was unhealthy or in backoff
 	Spills    atomic.Uint64 // attempts that went past their homes because of load
 	Retries   atomic.Uint64 // attempts that were retries
-	Overflows atomic.Uint64 // HTTP requests that were refused because the nodes were full
 	Budget    RetryBudget
 	Moved     atomic.Uint64 // long connections that were moved to another node
 	Throttled atomic.Int64  // new long connections delayed by the rate limit
@@ -380,7 +379,7 @@ type PoolLive struct {
 	DuplicateAt mono.Atomic
 	// LackedChoices is set if the pool has run without Choices, so that keys went by the table unrecorded.
 	LackedChoices atomic.Bool
-	_             [128 - 92]byte
+	_             [128 - 84]byte
 }
 
 // NoteUse records that a key is in use, so that its group stays on its node.

@@ -16,7 +16,6 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 		p.outliers.Rest = 0
 	}
 	p.outliers.IgnoreSlow = p.view.RemembersKeys()
-	p.outliers.Overflows = p.live.Overflows.Load()
 	p.outliers.Queued = 0
 	if !p.view.WaitsForNodes() {
 		p.outliers.Queued = p.live.Waiting.Load()

@@ -11,10 +11,11 @@ import (
 // A pool is crowded while those cannot keep up:
 //
 //  1. They have a backlog: clearly more requests than usual. Open streams and steady batch jobs are none.
-//  2. And either most of them have a queue, which has doubled the response times, or the balancer's own
-//     queue refuses requests.
+//  2. Most of them have a queue, which has doubled the response times.
 //
-// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity.
+// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity. It does not
+// while requests wait in the balancer's own queue. Limits then protect the nodes, and one whose fault has
+// become total would fail the whole queue before the next step.
 
 const (
 	// A backlog exceeds the usual load by this many standard deviations of random arrivals.
@@ -32,17 +33,12 @@ const (
 
 	// brokenAfter is the number of errors in a row after which a node is taken to fail everything.
 	brokenAfter = 12
-	// partialAfter is the number of good responses between errors that show that a node fails only some requests.
-	partialAfter = 3
-	// recursWithin is the longest time between two runs of errors that belong to one fault.
-	recursWithin = 5 * time.Second
 )
 
 // crowding follows the nodes in good standing.
 type crowding struct {
-	crowded   bool
-	lag       float32 // in the last step in which they responded
-	overflows uint64  // Pool.Overflows at the last step
+	crowded bool
+	lag     float32 // in the last step in which they responded
 
 	usualLoad float64 // requests in flight or queued
 	steps     int     // at most usualSteps
@@ -60,10 +56,7 @@ func (p *Pool) updateCrowding(nodes []*Node, lag, inFlight mean) {
 
 	hasBacklog := load > c.usualLoad+backlogDeviations*math.Sqrt(c.usualLoad)
 	mostHadQueues := c.crowded || 2*countQueues(nodes) > inFlight.count // the nodes that have returned since have none yet
-	queuesAtNodes := mostHadQueues && c.lag > crowdedLag
-	overflows := p.Queued > 0 && p.Overflows > c.overflows
-	c.crowded = hasBacklog && (queuesAtNodes || overflows)
-	c.overflows = p.Overflows
+	c.crowded = hasBacklog && mostHadQueues && c.lag > crowdedLag
 }
 
 func countQueues(nodes []*Node) (queues int) {
@@ -85,8 +78,7 @@ func (n *Node) noteDelay(lag float32) {
 
 // errorRun holds a node's errors since its last good response.
 type errorRun struct {
-	count       int32
-	earlier     uint8 // runs of the same fault that a good response has ended, at most partialAfter
+	count       int
 	first, last mono.Time
 	took        time.Duration // until the last error
 }
@@ -94,34 +86,20 @@ type errorRun struct {
 func (r *errorRun) add(now mono.Time, took time.Duration) {
 	if r.count == 0 {
 		r.first = now
-		if now.Sub(r.last) > recursWithin {
-			r.earlier = 0
-		}
 	}
-	r.count = min(r.count+1, brokenAfter)
+	r.count++
 	r.last = now
 	r.took = took
 }
-
-func (r *errorRun) end() {
-	if r.count > 0 {
-		r.earlier = min(r.earlier+1, partialAfter)
-	}
-	r.count = 0
-}
-
-func (r *errorRun) isPartial() bool { return r.earlier == partialAfter && r.count < brokenAfter }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.
 func (p *Pool) Needs(n *Node, now mono.Time) bool {
 	run := &n.errorRun
 	switch {
-	case !p.crowding.crowded:
+	case !p.crowding.crowded || p.Queued > 0:
 		return false
 	case run.count >= minBad && run.took > stepEvery:
 		return false // it would take many requests before its next error
-	case p.Queued > 0:
-		return run.isPartial() // otherwise it would fail the whole queue at once
 	case run.count < brokenAfter:
 		return true
 	}

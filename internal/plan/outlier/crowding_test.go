@@ -34,13 +34,13 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, inFlight, queued int64
 		took                     time.Duration
-		overflows, crowded       bool
+		crowded                  bool
 	}{
 		"busy":                     {inFlight: 4, took: quick * 3 / 2},
 		"slow without a queue":     {inFlight: 1, took: 3 * quick},
 		"queues at the nodes":      {inFlight: 2, took: 3 * quick, crowded: true},
 		"a batch waits here":       {inFlight: 2, queued: 80, took: quick},
-		"the queue here overflows": {inFlight: 2, queued: 80, took: quick, overflows: true, crowded: true},
+		"queues here too":          {inFlight: 2, queued: 1, took: 3 * quick},
 		"slow with the usual load": {before: 2, inFlight: 4, took: 3 * quick},
 		"slow with a backlog":      {before: 1, inFlight: 4, took: 3 * quick, crowded: true},
 	} {
@@ -49,12 +49,7 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 		f.run(20, healthy)
 		f.failFirst(2, c.before, quick)
 		f.Queued = c.queued
-		f.failFirst(1, c.inFlight, c.took)
-		if c.overflows {
-			f.Overflows++
-			f.nodes[0].errorRun.earlier = partialAfter
-		}
-		f.failFirst(1, c.inFlight, c.took)
+		f.failFirst(2, c.inFlight, c.took)
 		n := f.nodes[0]
 		rests, needed, mayEject := n.Share() == 0, f.Needs(n, f.now), f.MayEject(n, f.now)
 		if rests == c.crowded || needed != c.crowded || mayEject == c.crowded {
@@ -99,55 +94,27 @@ func TestCrowdedPoolDoesNotTryANodeThatTimesOut(t *testing.T) {
 }
 
 func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
-	for queued, want := range map[int64][]int{0: {1, 2, 3, 5, 8, 12, 18, 27, 41}, 1: nil} {
-		const began = mono.Time(time.Hour)
-		p, n := &Pool{Queued: queued, crowding: crowding{crowded: true}}, new(Node)
-		failByTurns(p, n, 3, began)
-		for errors := 0; errors < 12; errors++ {
-			if !p.Needs(n, began) {
-				t.Fatalf("Needs() = false after %d errors in a row, want true", errors)
-			}
-			p.observe(n, core.Sample{Result: core.Failed, Took: time.Second}, began)
+	const began = mono.Time(time.Hour)
+	p, n := &Pool{crowding: crowding{crowded: true}}, new(Node)
+	for errors := range 12 {
+		if !p.Needs(n, began) {
+			t.Fatalf("Needs() = false after %d errors in a row, want true", errors)
 		}
-		var tries []int
-		for second := range 60 {
-			if now := began.Add(time.Duration(second) * time.Second); p.Needs(n, now) {
-				tries = append(tries, second)
-				p.observe(n, core.Sample{Result: core.Failed}, now)
-			}
-		}
-		if !slices.Equal(tries, want) {
-			t.Errorf("with %d queued, the node is tried in the seconds %v, want %v", queued, tries, want)
-		}
-		end := began.Add(time.Minute)
-		if p.observe(n, core.Sample{Took: quick}, end); !p.Needs(n, end) {
-			t.Errorf("with %d queued, Needs() = false after a good response, want true", queued)
-		}
+		p.observe(n, core.Sample{Result: core.Failed, Took: time.Second}, began)
 	}
-}
-
-// failByTurns gives a node some errors, each followed by two good responses.
-func failByTurns(p *Pool, n *Node, errors int, now mono.Time) {
-	for _, result := range slices.Repeat([]core.Result{core.Failed, core.Succeeded, core.Succeeded}, errors) {
-		p.observe(n, core.Sample{Result: result, Took: quick}, now)
-	}
-}
-
-func TestQueueGoesOnlyToANodeWithGoodResponsesAmongItsErrors(t *testing.T) {
-	const now = mono.Time(time.Hour)
-	for _, c := range []struct {
-		turns int
-		ago   time.Duration
-		want  bool
-	}{{0, 0, false}, {2, 0, false}, {3, 5 * time.Second, true}, {4, 0, true}, {3, 6 * time.Second, false}} {
-		p, n := &Pool{Queued: 100, crowding: crowding{crowded: true}}, new(Node)
-		failByTurns(p, n, c.turns, now.Add(-c.ago))
-		for range 5 {
+	var tries []int
+	for second := range 60 {
+		if now := began.Add(time.Duration(second) * time.Second); p.Needs(n, now) {
+			tries = append(tries, second)
 			p.observe(n, core.Sample{Result: core.Failed}, now)
 		}
-		if got := p.Needs(n, now); got != c.want {
-			t.Errorf("with %d single errors %v before a run of five, Needs() = %t, want %t", c.turns, c.ago, got, c.want)
-		}
+	}
+	if want := []int{1, 2, 3, 5, 8, 12, 18, 27, 41}; !slices.Equal(tries, want) {
+		t.Errorf("the node is tried in the seconds %v, want %v", tries, want)
+	}
+	end := began.Add(time.Minute)
+	if p.observe(n, core.Sample{Took: quick}, end); !p.Needs(n, end) {
+		t.Error("Needs() = false after a good response, want true")
 	}
 }
 

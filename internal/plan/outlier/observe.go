@@ -97,7 +97,7 @@ func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
 		p.observeError(n, s, &key)
 		n.noteUnanswered(s, &key, now)
 	case s.Result == core.Succeeded:
-		n.errorRun.end()
+		n.errorRun = errorRun{}
 		p.observeTime(n, s, &key, now)
 		p.observeSuccess(n, s, &key, now)
 	case p.observeTime(n, s, &key, now):

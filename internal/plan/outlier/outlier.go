@@ -63,8 +63,6 @@ type Pool struct {
 	IgnoreSlow bool
 	// Queued is the number of requests that wait in the balancer, and that any node could serve.
 	Queued int64
-	// Overflows counts the requests that the balancer has refused because the nodes were full.
-	Overflows uint64
 
 	keys      keyMemory
 	served    recentKeys

@@ -450,9 +450,6 @@ func (x *Exchange) Refused(r core.Refusal) LocalReply {
 	if x.fault != core.NoFault {
 		return x.Failed()
 	}
-	if r == core.RefusedFull {
-		x.Pool.Live.Overflows.Add(1)
-	}
 	return refusalReply(r)
 }
 
