@@ -134,10 +134,12 @@ func (req ConnectRequest) roundTrip(stream net.Conn) error {
 
 // decodeReason returns the error for the text of a refusal, which is all that the format carries.
 func decodeReason(words string) error {
+	refused := strings.HasSuffix(words, syscall.ECONNREFUSED.Error())
+	byNameServer := strings.Contains(words, "lookup ")
 	switch {
 	case words == overloadedOnWire:
 		return errOverloaded
-	case words == errClosed.Error(), strings.HasSuffix(words, syscall.ECONNREFUSED.Error()):
+	case words == errClosed.Error(), refused && !byNameServer:
 		return core.PeerDialError(words)
 	}
 	return errors.New(words) // the cause may lie in the peer or its network

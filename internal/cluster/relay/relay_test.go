@@ -320,9 +320,15 @@ func TestPoolsWithOwnersHaveASeparateLimit(t *testing.T) {
 }
 
 func TestOnlyFailuresOfTheNodeArePeerDialErrors(t *testing.T) {
-	for errno, want := range map[syscall.Errno]bool{syscall.ECONNREFUSED: true, syscall.EADDRNOTAVAIL: false, syscall.EHOSTUNREACH: false} {
+	for cause, want := range map[error]bool{
+		syscall.ECONNREFUSED:  true,
+		syscall.EADDRNOTAVAIL: false,
+		syscall.EHOSTUNREACH:  false,
+
+		&net.DNSError{Name: "n", Err: "read: connection refused"}: false,
+	} {
 		h := open(t)
-		h.fail = &net.OpError{Op: "dial", Err: errno}
+		h.fail = &net.OpError{Op: "dial", Err: cause}
 		_, err := h.connect("fn", "n")
 		if _, got := errors.AsType[core.PeerDialError](err); got != want {
 			t.Errorf("Connect() = %#v; want a PeerDialError: %t", err, want)
