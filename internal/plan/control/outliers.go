@@ -16,10 +16,7 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 		p.outliers.Rest = 0
 	}
 	p.outliers.IgnoreSlow = p.view.RemembersKeys()
-	p.outliers.Queued = 0
-	if !p.view.WaitsForNodes() {
-		p.outliers.Queued = p.live.Waiting.Load()
-	}
+	p.outliers.Limited = p.view.Settings.MaxInFlight > 0
 	w.judged = w.judged[:0]
 	for _, n := range p.nodes {
 		if n.listed {

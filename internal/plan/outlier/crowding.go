@@ -13,9 +13,10 @@ import (
 //  1. They have a backlog: clearly more requests than usual. Open streams and steady batch jobs are none.
 //  2. Most of them have a queue, which has doubled the response times.
 //
-// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity. It does not
-// while requests wait in the balancer's own queue. Limits then protect the nodes, and one whose fault has
-// become total would fail the whole queue before the next step.
+// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity.
+//
+// A pool with a hard limit is never crowded. The limit protects its nodes, and one whose fault has become
+// total would have the only free slots, and fail the whole queue before the next step.
 
 const (
 	// A backlog exceeds the usual load by this many standard deviations of random arrivals.
@@ -40,7 +41,7 @@ type crowding struct {
 	crowded bool
 	lag     float32 // in the last step in which they responded
 
-	usualLoad float64 // requests in flight or queued
+	usualLoad float64 // requests in flight
 	steps     int     // at most usualSteps
 }
 
@@ -50,13 +51,14 @@ func (p *Pool) updateCrowding(nodes []*Node, lag, inFlight mean) {
 	if lag.count > 0 {
 		c.lag = lag.value()
 	}
-	load := float64(inFlight.sum) + float64(p.Queued)
+	load := float64(inFlight.sum)
 	c.steps = min(c.steps+1, usualSteps)
 	c.usualLoad += (load - c.usualLoad) / float64(c.steps)
 
 	hasBacklog := load > c.usualLoad+backlogDeviations*math.Sqrt(c.usualLoad)
 	mostHadQueues := c.crowded || 2*countQueues(nodes) > inFlight.count // the nodes that have returned since have none yet
-	c.crowded = hasBacklog && mostHadQueues && c.lag > crowdedLag
+	fallsBehind := hasBacklog && mostHadQueues && c.lag > crowdedLag
+	c.crowded = fallsBehind && !p.Limited
 }
 
 func countQueues(nodes []*Node) (queues int) {
@@ -96,7 +98,7 @@ func (r *errorRun) add(now mono.Time, took time.Duration) {
 func (p *Pool) Needs(n *Node, now mono.Time) bool {
 	run := &n.errorRun
 	switch {
-	case !p.crowding.crowded || p.Queued > 0:
+	case !p.crowding.crowded:
 		return false
 	case run.count >= minBad && run.took > stepEvery:
 		return false // it would take many requests before its next error

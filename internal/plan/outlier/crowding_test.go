@@ -32,15 +32,14 @@ func (f *farm) failFirst(seconds float64, inFlight int64, took time.Duration) {
 
 func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 	for name, c := range map[string]struct {
-		before, inFlight, queued int64
-		took                     time.Duration
-		crowded                  bool
+		before, inFlight int64
+		took             time.Duration
+		limited, crowded bool
 	}{
 		"busy":                     {inFlight: 4, took: quick * 3 / 2},
 		"slow without a queue":     {inFlight: 1, took: 3 * quick},
 		"queues at the nodes":      {inFlight: 2, took: 3 * quick, crowded: true},
-		"a batch waits here":       {inFlight: 2, queued: 80, took: quick},
-		"queues here too":          {inFlight: 2, queued: 1, took: 3 * quick},
+		"the same, with a limit":   {inFlight: 2, limited: true, took: 3 * quick},
 		"slow with the usual load": {before: 2, inFlight: 4, took: 3 * quick},
 		"slow with a backlog":      {before: 1, inFlight: 4, took: 3 * quick, crowded: true},
 	} {
@@ -48,7 +47,7 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 		f.loadOthers(c.before)
 		f.run(20, healthy)
 		f.failFirst(2, c.before, quick)
-		f.Queued = c.queued
+		f.Limited = c.limited
 		f.failFirst(2, c.inFlight, c.took)
 		n := f.nodes[0]
 		rests, needed, mayEject := n.Share() == 0, f.Needs(n, f.now), f.MayEject(n, f.now)

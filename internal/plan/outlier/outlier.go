@@ -61,8 +61,8 @@ type Pool struct {
 	Rest  time.Duration // the first time for which a failing node gets no keys
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
-	// Queued is the number of requests that wait in the balancer, and that any node could serve.
-	Queued int64
+	// Limited is set if the nodes have a hard limit of requests in flight.
+	Limited bool
 
 	keys      keyMemory
 	served    recentKeys
