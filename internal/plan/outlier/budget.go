@@ -5,8 +5,8 @@ import "roost/internal/core/mono"
 // Two judges take failing nodes out: package health ejects a node after errors in a row, and this package
 // rests it or lowers its share. These rules limit both together:
 //
-//  1. At most a third of all nodes are ejected. Otherwise a function that always fails would eject its
-//     home, then the next one, and so the whole pool.
+//  1. At most a third of all nodes are ejected, and not the last one in service. Otherwise a function that
+//     always fails would eject its home, then the next one, and so the whole pool.
 //  2. One node may always be ejected, so that a pool of one can use its fallback.
 //  3. At most half of the remaining nodes are suspect.
 //  4. A node that the pool needs is not ejected, and does not rest; see crowding.go.
@@ -45,7 +45,7 @@ func (b *budget) allowsSuspect() bool { return b.suspects < (b.usable-b.ejected)
 // suspicion, which the next Judge ends if there are then too many.
 func (p *Pool) MayEject(n *Node, now mono.Time) bool {
 	b := &p.budget
-	return !p.Needs(n, now) && b.ejected < max(1, min(b.all/3, b.usable/2))
+	return !p.Needs(n, now) && b.ejected < max(1, min(b.all/3, b.usable-1))
 }
 
 // NoteEjection must be called when a node has been ejected for its responses since the last Judge.

@@ -26,3 +26,15 @@ func TestEjectionsAndSuspicionsShareOneBudget(t *testing.T) {
 		t.Errorf("with one of three usable nodes ejected, %d are suspect, want 1", f.suspects())
 	}
 }
+
+func TestEjectionsBesideDeadNodesSpareOnlyTheLastNode(t *testing.T) {
+	for usable, want := range map[int]int{9: 3, 4: 3, 3: 2, 2: 1, 1: 1} {
+		p, ejected := &Pool{budget: budget{all: 9, usable: usable}}, 0
+		for ; ejected < 9 && p.MayEject(new(Node), 0); ejected++ {
+			p.NoteEjection()
+		}
+		if ejected != want {
+			t.Errorf("with %d of 9 nodes usable, %d are ejected, want %d", usable, ejected, want)
+		}
+	}
+}

@@ -15,7 +15,7 @@ import (
 //
 // The pool then needs its failing nodes, except for one that fails everything, which adds no capacity.
 //
-// A pool with a hard limit is never crowded. The limit protects its nodes, and one whose fault has become
+// A pool with a hard limit is never crowded. There, a node whose fault has become
 // total would have the only free slots, and fail the whole queue before the next step.
 
 const (
