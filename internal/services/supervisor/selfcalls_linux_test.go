@@ -24,9 +24,10 @@ func TestProgramsSharingAPortNumberReachThemselves(t *testing.T) {
 
 func TestAContainerReachesItself(t *testing.T) {
 	t.Parallel()
-	command := append(docker(t), "--env", "NAME=shop", "shop", "serve", "3000")
+	port := porttest.FreePort(t) // without root, the supervisor listens for these calls in the host's network
+	command := append(docker(t), "--env", "NAME=shop", "shop", "serve", fmt.Sprint(port))
 	h := newHost(t)
-	h.apply(core.Service{Command: command})
+	h.apply(core.Service{Command: command, Port: uint16(port)})
 	h.checkSelfCalls("shop")
 }
 
