@@ -93,5 +93,11 @@ func (n *NodeView) InBackoff(now mono.Time) bool {
 	return n.Via == nil && n.Live.BackoffUntil.Load() > now
 }
 
-// InService reports whether the node takes keys, and is not in backoff.
-func (n *NodeView) InService(now mono.Time) bool { return n.TakesKeys && !n.InBackoff(now) }
+// Pauses reports whether requests that may use any node should avoid this one for a moment, because it is in
+// backoff, or is paced and has just had a request.
+func (n *NodeView) Pauses(now mono.Time) bool {
+	return n.InBackoff(now) || n.Paced && n.Live.PacedUntil.Load() > now
+}
+
+// InService reports whether the node takes keys, and does not pause.
+func (n *NodeView) InService(now mono.Time) bool { return n.TakesKeys && !n.Pauses(now) }

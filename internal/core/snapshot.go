@@ -170,6 +170,7 @@ type NodeView struct {
 	Unannounced     bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
 	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
 	InGrace         bool // unhealthy, but still serves its sessions
+	Paced           bool // may still fail everything, and so pauses after each request; see Live.PacedUntil
 	Avoids          AvoidedKeys
 	Live            *Live
 	Via             *RelayPath // the relaying peer; nil for direct connections
@@ -249,6 +250,9 @@ type Live struct {
 	// Attempts that began earlier do not reflect on the recovered node.
 	RecoveredAt mono.Atomic
 
+	// PacedUntil is the end of the pause after the last request, while the node is NodeView.Paced.
+	PacedUntil mono.Atomic
+
 	// LastData is the time when data last arrived from the node, accurate to a second. Lost is the
 	// time when package control decided to close all connections to the node because it is
 	// unhealthy and sends nothing, or 0.
@@ -272,7 +276,7 @@ type Live struct {
 	Samples Samples
 
 	Latency Latencies                    // time until the response head
-	_       [200 - 4*LatencyBuckets]byte // to 640 bytes with the allocator's header
+	_       [192 - 4*LatencyBuckets]byte // to 640 bytes with the allocator's header
 }
 
 // DialError describes a failed connection or TLS handshake.

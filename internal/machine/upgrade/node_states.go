@@ -104,6 +104,7 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 				n.Health, n.EffectiveWeight = core.Unhealthy, 0
 			}
 			n.InGrace = r.InGrace
+			n.Paced = false // this process no longer judges responses, so nothing else would end it
 			if r.Agreed {
 				dead.Dead[j>>6] |= 1 << (j & 63)
 			}

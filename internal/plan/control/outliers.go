@@ -33,11 +33,12 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 	p.outliers.Judge(w.judged, now)
 	clear(w.judged)
 	for _, n := range p.nodes {
-		if n.outlier.Steady() && n.verdict == (verdict{}) {
+		restricted := !n.outlier.Steady() || n.outlier.Paced()
+		if !restricted && n.verdict == (verdict{}) {
 			continue
 		}
 		was := n.verdict.evidence
-		n.verdict = verdict{n.outlier.Evidence, !n.outlier.Steady()}
+		n.verdict = verdict{n.outlier.Evidence, restricted}
 		p.checkView(now, n)
 		if n.outlier.Evidence == was {
 			continue
@@ -53,6 +54,6 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 
 // verdict is what judgeOutliers has last applied to a node.
 type verdict struct {
-	evidence string
-	reduced  bool
+	evidence   string
+	restricted bool
 }

@@ -114,3 +114,32 @@ func TestUnlistedNodeIsNoLongerSuspect(t *testing.T) {
 		t.Error("the sample of a late response remains, and keeps the pool busy")
 	}
 }
+
+func TestBrokenNodeOfACrowdedPoolIsPacedUntilItSucceeds(t *testing.T) {
+	c := newJudgedCluster(t, core.KeepsCache)
+	c.respondFor(20*time.Second, func(core.NodeID, int) bool { return false })
+	c.respondFor(time.Second, func(node core.NodeID, _ int) bool { return node == "a" })
+	if n := c.pool("lb1").Nodes[0]; n.TakesKeys || n.Paced {
+		t.Fatalf("before the overload, TakesKeys = %t and Paced = %t, want neither", n.TakesKeys, n.Paced)
+	}
+	for range 3 * time.Second / tickEvery {
+		for _, n := range c.pool("lb1").Nodes[1:] {
+			n.Live.InFlight.Store(20)
+			n.Live.Requests.Add(1)
+			n.Live.Samples.Add(core.Sample{Key: 7, Took: 25 * time.Millisecond})
+		}
+		c.runFor(tickEvery)
+		if n := c.pool("lb1").Nodes[0]; n.TakesKeys != n.Paced {
+			t.Fatalf("in the overload, TakesKeys = %t and Paced = %t, want both to change together", n.TakesKeys, n.Paced)
+		}
+	}
+	broken := c.pool("lb1").Nodes[0]
+	if !broken.Paced {
+		t.Fatal("the node is not tried in the overload")
+	}
+	broken.Live.Samples.Add(core.Sample{Key: 7}) // the head of a stream, which has not ended
+	c.runFor(2 * tickEvery)
+	if n := c.pool("lb1").Nodes[0]; !n.TakesKeys || n.Paced {
+		t.Errorf("after a good response, TakesKeys = %t and Paced = %t, want only the first", n.TakesKeys, n.Paced)
+	}
+}

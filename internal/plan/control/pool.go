@@ -441,7 +441,8 @@ func (p *pool) weight(now mono.Time, n *node) uint32 {
 func (p *pool) checkView(now mono.Time, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
-	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace || n.outlier.Avoids() != v.Avoids
+	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace
+	p.urgent = p.urgent || n.outlier.Avoids() != v.Avoids || n.outlier.Paced() != v.Paced
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
 	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
@@ -470,6 +471,7 @@ func (p *pool) buildView(now mono.Time) {
 		x.EffectiveWeight = p.weight(now, n)
 		x.InGrace = p.inGrace(n)
 		x.Avoids = n.outlier.Avoids()
+		x.Paced = n.outlier.Paced()
 		x.Phase = p.phase(now, n, nil)
 		x.Newcomer = p.rollout.IsNewcomer(x.ID) && n.outlier.Evidence == ""
 		if x.AdminState != core.AdminUp {

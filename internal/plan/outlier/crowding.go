@@ -13,7 +13,8 @@ import (
 //  1. They have a backlog: clearly more requests than usual. Open streams and steady batch jobs are none.
 //  2. Most of them have a queue, which has doubled the response times.
 //
-// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity.
+// The pool then needs its failing nodes, except for one that fails everything, which adds no capacity. Such a
+// node is only tried now and then. It is paced meanwhile, because it has no queue and would attract a whole batch.
 //
 // A pool with a hard limit is never crowded. There, a node whose fault has become
 // total would have the only free slots, and fail the whole queue before the next step.
@@ -83,6 +84,7 @@ type errorRun struct {
 	count       int
 	first, last mono.Time
 	took        time.Duration // until the last error
+	paced       bool          // the pool has needed the node during the run
 }
 
 func (r *errorRun) add(now mono.Time, took time.Duration) {
@@ -92,6 +94,11 @@ func (r *errorRun) add(now mono.Time, took time.Duration) {
 	r.count++
 	r.last = now
 	r.took = took
+}
+
+// seemsBroken reports whether a node's errors in a row would keep it out of a pool that is not crowded.
+func (p *Pool) seemsBroken(n *Node) bool {
+	return n.Ejected && n.errorRun.count > 0 || n.errorRun.count >= p.minErrors() && p.AtFault(n)
 }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.

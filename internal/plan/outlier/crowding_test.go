@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
 )
 
@@ -127,5 +128,29 @@ func TestInterruptedRestDoesNotDoubleTheNext(t *testing.T) {
 	resting := f.nodes[0].Share()
 	if f.run(rest.Seconds(), healthy); resting != 0 || f.nodes[0].Share() == 0 {
 		t.Errorf("share = %d at the end of the fault and %d after %v, want 0 and then more", resting, f.nodes[0].Share(), rest)
+	}
+}
+
+func TestOnlyANeededNodeThatSeemsBrokenIsPaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		failedKeys              []keyload.Tag
+		ejected, crowded, paced bool
+	}{
+		"errors in a row":       {failedKeys: []keyload.Tag{1, 2, 3, 4, 5}, crowded: true, paced: true},
+		"no overload":           {failedKeys: []keyload.Tag{1, 2, 3, 4, 5}},
+		"too few errors":        {failedKeys: []keyload.Tag{1, 2, 3, 4}, crowded: true},
+		"one broken key":        {failedKeys: []keyload.Tag{1, 1, 1, 1, 1}, crowded: true},
+		"ejected":               {failedKeys: []keyload.Tag{1}, ejected: true, crowded: true, paced: true},
+		"ejected, but it works": {ejected: true, crowded: true},
+	} {
+		f := newFarm(1, 0)
+		f.respond(0, core.Succeeded, 1, 1, 2, 3, 4, 5)
+		f.respond(0, core.Failed, 1, c.failedKeys...)
+		n := f.nodes[0]
+		n.Ejected = c.ejected
+		f.crowding.crowded = c.crowded
+		if f.decide(n, true, f.now); n.Paced() != c.paced {
+			t.Errorf("%s: Paced() = %t, want %t", name, n.Paced(), c.paced)
+		}
 	}
 }

@@ -109,6 +109,9 @@ func (n *Node) Share() uint32 { return fullShare - n.cut }
 // Avoids returns the keys that should go to another node.
 func (n *Node) Avoids() core.AvoidedKeys { return n.avoids }
 
+// Paced reports whether the node should get only single requests, until one succeeds.
+func (n *Node) Paced() bool { return n.errorRun.paced }
+
 // Steady reports whether time alone changes neither Share nor Avoids.
 func (n *Node) Steady() bool { return n.cut == 0 && n.avoids == core.AvoidedKeys{} }
 
@@ -186,7 +189,11 @@ func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
 func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	p.noteReturn(n, now)
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
-	needsRest := n.failing && !p.Needs(n, now)
+	needed := p.Needs(n, now)
+	if needed && p.seemsBroken(n) {
+		n.errorRun.paced = true
+	}
+	needsRest := n.failing && !needed
 	switch resting := n.restUntil != 0; {
 	case !maySuspect || resting && !needsRest:
 		if n.Evidence != "" {

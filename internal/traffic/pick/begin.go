@@ -86,10 +86,16 @@ func (s *search) countRequest(a *core.Attempt) {
 	}
 }
 
+// pace is the pause after each request to a paced node. Its responses are judged no more often.
+const pace = keyload.SampleEvery
+
 // countAtNode updates the counters of the chosen node by which later keys are placed, and the node is judged.
 func (s *search) countAtNode(a *core.Attempt, c choice) {
 	if c.adopted {
 		a.Live.Adopted.Add(1)
+	}
+	if s.node(c.node).Paced {
+		a.Live.PacedUntil.Store(s.now.Add(pace))
 	}
 	placedByLoad := c.why == core.WhyLeastBusy && s.request.Kind != core.Query
 	mayBeginSession := s.key == nil && s.pool.KeepsSessions()

@@ -12,7 +12,7 @@ import (
 //
 //   - A node takes keys unless it is unhealthy, draining or down, or its share is zero.
 //   - It is available if it takes keys, is below its hard limit, has not been tried by this request, and is not in
-//     backoff, which lasts for a second after a failed connect.
+//     backoff, which lasts for a second after a failed connect. A paced node has a short backoff after every request.
 //   - It wants a key that is in its share, unless that key keeps failing there. On a retry, a node that has
 //     just refused other requests wants none.
 //   - It welcomes a key that it wants while it is below its load limit. A reduced share also lowers that limit.

@@ -71,7 +71,7 @@ func (s *search) available(ref core.NodeRef) bool {
 	if s.wasTried(ref) {
 		return false
 	}
-	switch inBackoff, full := n.InBackoff(s.now), s.full(ref); {
+	switch inBackoff, full := n.Pauses(s.now), s.full(ref); {
 	case !inBackoff && !full:
 		return true
 	case !inBackoff:

@@ -134,7 +134,7 @@ func (s *search) chooseFirstServing(respectsShares bool) (first choice, ok bool)
 		case ref == core.NoNode:
 			return first, ok
 		case !s.node(ref).TakesKeys || !s.servesSessions(ref):
-		case !respectsShares || s.wants(ref):
+		case !respectsShares || s.wants(ref) && !s.node(ref).Pauses(s.now):
 			return s.chooseOrWait(ref, whyAt(&w, i, home)), true
 		case !ok:
 			first, ok = s.chooseOrWait(ref, whyAt(&w, i, home)), true

@@ -89,6 +89,59 @@ func TestReducedShareMovesNoSession(t *testing.T) {
 	}
 }
 
+func TestPacedNodeGetsOneRequestOfABatch(t *testing.T) {
+	for name, keyOf := range map[string]func(i uint64) *core.Key{
+		"many keys": func(i uint64) *core.Key { return key(fmt.Sprint(i)) },
+		"one key":   func(uint64) *core.Key { return key("hot") },
+		"no key":    func(uint64) *core.Key { return nil },
+	} {
+		p := pool(t, shared, 1, 1)
+		p.Nodes[0].Paced = true
+		for batch, want := range []int{1, 0, 1} {
+			at, got := mono.Time(now).Add(time.Duration(batch)*50*time.Millisecond), 0
+			for i := range uint64(100) {
+				a, refusal := pick.Begin(p, keyOf(i), &pick.Request{}, i*0x9e3779b97f4a7c15, at)
+				if refusal != core.NotRefused {
+					t.Fatalf("%s: Begin() refuses with %v", name, refusal)
+				}
+				if a.Node == 0 {
+					got++
+					pick.Release(&a) // it fails at once
+				}
+			}
+			if got != want {
+				t.Errorf("%s: the paced node gets %d requests of batch %d, want %d", name, got, batch, want)
+			}
+		}
+	}
+}
+
+func TestLastNodeGetsAllRequestsAlthoughItIsPaced(t *testing.T) {
+	p := pool(t, shared, 1, 1)
+	p.Nodes[0].Paced = true
+	setShare(p, 1, 0)
+	if hang(p, key("k"), 20); p.Nodes[0].Live.InFlight.Load() != 20 {
+		t.Errorf("the node has %d of 20 requests, want all", p.Nodes[0].Live.InFlight.Load())
+	}
+}
+
+func TestPacedNodeKeepsItsSessionsAndGetsNoBatchOfNewOnes(t *testing.T) {
+	p := pool(t, shared, equal(4)...)
+	p.Settings.Keeps = core.KeepsSessions
+	p.Settings.NoSpread = true
+	p.Settings.Remember = time.Hour
+	p.Seal()
+	choices.Configure(p.Live, time.Hour, false, now)
+	before, _ := nodesOfKeys(p, "old", 400)
+	p.Nodes[0].Paced = true
+	if after, _ := nodesOfKeys(p, "old", 400); !slices.Equal(after, before) {
+		t.Error("sessions left a paced node, want them to stay")
+	}
+	if _, got := nodesOfKeys(p, "new", 400); got > 0 {
+		t.Errorf("the node gets %.2f of new sessions during its pause, want none", got)
+	}
+}
+
 // hang begins n attempts that get no response.
 func hang(p *core.PoolView, k *core.Key, n int) (attempts []core.Attempt) {
 	for i := range uint64(n) {
