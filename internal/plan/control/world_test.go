@@ -305,6 +305,12 @@ func (l *history) drawChange(t *rapid.T) core.Change {
 
 // restart starts a new process with the stored edits and tables.
 func (l *history) restart(t *rapid.T) {
+	for _, p := range l.w.pools {
+		// Waiting nodes are an input too, and are not stored: they get their shares after a restart.
+		if h, _ := l.w.handover(l.now, p, p.table); h != nil && len(h.Reserved) > 0 {
+			l.inputs[p.conf.ID] += fmt.Sprint(h.Reserved)
+		}
+	}
 	l.w = NewWorld(l.disk.origin(1))
 	l.snap, l.facts, l.listeners, l.listed = nil, nil, nil, nil
 	l.open, l.used = map[nodeAt]*core.Live{}, map[core.ListenerID]string{}
