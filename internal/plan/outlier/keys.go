@@ -104,6 +104,11 @@ type recentKeys struct {
 func (r *recentKeys) add(key keyload.Tag) { r.current |= core.KeySetOf(core.KeyHash(key)) }
 func (r *recentKeys) all() core.KeySet    { return r.current | r.previous }
 
+func (r *recentKeys) remove(keys core.KeySet) {
+	r.current &^= keys
+	r.previous &^= keys
+}
+
 func (r *recentKeys) expire(now mono.Time) {
 	if now.Sub(r.since) >= servedSpan {
 		*r = recentKeys{previous: r.current, since: now}

@@ -260,6 +260,7 @@ func (p *Pool) endRest(n *Node, now mono.Time) {
 		n.scores[failed].own = tally{bad: p.minErrors() - 1, good: probation}
 	}
 	n.scores[slow] = score{}
+	n.served.remove(n.failedKeys) // sessions do not return, and would seem to be spared
 	n.failedKeys = 0
 	n.sources = 0
 	if n.restUntil != 0 {

@@ -440,3 +440,22 @@ func TestSlowNodeGetsItsKeysBackOnceTheQueueHasMoved(t *testing.T) {
 		}
 	}
 }
+
+func TestKeysThatFailedBeforeAnEjectionDoNotExcuseTheNode(t *testing.T) {
+	for _, servedAgain := range []bool{false, true} {
+		f := newFarm(1, 0)
+		n := f.nodes[0]
+		f.respond(0, core.Succeeded, 1, 1, 2, 3, 4, 5, 6, 7, 8)
+		f.respond(0, core.Failed, 1, 1, 2, 3, 4, 5, 6)
+		for _, n.Out = range []bool{true, false} {
+			f.tick()
+		}
+		if servedAgain {
+			f.respond(0, core.Succeeded, 1, 1, 2)
+		}
+		f.respond(0, core.Failed, 1, 7, 8, 7, 8, 7)
+		if got := f.AtFault(n); got == servedAgain {
+			t.Errorf("other keys were served again: %t; AtFault() = %t, want %t", servedAgain, got, !servedAgain)
+		}
+	}
+}
