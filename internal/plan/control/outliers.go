@@ -33,12 +33,11 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 	p.outliers.Judge(w.judged, now)
 	clear(w.judged)
 	for _, n := range p.nodes {
-		restricted := !n.outlier.Steady() || n.outlier.Paced()
-		if !restricted && n.verdict == (verdict{}) {
+		if n.outlier.Steady() && n.verdict == (verdict{}) {
 			continue
 		}
 		was := n.verdict.evidence
-		n.verdict = verdict{n.outlier.Evidence, restricted}
+		n.verdict = verdict{n.outlier.Evidence, !n.outlier.Steady()}
 		p.checkView(now, n)
 		if n.outlier.Evidence == was {
 			continue
@@ -54,6 +53,6 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 
 // verdict is what judgeOutliers has last applied to a node.
 type verdict struct {
-	evidence   string
-	restricted bool
+	evidence string
+	reduced  bool
 }

@@ -84,7 +84,7 @@ type errorRun struct {
 	count       int
 	first, last mono.Time
 	took        time.Duration // until the last error
-	paced       bool          // the pool has needed the node during the run
+	paced       bool          // see Node.Paced
 }
 
 func (r *errorRun) add(now mono.Time, took time.Duration) {

@@ -131,7 +131,7 @@ func TestInterruptedRestDoesNotDoubleTheNext(t *testing.T) {
 	}
 }
 
-func TestOnlyANeededNodeThatSeemsBrokenIsPaced(t *testing.T) {
+func TestNodeIsPacedOnlyWhileItSeemsBrokenInACrowdedPool(t *testing.T) {
 	for name, c := range map[string]struct {
 		failedKeys              []keyload.Tag
 		ejected, crowded, paced bool
@@ -151,6 +151,10 @@ func TestOnlyANeededNodeThatSeemsBrokenIsPaced(t *testing.T) {
 		f.crowding.crowded = c.crowded
 		if f.decide(n, true, f.now); n.Paced() != c.paced {
 			t.Errorf("%s: Paced() = %t, want %t", name, n.Paced(), c.paced)
+		}
+		f.crowding.crowded = false
+		if f.decide(n, true, f.now); n.Paced() {
+			t.Errorf("%s: the node is still paced after the overload", name)
 		}
 	}
 }

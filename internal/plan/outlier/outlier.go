@@ -109,11 +109,11 @@ func (n *Node) Share() uint32 { return fullShare - n.cut }
 // Avoids returns the keys that should go to another node.
 func (n *Node) Avoids() core.AvoidedKeys { return n.avoids }
 
-// Paced reports whether the node should get only single requests, until one succeeds.
+// Paced reports whether the node should get only single requests, until one succeeds or the pool is no longer crowded.
 func (n *Node) Paced() bool { return n.errorRun.paced }
 
-// Steady reports whether time alone changes neither Share nor Avoids.
-func (n *Node) Steady() bool { return n.cut == 0 && n.avoids == core.AvoidedKeys{} }
+// Steady reports whether time alone changes none of Share, Avoids and Paced.
+func (n *Node) Steady() bool { return n.cut == 0 && n.avoids == core.AvoidedKeys{} && !n.Paced() }
 
 // FailsAlone reports whether the node's errors stand out from those of the other nodes.
 func (n *Node) FailsAlone() bool { return n.failing }
@@ -189,11 +189,8 @@ func (p *Pool) minErrors() int { return cmp.Or(p.Burst, minBad) }
 func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	p.noteReturn(n, now)
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
-	needed := p.Needs(n, now)
-	if needed && p.seemsBroken(n) {
-		n.errorRun.paced = true
-	}
-	needsRest := n.failing && !needed
+	n.errorRun.paced = p.crowding.crowded && (n.Paced() || p.seemsBroken(n))
+	needsRest := n.failing && !p.Needs(n, now)
 	switch resting := n.restUntil != 0; {
 	case !maySuspect || resting && !needsRest:
 		if n.Evidence != "" {
