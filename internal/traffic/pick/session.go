@@ -30,7 +30,7 @@ import (
 //     that is busy (adopt.go).
 //  5. A session with Roost's own cookie takes the least busy node with room.
 //  6. Any other takes the first node in its order that takes new keys, whatever its load, so that all balancers
-//     agree. If it will be remembered, it prefers a node that has the key in its share, and is not paced.
+//     agree. If it will be remembered, it prefers a node that has the key in its share.
 //  7. If no node is left, the health checks may be wrong. The session then tries its own node once, unless that is
 //     down or removed, or the pool has fallback: refuse.
 //  8. Otherwise cache.go decides.
@@ -134,7 +134,7 @@ func (s *search) chooseFirstServing(respectsShares bool) (first choice, ok bool)
 		case ref == core.NoNode:
 			return first, ok
 		case !s.node(ref).TakesKeys || !s.servesSessions(ref):
-		case !respectsShares || s.wants(ref) && !s.node(ref).Paced:
+		case !respectsShares || s.wants(ref):
 			return s.chooseOrWait(ref, whyAt(&w, i, home)), true
 		case !ok:
 			first, ok = s.chooseOrWait(ref, whyAt(&w, i, home)), true

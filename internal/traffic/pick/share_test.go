@@ -125,7 +125,7 @@ func TestLastNodeGetsAllRequestsAlthoughItIsPaced(t *testing.T) {
 	}
 }
 
-func TestPacedNodeKeepsItsSessionsAndGetsNoNewOnes(t *testing.T) {
+func TestPacedNodeKeepsItsSessionsAndGetsNewOnes(t *testing.T) {
 	p := pool(t, shared, equal(4)...)
 	p.Settings.Keeps = core.KeepsSessions
 	p.Settings.NoSpread = true
@@ -137,9 +137,9 @@ func TestPacedNodeKeepsItsSessionsAndGetsNoNewOnes(t *testing.T) {
 	if after, _ := nodesOfKeys(p, "old", 400); !slices.Equal(after, before) {
 		t.Error("sessions left a paced node, want them to stay")
 	}
-	p.Nodes[0].Live.PacedUntil.Store(0) // a pause that began with a session's first request would split the session
-	if _, got := nodesOfKeys(p, "new", 400); got > 0 {
-		t.Errorf("the node gets %.3f of new sessions, want none", got)
+	// A pause would split the first requests of a session. Without new sessions, the node could not show its recovery.
+	if _, got := nodesOfKeys(p, "new", 400); got < 0.2 {
+		t.Errorf("the node gets %.3f of new sessions, want about a quarter", got)
 	}
 }
 
