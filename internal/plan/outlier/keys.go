@@ -33,6 +33,7 @@ type keyMemory struct {
 type keyFacts struct {
 	servedBy, failedAt uint64 // sets of observed.bit
 	slowAt             *Node  // of the last response, if that was slow
+	errorAt            *Node  // of the last response, if that was an error
 	triedFrom          *Node  // of the last keyTrial
 
 	usual     float32
@@ -104,9 +105,10 @@ type recentKeys struct {
 func (r *recentKeys) add(key keyload.Tag) { r.current |= core.KeySetOf(core.KeyHash(key)) }
 func (r *recentKeys) all() core.KeySet    { return r.current | r.previous }
 
-func (r *recentKeys) remove(keys core.KeySet) {
-	r.current &^= keys
-	r.previous &^= keys
+func (r *recentKeys) remove(key keyload.Tag) {
+	set := core.KeySetOf(core.KeyHash(key))
+	r.current &^= set
+	r.previous &^= set
 }
 
 func (r *recentKeys) expire(now mono.Time) {

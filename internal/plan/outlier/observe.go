@@ -118,6 +118,7 @@ func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 	if s.Key == 0 {
 		return
 	}
+	key.errorAt = n
 	source := core.KeySetOf(core.KeyHash(s.Key))
 	n.failedKeys |= source
 	if key.servedBy == 0 {
@@ -129,6 +130,10 @@ func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now mono.Time) {
 	n.taken[failed].good++
 	n.unanswered -= n.unanswered / recentRequests
+	if hasLeft := key.errorAt != nil && key.errorAt != n; hasLeft && p.KeysStay {
+		key.errorAt.served.remove(s.Key) // or AtFault would count it as a key that its former node spares
+	}
+	key.errorAt = nil
 	if s.Key != 0 {
 		n.served.add(s.Key)
 		p.served.add(s.Key)

@@ -61,6 +61,8 @@ type Pool struct {
 	Rest  time.Duration // the first time for which a failing node gets no keys
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
+	// KeysStay is set for sessions, which do not return to a node that they have left.
+	KeysStay bool
 	// Limited is set if the nodes have a hard limit of requests in flight.
 	Limited bool
 
@@ -257,7 +259,6 @@ func (p *Pool) endRest(n *Node, now mono.Time) {
 		n.scores[failed].own = tally{bad: p.minErrors() - 1, good: probation}
 	}
 	n.scores[slow] = score{}
-	n.served.remove(n.failedKeys) // sessions do not return, and would seem to be spared
 	n.failedKeys = 0
 	n.sources = 0
 	if n.restUntil != 0 {

@@ -441,21 +441,27 @@ func TestSlowNodeGetsItsKeysBackOnceTheQueueHasMoved(t *testing.T) {
 	}
 }
 
-func TestKeysThatFailedBeforeAnEjectionDoNotExcuseTheNode(t *testing.T) {
-	for _, servedAgain := range []bool{false, true} {
+func TestSessionsThatHaveLeftDoNotExcuseTheirFormerNode(t *testing.T) {
+	for name, c := range map[string]struct{ keysStay, left, atFault bool }{
+		"sessions that have left":           {keysStay: true, left: true, atFault: true},
+		"sessions that are only idle":       {keysStay: true},
+		"keys of a cache, which can return": {left: true},
+	} {
 		f := newFarm(1, 0)
+		f.KeysStay = c.keysStay
 		n := f.nodes[0]
 		f.respond(0, core.Succeeded, 1, 1, 2, 3, 4, 5, 6, 7, 8)
-		f.respond(0, core.Failed, 1, 1, 2, 3, 4, 5, 6)
-		for _, n.Out = range []bool{true, false} {
-			f.tick()
+		f.respond(0, core.Failed, 1, 1, 2, 3, 4, 5, 6, 7, 8)
+		n.Out = true
+		f.tick()
+		if c.left {
+			f.respond(1, core.Succeeded, 1, 1, 2, 3, 4, 5, 6)
 		}
-		if servedAgain {
-			f.respond(0, core.Succeeded, 1, 1, 2)
-		}
+		n.Out = false
+		f.tick()
 		f.respond(0, core.Failed, 1, 7, 8, 7, 8, 7)
-		if got := f.AtFault(n); got == servedAgain {
-			t.Errorf("other keys were served again: %t; AtFault() = %t, want %t", servedAgain, got, !servedAgain)
+		if got := f.AtFault(n); got != c.atFault {
+			t.Errorf("%s: AtFault() = %t, want %t", name, got, c.atFault)
 		}
 	}
 }
