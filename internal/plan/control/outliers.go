@@ -16,7 +16,7 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 		p.outliers.Rest = 0
 	}
 	p.outliers.IgnoreSlow = p.view.RemembersKeys()
-	p.outliers.KeysStay = p.view.KeepsSessions()
+	p.outliers.KeysStay = placesSessions(&p.conf)
 	p.outliers.Limited = p.view.Settings.MaxInFlight > 0
 	w.judged = w.judged[:0]
 	for _, n := range p.nodes {

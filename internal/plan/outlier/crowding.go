@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/core/mono"
 )
 
@@ -85,6 +86,7 @@ type errorRun struct {
 	first, last mono.Time
 	took        time.Duration // until the last error
 	paced       bool          // see Node.Paced
+	left        core.KeySet   // sessions that have failed here, and moved to another node
 }
 
 func (r *errorRun) add(now mono.Time, took time.Duration) {

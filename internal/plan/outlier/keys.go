@@ -105,12 +105,6 @@ type recentKeys struct {
 func (r *recentKeys) add(key keyload.Tag) { r.current |= core.KeySetOf(core.KeyHash(key)) }
 func (r *recentKeys) all() core.KeySet    { return r.current | r.previous }
 
-func (r *recentKeys) remove(key keyload.Tag) {
-	set := core.KeySetOf(core.KeyHash(key))
-	r.current &^= set
-	r.previous &^= set
-}
-
 func (r *recentKeys) expire(now mono.Time) {
 	if now.Sub(r.since) >= servedSpan {
 		*r = recentKeys{previous: r.current, since: now}

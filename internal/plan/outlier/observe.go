@@ -130,8 +130,8 @@ func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now mono.Time) {
 	n.taken[failed].good++
 	n.unanswered -= n.unanswered / recentRequests
-	if hasLeft := key.errorAt != nil && key.errorAt != n; hasLeft && p.KeysStay {
-		key.errorAt.served.remove(s.Key) // or AtFault would count it as a key that its former node spares
+	if former := key.errorAt; p.KeysStay && former != nil && former.errorRun.count > 0 {
+		former.errorRun.left |= core.KeySetOf(core.KeyHash(s.Key))
 	}
 	key.errorAt = nil
 	if s.Key != 0 {

@@ -61,7 +61,7 @@ type Pool struct {
 	Rest  time.Duration // the first time for which a failing node gets no keys
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
-	// KeysStay is set for sessions, which do not return to a node that they have left.
+	// KeysStay is set for remembered sessions, which do not return to a node that they have left.
 	KeysStay bool
 	// Limited is set if the nodes have a hard limit of requests in flight.
 	Limited bool
@@ -129,7 +129,8 @@ func (p *Pool) AtFault(n *Node) bool {
 	case n.failing:
 		return true
 	case sources > 1:
-		return sources >= p.Burst || sources > (n.served.all()&^n.failedKeys).Len()
+		spared := n.served.all() &^ (n.failedKeys | n.errorRun.left)
+		return sources >= p.Burst || sources > spared.Len()
 	}
 	return n.failedKeys.Len() == 1 && p.served.all()&^n.failedKeys == 0
 }

@@ -442,8 +442,9 @@ func TestSlowNodeGetsItsKeysBackOnceTheQueueHasMoved(t *testing.T) {
 }
 
 func TestSessionsThatHaveLeftDoNotExcuseTheirFormerNode(t *testing.T) {
-	for name, c := range map[string]struct{ keysStay, left, atFault bool }{
+	for name, c := range map[string]struct{ keysStay, left, recovered, atFault bool }{
 		"sessions that have left":           {keysStay: true, left: true, atFault: true},
+		"the node has recovered since":      {keysStay: true, left: true, recovered: true},
 		"sessions that are only idle":       {keysStay: true},
 		"keys of a cache, which can return": {left: true},
 	} {
@@ -459,6 +460,9 @@ func TestSessionsThatHaveLeftDoNotExcuseTheirFormerNode(t *testing.T) {
 		}
 		n.Out = false
 		f.tick()
+		if c.recovered {
+			f.respond(0, core.Succeeded, 1, 9)
+		}
 		f.respond(0, core.Failed, 1, 7, 8, 7, 8, 7)
 		if got := f.AtFault(n); got != c.atFault {
 			t.Errorf("%s: AtFault() = %t, want %t", name, got, c.atFault)
