@@ -99,6 +99,7 @@ type node struct {
 
 	outage      Cause // why the node cannot keep groups, now or within tableLag
 	outageAt    mono.Time
+	missedDrain bool      // a table closed it before its drain arrived here, so displaced may lack groups
 	displaced   int       // groups that will return to the node
 	returning   int       // those of displaced that it has room for now
 	displacedAt mono.Time // when the last of those groups left
@@ -170,6 +171,9 @@ func (p *Planner) observeNodes() {
 		}
 		p.observeMemory(n)
 		p.observeOutage(n)
+		if wasThere {
+			n.missedDrain = r.Closed && !n.Draining
+		}
 		n.back = p.hasUnits() && !wasThere && n.serves && !n.Draining
 		rejoined := weight == 0 && n.displaced > 0
 		if n.weight > 0 && weight != n.weight && !rejoined && p.hasUnits() {

@@ -361,3 +361,22 @@ func TestRebalanceWorksRightAfterAReturn(t *testing.T) {
 		t.Errorf("loads after the rebalance = %v, want about 200 each", f.loads())
 	}
 }
+
+func TestReturnAfterAMissedDrainIsNoJoin(t *testing.T) {
+	leader, follower := newFleet(t, 1, 3, times(60, 1)...), newFleet(t, 1, 3, times(60, 1)...)
+	follow := func() {
+		follower.now = follower.now.Add(steadyAfter)
+		follower.Table = leader.Table
+		follower.count()
+	}
+	leader.Nodes[0].Draining = true
+	leader.run(2 * time.Second)
+	follow() // the groups have left, and the table does not show why
+	leader.setDraining(0, true)
+	follow()
+	leader.setDraining(0, false)
+	follow()
+	if load, arrived := follower.loads()[0], follower.Arrived(); load != 0 || arrived {
+		t.Errorf("the node has %d connections, and Arrived() = %t; want 0 and false", load, arrived)
+	}
+}

@@ -225,8 +225,9 @@ func (p *Planner) assignUnits() {
 	for _, n := range p.nodes {
 		sortBySize(n.units)
 		// A returning node has or gets back its own groups, and no others. It counts as a new node
-		// only if it has none.
-		n.arrived = n.arrived || n.back && n.displaced == 0 && n.groups == n.pins || returned && n.recheck
+		// only if it has none. A balancer that has missed the drain leaves that decision to the others.
+		returnsEmpty := n.back && n.displaced == 0 && n.groups == n.pins && !n.missedDrain
+		n.arrived = n.arrived || returnsEmpty || returned && n.recheck
 		// A failure or split soon after a join can take the new node's groups away again.
 		wasEmpty := n.empty
 		n.empty = n.open() && !n.Doubted && n.displaced == 0 && n.groups == n.pins
