@@ -125,6 +125,7 @@ func (f *fleet) dial(b *balancer, d *batch) bool {
 	d.group.scattered = d.group.scattered || flees || isNew && d.group.split()
 	a.Live.Conns.Add(int64(d.size))
 	n.devices += d.size
+	n.leak = min(n.leak, mostMemory/float64(n.devices))
 	b.engine.add(d)
 	return true
 }

@@ -144,6 +144,8 @@ const (
 	// A node without a leak has room for the whole fleet.
 	idleMemory, deviceMemory = 0.1, 0.0003
 	saveHistoryEvery         = 5 * time.Second // as in package serve
+	// mostMemory bounds a leak: a running process cannot hold more than its memory and as much swap.
+	mostMemory = 2
 	// fullNoticed is how long a full node may still get new groups.
 	fullNoticed = 6 * time.Second
 )
