@@ -24,11 +24,12 @@ func TestEachRowOfTheFailureTableIsAsserted(t *testing.T) {
 		{"the primary of a database, if the URL names all hosts", "10 s", "TestThePrimaryIsFollowedAfterAFailOver BenchmarkPrimaryFailover"},
 		{"the clock of a balancer, if it is more than 5 minutes ahead and there is no shared database", "",
 			"TestAClockThatIsAheadIsNotFollowed TestBalancersRouteAlikeAfterAClockWasAhead TestMendPropagatesChangesRejectedForClockSkew"},
+		{"the same, if it is more than 5 minutes behind", "", "TestAClockThatIsAheadIsNotFollowed TestSeedsThatOnceFailed"},
 		{"the network between balancers", "10 s", "TestASplitNetworkIsServedAndHeals TestStaleReportsAreDropped BenchmarkHealedSplit BenchmarkSingleFaults"},
 		{"a backup of the database is restored", "5 s", "TestARestoredBackupMovesNothing BenchmarkRestoredBackup"},
 	}
 	var want, got []string
-	declared := testNames(t, "e2e", "internal/cli", "internal/plan/loads", "internal/plan/replica", "internal/store/sqlstore")
+	declared := testNames(t, "e2e", "internal/cli", "internal/plan/loads", "internal/plan/replica", "internal/store/sqlstore", "sim")
 	for _, row := range rows {
 		want = append(want, row.failure+": "+row.times)
 		for name := range strings.FieldsSeq(row.tests) {
