@@ -42,7 +42,7 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 		return core.Status{Pools: []core.PoolStatus{{ID: "fn", Nodes: []core.NodeStatus{{ID: "draining", Held: &core.Held{Deadline: &deadline}}}}}}
 	}
 	states := NodeStates(latest, status)
-	older := snapshot(func(n *core.NodeView) { n.EffectiveWeight = 0; n.Health = core.Unhealthy }) // differs from latest in every node
+	older := snapshot(func(n *core.NodeView) { n.EffectiveWeight, n.Health, n.Paced = 0, core.Unhealthy, true }) // differs from latest in every node
 	got := applyNodeStates(older, states, 8)
 	p := got.Pools[0]
 	if got.Seq != 8 || p.EffectiveWeight != 2*core.WeightOne || p.ActiveNodes != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
