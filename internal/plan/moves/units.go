@@ -224,13 +224,14 @@ func (p *Planner) assignUnits() {
 	})
 	for _, n := range p.nodes {
 		sortBySize(n.units)
+		ownsNone := n.displaced == 0 && n.groups == n.pins
 		// A returning node has or gets back its own groups, and no others. It counts as a new node
 		// only if it has none. A balancer that has missed the drain leaves that decision to the others.
-		returnsEmpty := n.back && n.displaced == 0 && n.groups == n.pins && !n.missedDrain
+		returnsEmpty := n.back && ownsNone && !n.missedDrain
 		n.arrived = n.arrived || returnsEmpty || returned && n.recheck
 		// A failure or split soon after a join can take the new node's groups away again.
 		wasEmpty := n.empty
-		n.empty = n.open() && !n.Doubted && n.displaced == 0 && n.groups == n.pins
+		n.empty = n.open() && !n.Doubted && ownsNone
 		n.arrived = n.arrived || n.empty && !wasEmpty && n.joinedAt != 0 && p.now.Sub(n.joinedAt) < outageCooldown
 		for _, units := range [...][]*unit{n.units, n.sleepers} {
 			for _, u := range units {

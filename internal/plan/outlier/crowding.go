@@ -100,7 +100,10 @@ func (r *errorRun) add(now mono.Time, took time.Duration) {
 
 // seemsBroken reports whether a node's errors in a row would keep it out of a pool that is not crowded.
 func (p *Pool) seemsBroken(n *Node) bool {
-	return n.Ejected && n.errorRun.count > 0 || n.errorRun.count >= p.minErrors() && p.AtFault(n)
+	if n.Ejected && n.errorRun.count > 0 {
+		return true
+	}
+	return n.errorRun.count >= p.minErrors() && p.AtFault(n)
 }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.
