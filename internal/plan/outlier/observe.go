@@ -22,8 +22,8 @@ type observed struct {
 	bit        uint64      // stands for the node in keyFacts
 	taken      [2]tally    // since the last Judge, by kind
 	relapses   int         // errors since then that do not count against the node, but are not those of a broken key
-	inFlight   float32     // at the last Collect
 	lag        mean        // levels above the usual ones, since the last step
+	inFlight   float32     // at the last Collect
 	level      float32     // follows the median of the good responses; 0 if there was none
 	unanswered float32     // the recent part of requests without a good response, also of keys that do not count
 	delayedRun uint8       // responses since the last one that was not delayed, at most queueRun

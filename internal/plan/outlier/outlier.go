@@ -96,11 +96,11 @@ type Node struct {
 	cut       uint32    // fullShare minus the share
 	changedAt mono.Time // time of the share's last change
 	restUntil mono.Time
-	rests     int // recent ones, at most maxDoublings
+	rests     int32            // recent ones, at most maxDoublings
+	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
 
 	observed
 	scores    [2]score
-	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
 	keyTrials [len(core.AvoidedKeys{})]keyTrial
 	slowTrial slowTrial
 }
