@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -12,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
 	"roost/internal/machine/listen"
@@ -292,7 +295,27 @@ func TestWaitingClientFollowsAReloadFromAServiceToAnOverlappingAddress(t *testin
 	}
 }
 
+// needSocketFilters skips the test if the supervisor may not hold back new connections from a socket
+// that is about to close. The kernel resets those that arrive just before the close.
+func needSocketFilters(t *testing.T) {
+	t.Helper()
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+	if errors.Is(err, unix.EPERM) {
+		t.Skip("this kernel requires CAP_NET_ADMIN for filters on TCP sockets")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestReloadsMoveOverlappingAddressesUnderClients(t *testing.T) {
+	needSocketFilters(t)
 	backend, _ := echo(t, "pool")
 	service := python(t)
 	narrow := porttest.Free(t)
