@@ -16,7 +16,7 @@ const First = "2c95dba"
 
 // All returns the commits of all releases, oldest first. Append each new release here.
 func All() []string {
-	return []string{First, "ae14ebb", "7803a147", "eb468b0b", "469a57ea", "4b0eedb1"}
+	return []string{First, "ae14ebb", "7803a147", "eb468b0b", "469a57ea", "4b0eedb1", "b52bd514"}
 }
 
 // Latest returns the commit of the latest release.
