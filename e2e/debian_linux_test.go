@@ -31,7 +31,7 @@ func newDebian(t *testing.T) string {
 		missing(t, "apt has no mirror configured")
 	}
 	root := shortDir(t)
-	mustRun(t, "", "env", online("unshare", "--mount", debootstrap, "--variant=minbase", "--include=systemd,systemd-sysv,logrotate,procps",
+	mustRun(t, "", "env", online("unshare", "--mount", debootstrap, "--variant=minbase", "--include=systemd,systemd-sysv,logrotate,needrestart,procps",
 		cmp.Or(*debianSuite, source[1]), root, source[2])...)
 	if err := os.Chmod(root, 0o755); err != nil {
 		t.Fatal(err)

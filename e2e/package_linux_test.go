@@ -18,6 +18,9 @@ func TestPackageUnderSystemd(t *testing.T) {
 	for name, scenario := range map[string]func(*packageSite, *testing.T){
 		"life":              (*packageSite).installAndRemove,
 		"failed upgrade":    (*packageSite).failUpgrades,
+		"crashes":           (*packageSite).restartAfterCrashes,
+		"wrong flag":        (*packageSite).stayDownWithAWrongFlag,
+		"needrestart":       (*packageSite).runNeedrestart,
 		"stop":              (*packageSite).stopWithAConnection,
 		"own unit":          (*packageSite).upgradeInOwnUnit,
 		"render unit":       (*packageSite).upgradeRenderUnit,
@@ -50,7 +53,7 @@ func TestPackageUnderSystemd(t *testing.T) {
 			s.shortenDrain(t)
 			s.hold(t, 7000)
 			upgrade(t, s)
-			s.sh(t, "systemctl kill --kill-who=main --signal=KILL roost")
+			s.sh(t, "systemctl kill --kill-who=main --signal=ABRT roost")
 			s.await(t, "systemctl show -P NRestarts roost", "1")
 			s.awaitState(t, "roost", "active success")
 			s.wantServed(t, 8080)
@@ -125,6 +128,53 @@ func (s *packageSite) failUpgrades(t *testing.T) {
 		s.configure(t, "", "")
 		s.sh(t, "roost upgrade")
 	})
+}
+
+// restartAfterCrashes sends SIGABRT, after which Go exits with the same status as after a panic.
+func (s *packageSite) restartAfterCrashes(t *testing.T) {
+	crash := func(unit, restarts string) {
+		t.Helper()
+		s.sh(t, "systemctl kill --kill-who=main --signal=ABRT "+unit)
+		s.await(t, "systemctl show -P NRestarts "+unit, restarts)
+		s.awaitState(t, unit, "active success")
+	}
+	crash("roost", "1")
+	s.sh(t, "roost upgrade")
+	s.await(t, "ps -o ppid= $(systemctl show -P MainPID roost)", "1")
+	crash("roost", "2")
+	s.wantServed(t, 8080)
+
+	s.sh(t, "systemctl stop roost; sed -i s/:443/:8443/ "+packageConfig+"; systemctl start roost-services roost-render")
+	crash("roost-render", "1")
+	crash("roost-services", "1")
+}
+
+func (s *packageSite) stayDownWithAWrongFlag(t *testing.T) {
+	s.write(t, "/etc/roost/agent.env", "")
+	for unit, verb := range map[string]string{"roost": "serve", "roost-render": "serve", "roost-services": "supervise", "roost-agent": "agent"} {
+		s.override(t, unit, "ExecStart=\nExecStart=/usr/bin/roost "+verb+" --nonsense")
+		s.try(t, "systemctl restart "+unit)
+		s.awaitState(t, unit, "failed exit-code")
+		s.await(t, "systemctl show -P NRestarts "+unit, "0")
+	}
+	s.await(t, "journalctl | grep -c 'unknown flag'", "4")
+	if _, code := s.try(t, "roost serve --nonsense"); code != 2 {
+		t.Errorf("outside a unit, a wrong flag gives exit code %d, want 2", code)
+	}
+}
+
+// runNeedrestart runs needrestart as Ubuntu Server does after each run of apt.
+func (s *packageSite) runNeedrestart(t *testing.T) {
+	const mainPID = "systemctl show -P MainPID roost"
+	finish := s.hold(t, 7000)
+	s.sh(t, installPackage)
+	upgraded := s.sh(t, mainPID)
+	out := s.sh(t, "DEBIAN_FRONTEND=noninteractive needrestart -l -r a -u NeedRestart::UI::stdio")
+	if _, deferred, _ := strings.Cut(out, "deferred"); !strings.Contains(deferred, "roost.service") {
+		t.Errorf("needrestart printed\n%s\nwant the restart of roost.service to be deferred", out)
+	}
+	s.await(t, mainPID, upgraded)
+	finish()
 }
 
 func (s *packageSite) stopWithAConnection(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strconv"
 	"syscall"
 
 	"roost/internal/machine/systemd"
@@ -28,7 +29,25 @@ func Main(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the program at once
-	return run(ctx, argsForBinaryName(args[0], args[1:]), os.Stdout, stderr)
+	usageStatus := takeUsageStatus()
+	if code := run(ctx, argsForBinaryName(args[0], args[1:]), os.Stdout, stderr); code != exitUsage {
+		return code
+	}
+	return usageStatus
+}
+
+// usageStatusVariable holds an exit status that replaces exitUsage. The systemd units set it, because the Go runtime
+// also exits with 2 after a panic or a fatal error, and only those should cause a restart.
+const usageStatusVariable = "ROOST_USAGE_STATUS"
+
+// takeUsageStatus returns the exit status for a usage error. Child processes do not inherit it.
+func takeUsageStatus() int {
+	status, err := strconv.ParseUint(os.Getenv(usageStatusVariable), 10, 8)
+	os.Unsetenv(usageStatusVariable)
+	if err != nil || status == exitOK {
+		return exitUsage
+	}
+	return int(status)
 }
 
 // Command returns the tree of commands, for man pages and completions.

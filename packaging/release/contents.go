@@ -53,6 +53,7 @@ func (r *release) contents(p platform) []file {
 	if p.os == "linux" {
 		add(r.source, "packaging/systemd/*.service", "systemd/", "/usr/lib/systemd/system/")
 		add(r.source, "packaging/linux/logrotate.conf", "logrotate.conf", "/etc/logrotate.d/roost")
+		add(r.source, "packaging/linux/needrestart.conf", "needrestart.conf", "/etc/needrestart/conf.d/roost.conf")
 		add(r.source, "packaging/systemd/sysusers.conf", "systemd/", "/usr/lib/sysusers.d/roost.conf")
 		add(r.source, "packaging/systemd/restart-backoff.conf", "systemd/", "/usr/share/roost/")
 		add(r.source, "packaging/systemd/roost.socket", "systemd/", "/usr/share/roost/") // an example
