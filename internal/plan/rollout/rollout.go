@@ -169,14 +169,13 @@ func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, no
 	}
 }
 
-// Settle returns the state in which a newcomer adopts no sessions if it already has half of its share. Those of a
-// node that leaves would overfill it. Call it after Next. It has no effect within maxGap of a join, because
-// more newcomers may follow.
+// Settle returns the state in which a lone newcomer adopts no sessions if it already has half of its share, unless
+// a rollout seems to be under way. Those of a node that leaves would overfill it. Call it after Next.
 //
 // count returns the sessions that each node has served lately. Only the time since the last join counts, because
 // a node that has restarted under its name has lost its earlier ones.
 func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now mono.Time) State {
-	if len(s.newcomers) == 0 || now.Sub(s.lastJoin) < maxGap {
+	if len(s.newcomers) == 0 || s.isUnderWay(now) {
 		return s
 	}
 	sessions := count(now.Sub(s.lastJoin))
@@ -192,6 +191,15 @@ func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now 
 		s.settled[n.ID] = float64(sessions[n.ID]) > all*float64(n.Weight)/weights/2
 	}
 	return s
+}
+
+// isUnderWay reports whether the joins so far look like a rollout, rather than like the restart or the addition of one
+// node. In doubt they do: an uneven pool recovers, but a session that moves twice is lost twice.
+func (s *State) isUnderWay(now mono.Time) bool {
+	sinceJoin := now.Sub(s.lastJoin)
+	moreMayJoin := sinceJoin < maxGap
+	replacesTheLeaver := len(s.leavers) == 1 && sinceJoin < window
+	return len(s.newcomers) > 1 || moreMayJoin || replacesTheLeaver
 }
 
 // IsNewcomer reports whether a node should get the sessions and conversations of nodes that leave.

@@ -231,22 +231,36 @@ func TestHistoryAppliesOnlyToItsOwnTables(t *testing.T) {
 	}
 }
 
-func TestNewcomerThatHasItsSessionsAdoptsNoMore(t *testing.T) {
-	for _, c := range []struct {
-		after    time.Duration
-		sessions int // of the newcomer; the others have 100
+func TestNewcomerThatHasItsSessionsAdoptsMoreOnlyInARollout(t *testing.T) {
+	replaced, added := []string{"abc", "abce"}, []string{"abcde"}
+	for name, c := range map[string]struct {
+		lists    []string      // that follow "abcd"
+		after    time.Duration // from the last list until node a drains
+		sessions int           // of each newcomer; the others have 100
 		want     string
-	}{{70 * time.Second, 100, ""}, {70 * time.Second, 30, "e"}, {time.Hour, 0, "e"}, {10 * time.Second, 100, "e"}} {
-		p := newPool(t, "abcd")
-		p.list("abcde")
-		p.wait(c.after)
-		p.list("Abcde")
-		p.State = p.Settle(func(within time.Duration) map[core.NodeID]int {
-			if within != c.after {
-				t.Errorf("sessions are counted for %v, want the %v since the join", within, c.after)
+	}{
+		"scale-in after a replacement":      {replaced, 70 * time.Second, 100, ""},
+		"the same, with few sessions":       {replaced, 70 * time.Second, 30, "e"},
+		"quick rollout that stops first":    {replaced, 10 * time.Second, 100, "e"},
+		"slow rollout, one node at a time":  {added, 5 * time.Minute, 100, "e"},
+		"slow rollout, all new nodes first": {[]string{"abcdef"}, time.Hour, 100, "ef"},
+		"scale-in long after a scale-out":   {added, time.Hour, 100, ""},
+		"the same, with an empty node":      {added, time.Hour, 0, "e"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPool(t, "abcd")
+			for _, list := range c.lists {
+				p.list(list)
 			}
-			return map[core.NodeID]int{"a": 100, "b": 100, "c": 100, "d": 100, "e": c.sessions}
-		}, p.now)
-		p.wantNewcomers(c.want)
+			p.wait(c.after)
+			p.list("A" + c.lists[len(c.lists)-1][1:])
+			p.State = p.Settle(func(within time.Duration) map[core.NodeID]int {
+				if within != c.after {
+					t.Errorf("sessions are counted for %v, want the %v since the join", within, c.after)
+				}
+				return map[core.NodeID]int{"a": 100, "b": 100, "c": 100, "d": 100, "e": c.sessions, "f": c.sessions}
+			}, p.now)
+			p.wantNewcomers(c.want)
+		})
 	}
 }
