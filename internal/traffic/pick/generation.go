@@ -24,7 +24,15 @@ const (
 	minAffinityWait = 3 * time.Second
 	// affinityWaitPerKiB is the time in which a busy server processes a KiB of prompt, about 250 tokens.
 	affinityWaitPerKiB = 100 * time.Millisecond
+	// maxSideRequest is the size up to which a request may be a side request. An agent's instructions and tools alone are larger.
+	maxSideRequest = 8 << 10
 )
+
+// isSideRequest reports whether a request of size bytes only accompanies a turn with the same key, as one for a
+// title does. Otherwise the two may belong to parallel agents.
+func isSideRequest(size, turn int64) bool {
+	return size <= maxSideRequest && turn > 4*max(size, 1<<10)
+}
 
 // affinity holds the state by which a generation decides which free slots it may take.
 type affinity struct {
@@ -32,6 +40,8 @@ type affinity struct {
 	history    int64      // the bytes that another node would have to process again
 	waits      bool       // that node is at its hard limit, and the request waits for it
 	queueBound float64    // see hasShortestQueue; 0 until it is computed
+
+	followsSideRequest bool // the other requests of its key, if any, are side requests
 }
 
 // affinityWait returns how long a request waits for its own node before it takes a slot of n. Processing
@@ -53,7 +63,8 @@ func (s *search) waited() time.Duration {
 // waitsForOwn reports whether the request should wait if its node is full. A key that has a request
 // in flight may stand for many conversations with the same beginning.
 func (s *search) waitsForOwn() bool {
-	if s.request.Kind != core.Generation || s.keyLoad.InFlight > 0 {
+	sharesKey := s.keyLoad.InFlight > 0 && !s.affinity.followsSideRequest
+	if s.request.Kind != core.Generation || sharesKey {
 		return false
 	}
 	return s.request.QueuedAt != 0 || s.pool.Live.Waiting.Load() < int64(s.pool.Settings.QueueLen)

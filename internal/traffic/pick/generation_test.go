@@ -166,3 +166,35 @@ func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
 	}
 	begin(t, p, k, generation(2*time.Second), o[2], core.WhyRemembered)
 }
+
+func TestTurnWaitsBehindSideRequestsButNotBehindAParallelAgent(t *testing.T) {
+	for name, c := range map[string]struct {
+		inFlight []uint32 // KiB; the first one takes the only slot of the conversation's node
+		turn     uint32
+		waits    bool
+	}{
+		"title":                  {[]uint32{1}, 200, true},
+		"title and topic":        {[]uint32{1, 3}, 200, true},
+		"agent of the same size": {[]uint32{200}, 200, false},
+		"agent that just began":  {[]uint32{20}, 200, false},
+		"two short chats":        {[]uint32{2}, 6, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, k, o := conversations(t, 1)
+			k.Size = c.turn << 10
+			turn(t, p, k, o[0], core.WhyLeastBusy)
+			for _, kib := range c.inFlight {
+				k.Size = kib << 10
+				if _, refusal := pick.Begin(p, k, generation(0), 1, now); refusal != core.NotRefused {
+					t.Fatalf("the request of %d KiB was refused with %v", kib, refusal)
+				}
+			}
+			k.Size = c.turn << 10
+			if c.waits {
+				waitsFor(t, p, k, generation(0), o[0])
+			} else {
+				begin(t, p, k, generation(0), o[1], core.WhyLeastBusy)
+			}
+		})
+	}
+}
