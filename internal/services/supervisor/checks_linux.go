@@ -32,7 +32,7 @@ func (p *program) checkServer(ctx context.Context, r core.Readiness, port int) e
 
 func passes(status int) bool { return status >= 200 && status <= 399 }
 
-// checkHosts requests the check's path for localhost, and for the route's host if the program rejects that
+// checkHosts requests the check's path for localhost, and for the route's host if the program rejects or redirects that
 // name. The name that has passed goes first from then on, because Django reports each rejection as an error.
 func (p *program) checkHosts(ctx context.Context, address string, r core.Readiness) (status int, err error) {
 	first, second := "localhost", r.Host
@@ -40,15 +40,23 @@ func (p *program) checkHosts(ctx context.Context, address string, r core.Readine
 		first, second = second, first
 	}
 	status, err = checkHTTP(ctx, address, first, r.HTTP)
-	rejected := status/100 == 4 || errors.Is(err, io.EOF) // nginx's "return 444" only closes the connection
-	if !rejected || second == "" {
+	redirected := first == "localhost" && status/100 == 3 // the web server may do that without the application
+	inconclusive := redirected || rejectsHost(status, err)
+	if !inconclusive || second == "" {
 		return status, err
 	}
-	status, err = checkHTTP(ctx, address, second, r.HTTP)
-	if passes(status) {
+	secondStatus, err := checkHTTP(ctx, address, second, r.HTTP)
+	if redirected && secondStatus/100 == 4 { // such as a site that requires a password
+		return status, nil
+	}
+	if passes(secondStatus) {
 		p.wantsHost.Store(second == r.Host)
 	}
-	return status, err
+	return secondStatus, err
+}
+
+func rejectsHost(status int, err error) bool {
+	return status/100 == 4 || errors.Is(err, io.EOF) // nginx's "return 444" only closes the connection
 }
 
 func checkHTTP(ctx context.Context, address, host, path string) (status int, err error) {

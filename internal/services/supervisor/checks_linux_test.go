@@ -14,19 +14,24 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 	t.Parallel()
 	const closes = 0
 	for _, c := range []struct {
-		localhost int // the route's host always gets 200
-		passes    bool
-		asked     string // in two checks
+		localhost, shop int
+		passes          bool
+		asked           string // in two checks
 	}{
-		{200, true, "localhost localhost"},
-		{502, false, "localhost localhost"},
-		{400, true, "localhost shop shop"},
-		{closes, true, "localhost shop shop"},
+		{200, 200, true, "localhost localhost"},
+		{502, 200, false, "localhost localhost"},
+		{400, 200, true, "localhost shop shop"},
+		{closes, 200, true, "localhost shop shop"},
+		{301, 200, true, "localhost shop shop"},
+		{302, 302, true, "localhost shop shop"},
+		{301, 500, false, "localhost shop localhost shop"},
+		{301, 401, true, "localhost shop localhost shop"},
 	} {
 		hosts := make(chan string, 4)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch hosts <- r.Host; {
 			case r.Host != "localhost":
+				w.WriteHeader(c.shop)
 			case c.localhost == closes:
 				panic(http.ErrAbortHandler)
 			default:
@@ -37,7 +42,7 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 		for range 2 {
 			err := p.checkServer(t.Context(), core.Readiness{HTTP: "/up", Host: "shop"}, server.Listener.Addr().(*net.TCPAddr).Port)
 			if (err == nil) != c.passes {
-				t.Errorf("status %d for localhost: checkServer() = %v, want a pass: %v", c.localhost, err, c.passes)
+				t.Errorf("status %d for localhost and %d for shop: checkServer() = %v, want a pass: %v", c.localhost, c.shop, err, c.passes)
 			}
 		}
 		server.Close()
@@ -46,7 +51,7 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 			asked = append(asked, <-hosts)
 		}
 		if got := strings.Join(asked, " "); got != c.asked {
-			t.Errorf("status %d for localhost: the checks asked %q, want %q", c.localhost, got, c.asked)
+			t.Errorf("status %d for localhost and %d for shop: the checks asked %q, want %q", c.localhost, c.shop, got, c.asked)
 		}
 	}
 }
