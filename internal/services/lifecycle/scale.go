@@ -56,6 +56,8 @@ type Scale struct {
 	From         int64         // start of the current measurement period
 	Used         time.Duration // CPU time used since From
 	Busy         float64       // CPUs in use in the previous period
+
+	trial trial // not saved, because only a balancer counts requests
 }
 
 // Load is the current load of one instance.
@@ -66,6 +68,7 @@ type Load struct {
 	Shares   bool          // it has no queue of its own, and accepts from the first instance's
 	Shunned  bool          // as in Machine
 	Requests int           // behind a pool, requests that have no response yet
+	Work     time.Duration // as in core.RequestFigures
 }
 
 // serves reports whether the queue of the instance at index n is served by an instance that is not shunned.
@@ -79,7 +82,7 @@ func serves(all []Load, n int) bool {
 // configuration. start is how long the program takes to start listening.
 func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load) (why string) {
 	n, ready, waiting := len(all), 0, 0
-	requests := 0
+	requests, work := 0, time.Duration(0)
 	for i, l := range all {
 		if l.Ready {
 			ready++
@@ -88,6 +91,7 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 		if serves(all, i) {
 			waiting += l.Waiting
 			requests += l.Requests
+			work += l.Work
 		}
 	}
 	if ready != s.Ready {
@@ -105,9 +109,11 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	if since(&s.QueuedSince, waiting > 0 && waiting >= ready, now); s.QueuedSince == now {
 		s.Queue = waiting
 	}
-	fewerSuffice := waiting == 0 && requests <= n-step && s.Busy < lowLoadShare*float64(n-step)
 	anyShunned := slices.ContainsFunc(all, func(l Load) bool { return l.Shunned }) // its stand-in must stay
-	since(&s.LowLoadSince, fewerSuffice && !anyShunned, now)
+	calm := waiting == 0 && !anyShunned && s.Busy < lowLoadShare*float64(n-step)
+	since(&s.LowLoadSince, calm && requests <= n-step, now)
+	delay := max(s.Keep, scaleDownDelay, scaleDownStartFactor*start)
+	trialDue := s.trial.observe(now, calm, work, n-1, delay)
 
 	least := max(of.Min, 1)
 	s.Want = min(max(n, least), max(of.Max, 1))
@@ -124,13 +130,16 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	case s.Want != n:
 	case why != "":
 		s.Want = min(n+step, of.Max)
+		s.trial.noteScaleUp(now)
 		if s.ScaledDownAt > 0 && !long(s.ScaledDownAt, flapWindow) {
 			s.Keep = min(2*max(s.Keep, scaleDownDelay), maxScaleDownDelay)
 		} else {
 			s.Keep = scaleDownDelay
 		}
-	case n > least && long(s.LowLoadSince, max(s.Keep, scaleDownDelay, scaleDownStartFactor*start)):
+	case n > least && long(s.LowLoadSince, delay):
 		s.Want, s.ScaledDownAt, why = max(n-step, least), now, "load is low"
+	case n > least && trialDue && requests > n-step:
+		s.Want, s.trial.began, why = n-1, now, "requests only wait"
 	}
 	every := scaleCheckInterval
 	switch {

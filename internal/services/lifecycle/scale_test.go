@@ -217,12 +217,38 @@ func TestQueueOfAShunnedInstanceGetsNoConnections(t *testing.T) {
 func TestScaleKeepsInstancesThatAreInUse(t *testing.T) {
 	for name, all := range map[string][]Load{
 		"beside a shunned one":      {{Ready: true, Shunned: true, Waiting: 5}, {Ready: true}},
-		"with requests in progress": {{Ready: true, Requests: 2}, {Ready: true, Requests: 1}},
+		"with requests in progress": {{Ready: true, Requests: 2, Work: 2 * scaleCheckInterval}, {Ready: true, Requests: 1, Work: scaleCheckInterval}},
 	} {
 		for s := (Scale{Next: 1}); s.Next < int64(time.Minute); {
 			if why := s.Step(s.Next, core.Service{Max: 4}, 0, all); s.Want != 2 {
 				t.Fatalf("%s: Want = %d because %s, want 2", name, s.Want, why)
 			}
+		}
+	}
+}
+
+// Ten long requests are always in progress, for half an hour after a burst has started four instances.
+func TestScaleFindsTheInstancesThatLongRequestsNeed(t *testing.T) {
+	for name, c := range map[string]struct{ threads, want, mostScaleUps int }{
+		"long polls": {threads: 1000, want: 1},
+		"slow jobs":  {threads: 4, want: 3, mostScaleUps: 3},
+	} {
+		s, scaleUps := Scale{Next: 1, Want: 4}, 0
+		var wrong time.Duration
+		for s.Next < int64(30*time.Minute) {
+			now, all := s.Next, slices.Repeat([]Load{{Ready: true}}, s.Want)
+			all[0].Requests = 10
+			all[0].Waiting = max(0, 10-c.threads*len(all))
+			s.Step(now, core.Service{Max: 4}, 0, all)
+			if s.Want > len(all) {
+				scaleUps++
+			}
+			if s.Want != c.want {
+				wrong += time.Duration(s.Next - now)
+			}
+		}
+		if wrong > 35*time.Second || scaleUps > c.mostScaleUps {
+			t.Errorf("%s: the number of instances was not %d for %v, and rose %d times; want at most 35 s and %d times", name, c.want, wrong, scaleUps, c.mostScaleUps)
 		}
 	}
 }
