@@ -25,12 +25,13 @@ import (
 )
 
 // deployedSite is a node.js site without a signal handler. Its version is its argument, or else the content
-// of the file "version". It does not listen while the file "hold" exists.
+// of the file "version". It does not listen while the file "hold" exists, and hangs once "hang" does.
 const deployedSite = `const fs = require("fs"), dir = __dirname
 const version = process.argv[2] || fs.readFileSync(dir + "/version", "utf8")
 if (version.startsWith("broken")) require("module-of-" + version)
 const id = require("crypto").randomUUID()
 const server = require("http").createServer((q, a) => q.resume().on("end", () => {
+	if (fs.existsSync(dir + "/hang")) for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
 	if (q.url == "/up" && version == "unready") a.statusCode = 503
 	if (q.url == "/work") for (const end = Date.now() + 20; Date.now() < end; );
 	const respond = () => a.setHeader("Node", version + " " + id).end()
@@ -52,6 +53,7 @@ type deployedService struct {
 	pooled       bool
 	flags        []string // of roost serve
 	route, pool  map[string]any
+	spare        []string // nodes of the pool "spare", if any
 	service      map[string]any
 	dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	client       *http.Client
@@ -88,7 +90,14 @@ func (d *deployedService) configure(t *testing.T, version string) string {
 	if d.pooled {
 		delete(listener, "service")
 		config["routes"] = []any{d.route}
-		config["pools"] = map[string]any{"app": d.pool}
+		pools := map[string]any{"app": d.pool}
+		if d.spare != nil {
+			pools["spare"] = map[string]any{"nodes": d.spare}
+		}
+		config["pools"] = pools
+		if d.pool["service"] == nil {
+			delete(config, "services")
+		}
 	}
 	text, err := json.Marshal(config)
 	if err != nil {

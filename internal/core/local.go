@@ -13,12 +13,19 @@ import (
 type LocalNode struct {
 	Retry   atomic.Int32 // seconds for Retry-After while the program cannot start; otherwise 0
 	Trouble atomic.Pointer[Trouble]
-	Asleep  atomic.Bool // the next client wakes the program
+	// Hang is set for all instances of a service while all those that run are hung. It applies only in
+	// pools with a fallback. In others, clients would have nowhere better to go.
+	Hang   atomic.Pointer[Trouble]
+	Asleep atomic.Bool // the next client wakes the program
 
 	Preferred atomic.Bool // requests without a written key, and new sessions, go here first
 	// Replaced is the time before which connections led to a program that is being
 	// stopped. The engine does not reuse them, and closes the upgraded ones.
 	Replaced mono.Atomic
+
+	// Unaccepted holds the source ports of the connections that were still queued when the instance was removed.
+	// No program has read their requests. It is set before they are reset.
+	Unaccepted atomic.Pointer[map[uint16]bool]
 
 	Requests LocalRequests
 
@@ -31,6 +38,12 @@ func (l *Live) Replaced() mono.Time {
 		return local.Replaced.Load()
 	}
 	return 0
+}
+
+// HasTrouble reports whether the node is a local service that is not working.
+func (l *Live) HasTrouble() bool {
+	local := l.Local.Load()
+	return local != nil && (local.Trouble.Load() != nil || local.Hang.Load() != nil)
 }
 
 // Trouble describes a local service that is not working.

@@ -117,12 +117,13 @@ func (s *Services) note(status supervisor.Status) {
 	if s.blocked[status.ID] { // ignore a program that is still stopping on an earlier address
 		return
 	}
+	service, _ := serviceOf(status.ID)
+	defer s.shareHang(service)
 	if status.State == "removed" {
 		delete(s.states, status.ID)
 		return
 	}
 	s.share(new(s.states[status.ID]), &status)
 	s.states[status.ID] = status
-	service, _ := serviceOf(status.ID)
 	s.steer(service)
 }

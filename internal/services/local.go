@@ -42,9 +42,16 @@ func isAwake(status *supervisor.Status) bool {
 	return status.State == "starting" || status.State == "running"
 }
 
+func isReady(status *supervisor.Status) bool {
+	return status.State == "running" || status.State == "frozen"
+}
+
 // share passes a service's new status to the engine and the control plane. The caller holds s.mu.
 func (s *Services) share(old, status *supervisor.Status) {
 	l := s.local(status.ID)
+	if isReady(status) {
+		l.Unaccepted.Store(nil) // the instance may have been added again, and ports are reused
+	}
 	if old.ID == "" || isAwake(old) != isAwake(status) {
 		l.Asleep.Store(!isAwake(status))
 	}
@@ -59,11 +66,37 @@ func (s *Services) share(old, status *supervisor.Status) {
 		fallthrough
 	case status.Failing:
 		trouble = &core.Trouble{Health: core.Unhealthy, Reason: cmp.Or(status.Problem, "the program cannot start")}
-	case status.Problem != "" && status.State != "running" && status.State != "frozen":
+	case status.Problem != "" && !isReady(status):
 		trouble = &core.Trouble{Health: core.Checking, Reason: status.Problem}
 	}
 	l.Trouble.Store(trouble)
 	l.Retry.Store(int32(retry))
+}
+
+// shareHang updates core.LocalNode.Hang for the instances of a service. Stopped instances get it too, because
+// the cause may keep them from getting ready; the supervisor starts a spare to find out. The caller holds s.mu.
+func (s *Services) shareHang(service core.ServiceID) {
+	var hang *core.Trouble
+	var instances []core.ServiceID
+	anyResponds := false
+	for n := 1; ; n++ {
+		status, exists := s.states[instanceID(service, n)]
+		if !exists {
+			break
+		}
+		instances = append(instances, status.ID)
+		if status.Hangs {
+			hang = &core.Trouble{Health: core.Unhealthy, Reason: "the service " + status.Problem}
+		} else if isReady(&status) {
+			anyResponds = true
+		}
+	}
+	if anyResponds {
+		hang = nil
+	}
+	for _, id := range instances {
+		s.local(id).Hang.Store(hang)
+	}
 }
 
 // wokenBy returns the client that woke a service. Behind a pool, the supervisor sees only the engine's

@@ -80,17 +80,6 @@ func getsRawTCP(cfg *core.Config, id core.ServiceID) bool {
 	})
 }
 
-// leavingInstances returns the previously wanted instances that are missing from wanted.
-func (s *Services) leavingInstances(wanted []core.Service) (all []core.Service) {
-	for _, old := range s.configured() {
-		_, instance := serviceOf(old.ID)
-		if instance != "" && !slices.ContainsFunc(wanted, func(w core.Service) bool { return w.ID == old.ID }) {
-			all = append(all, old)
-		}
-	}
-	return all
-}
-
 // noteDiverted makes the engine give up its connections to a program that is being stopped. Call it once
 // new connections reach the next program.
 func (s *Services) noteDiverted(status *supervisor.Status) {

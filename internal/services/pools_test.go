@@ -105,3 +105,20 @@ func TestServiceBehindATCPListenerIsMarked(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceHangsOnlyWhileNoInstanceResponds(t *testing.T) {
+	for other, want := range map[string]bool{"stopped": true, "starting": true, "running": false, "frozen": false} {
+		s := New(&core.Config{}, Options{})
+		s.note(supervisor.Status{ID: "shop@2", State: "running", Hangs: true})
+		s.note(supervisor.Status{ID: "shop@1", State: other})
+		for id, l := range s.locals {
+			if got := l.Hang.Load() != nil; got != want {
+				t.Errorf("with a hung and a %s instance, %s counts as hung: %v, want %v", other, id, got, want)
+			}
+		}
+		s.note(supervisor.Status{ID: "shop@2", State: "removed"})
+		if s.local("shop@1").Hang.Load() != nil {
+			t.Errorf("a %s instance counts as hung after the hung one was removed", other)
+		}
+	}
+}

@@ -69,7 +69,7 @@ type Services struct {
 	applied bool                    // an Apply of this process has succeeded
 	wanted  []core.Service          // as returned by supervised
 	changed map[core.ServiceID]bool // see TakeChanged
-	leaving bool                    // the supervisor has instances that are no longer wanted
+	leaving []core.Service          // instances that the supervisor still has, but that are no longer wanted
 	states  map[core.ServiceID]supervisor.Status
 	blocked map[core.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
 	locals  map[core.ServiceID]*localNode
@@ -231,30 +231,12 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 	}
 	s.mu.Lock()
 	s.noteChanged(wanted)
-	s.wanted, s.applied, s.leaving = wanted, true, len(leaving) > 0
+	s.wanted, s.applied, s.leaving = wanted, true, leaving
 	s.forgetLocals(cfg)
 	s.setScalers(cfg)
 	s.mu.Unlock()
 	s.look(ctx, client)
 	return released, nil
-}
-
-// Finish stops the instances that the last Apply left running. Call it once requests are no longer
-// routed to them.
-func (s *Services) Finish(ctx context.Context) {
-	s.updateMu.Lock()
-	defer s.updateMu.Unlock()
-	s.mu.Lock()
-	leaving, wanted := s.leaving, s.wanted
-	s.leaving = false
-	s.mu.Unlock()
-	ctx, cancel := s.withTimeout(ctx)
-	defer cancel()
-	if leaving {
-		if _, err := s.applyExcept(ctx, s.Client(), wanted, nil, anyService); err != nil {
-			s.o.Log.Warn("failed to stop instances that were removed from the configuration", "error", err)
-		}
-	}
 }
 
 // look fetches and records the status of all services.

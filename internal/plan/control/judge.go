@@ -85,7 +85,7 @@ func (w *World) readTraffic(p *pool, n *node) {
 // judgeTraffic updates one node's health with the outcomes that readTraffic took.
 func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 	before, settings, passive := n.health, p.healthSettings(n), n.passive
-	if trouble := troubleOf(n.live); trouble != nil || n.trouble != nil { // the supervisor's verdict takes precedence
+	if trouble := p.troubleOf(n); trouble != nil || n.trouble != nil { // the supervisor's verdict takes precedence
 		n.reset(now)
 		n.trouble = trouble
 		if trouble != nil {
@@ -122,11 +122,17 @@ func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 }
 
 // troubleOf returns why a node's local service is not working, or nil.
-func troubleOf(l *core.Live) *core.Trouble {
-	if local := l.Local.Load(); local != nil {
-		return local.Trouble.Load()
+func (p *pool) troubleOf(n *node) *core.Trouble {
+	local := n.live.Local.Load()
+	if local == nil {
+		return nil
 	}
-	return nil
+	hasFallback := p.conf.Settings.Fallback != "" || p.conf.Settings.RefuseUnhealthy
+	mayLeave := p.conf.Intent.Policy.Owner == core.Shared // an owner may still be working on its rooms
+	if hasFallback && mayLeave {
+		return cmp.Or(local.Hang.Load(), local.Trouble.Load())
+	}
+	return local.Trouble.Load()
 }
 
 // applyHealth acts on n's current health. It updates whether n is reported, dead for all

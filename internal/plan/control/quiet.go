@@ -80,7 +80,7 @@ func (w *World) findBusyPools(now mono.Time) {
 	}
 	for i := range a.watches {
 		w := &a.watches[i]
-		if n := readCounters(w.live).outcomes(); n != w.outcomes || !w.live.Samples.Empty() || troubleOf(w.live) != nil { // an abandoned request is only a sample
+		if n := readCounters(w.live).outcomes(); n != w.outcomes || !w.live.Samples.Empty() || w.live.HasTrouble() { // an abandoned request is only a sample
 			w.outcomes = n
 			a.add(w.pool)
 		}

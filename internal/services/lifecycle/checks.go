@@ -10,7 +10,7 @@ import "time"
 //     if clients get no response either.
 //  3. Any pass counts, however late it comes.
 //  4. A program that has not passed for failTime is reported. One lost check is not enough for that.
-//  5. It loses its clients only to a running instance that passes (shun.go).
+//  5. It loses its clients only to a running instance that passes (shun.go) or, if it hangs, to its pool's fallback.
 //  6. It is stopped only if it serves no client anyway: its clients are stuck, or go to other instances.
 //     Its next start could not get ready while the cause lies outside the program.
 
@@ -60,6 +60,14 @@ func (m *Machine) Failing() string {
 		return ""
 	}
 	return m.Checks.Failure
+}
+
+// Hangs reports whether a failing program responds to neither its check nor its clients.
+func (m *Machine) Hangs() bool {
+	p := &m.Progress
+	silent := m.Failing() != "" && m.Checks.Error == ""
+	stalled := p.StalledAt != 0 && m.ObservedAt-p.StalledAt >= int64(checkPause)
+	return silent && (stalled || p.Unconfirmed.clientsGiveUp())
 }
 
 // resetChecks treats the program as if it had just passed its first check.

@@ -18,16 +18,16 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 		cpu             float64  // fraction of a CPU
 		answers         bool
 		error           string
-		shunned         bool
+		shunned, hangs  bool
 		reported, ended time.Duration // after the first check
 		mostChecks      int
 	}{
-		"hangs":                    {seen: notAccepting, reported: 10 * time.Second, ended: 65 * time.Second, mostChecks: 1},
-		"has deadlocked threads":   {seen: Observed{Unanswered: 3}, reported: 10 * time.Second, ended: 65 * time.Second, mostChecks: 3},
-		"loops":                    {seen: notAccepting, cpu: 1, reported: 2 * time.Minute, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
-		"waits for a child":        {seen: Observed{CheckQueued: true, Processes: 1}, reported: 10 * time.Second, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
-		"waits for a database":     {seen: slowRequest, reported: 10 * time.Second, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
-		"generates for an hour":    {seen: slowRequest, cpu: 1, reported: 2 * time.Minute, ended: never, mostChecks: 1},
+		"hangs":                    {seen: notAccepting, hangs: true, reported: 10 * time.Second, ended: 65 * time.Second, mostChecks: 1},
+		"has deadlocked threads":   {seen: Observed{Unanswered: 3}, hangs: true, reported: 10 * time.Second, ended: 65 * time.Second, mostChecks: 3},
+		"loops":                    {seen: notAccepting, cpu: 1, hangs: true, reported: 2 * time.Minute, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
+		"waits for a child":        {seen: Observed{CheckQueued: true, Processes: 1}, hangs: true, reported: 10 * time.Second, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
+		"waits for a database":     {seen: slowRequest, hangs: true, reported: 10 * time.Second, ended: 15*time.Minute + 5*time.Second, mostChecks: 1},
+		"generates for an hour":    {seen: slowRequest, cpu: 1, hangs: true, reported: 2 * time.Minute, ended: never, mostChecks: 1},
 		"hangs only in its check":  {seen: Observed{Unanswered: 1}, answers: true, reported: 65 * time.Second, ended: never, mostChecks: 8},
 		"the same, with no client": {reported: 65 * time.Second, ended: never, mostChecks: 8},
 		"returns errors":           {error: "status 503", reported: 10 * time.Second, ended: never, mostChecks: 720},
@@ -65,6 +65,9 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 		if reported != test.reported || ended != test.ended || checks > test.mostChecks {
 			t.Errorf("program that %s: reported after %v, stopped after %v (0 is never), %d checks; want %v, %v, at most %d",
 				name, reported, ended, checks, test.reported, test.ended, test.mostChecks)
+		}
+		if m.Hangs() != test.hangs {
+			t.Errorf("program that %s: Hangs() = %v, want %v", name, m.Hangs(), test.hangs)
 		}
 		if ended == never {
 			if m.Step(m.Next, Checked{Instance: 1}); m.Failing() != "" || m.Shunned() {

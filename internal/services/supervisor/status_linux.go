@@ -23,6 +23,7 @@ func (s *service) publish() {
 	if m.AwaitsTurn {
 		s.status.State = lifecycle.Starting.String()
 	}
+	s.status.Hangs = m.Hangs()
 	s.status.Diverted = s.diverted
 	s.status.Deploying = s.describeDeployment()
 	s.status.DeployError = s.deployment.Failure(m)

@@ -63,6 +63,7 @@ type Status struct {
 
 	Pooled  bool `json:"pooled,omitempty"`  // it has no listener of its own, so its client is the engine
 	Failing bool `json:"failing,omitempty"` // it fails its checks, and another instance in its pool passes them
+	Hangs   bool `json:"hangs,omitempty"`   // it responds to neither its checks nor its clients
 
 	Crashes int       `json:"crashes,omitempty"` // of all instances
 	Repeats int       `json:"repeats,omitempty"` // the latest crashes, each within crashMemory of the one before

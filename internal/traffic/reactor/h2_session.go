@@ -334,6 +334,9 @@ func (l *loop) sessionBroke(c *conn, why error) {
 
 func (l *loop) closeSession(s *session, why error) {
 	c := s.conn
+	if c.toNode && l.wasUnaccepted(c, c.idleConns.live) {
+		why = errUnaccepted
+	}
 	l.endSession(s, why)
 	l.close(c)
 }
