@@ -22,6 +22,8 @@ ROUNDS = 0
 FAULTS =
 BASE = release
 SCENES = 0:360
+# make mutate tries a sample of the mutants of these packages.
+SAMPLED = $(addprefix internal/,plan/moves plan/place plan/intent plan/replica plan/control+sim traffic/admit services/lifecycle)
 
 # Use the release flags, so that builds, linters and tests share one set of compiled packages. Binaries are linked without debug
 # information, so the compiler need not write it. "go tool" ignores these flags and would compile everything again, so tools are
@@ -117,8 +119,10 @@ scenes: ## generated scenes in which the tree is worse or better than BASE: rele
 	@bin/scenes -base '$(BASE)' -scenes '$(SCENES)' $(ARGS)
 
 .PHONY: mutate
-mutate: ## plant faults in the rules for nodes, and fail if their tests catch under 90 %: about 10 minutes
+mutate: ## plant faults in the packages that decide, and fail if their tests catch under 90 %; SEED=n repeats the samples
 	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/retry internal/plan/health internal/plan/outlier internal/plan/rollout internal/core/keyload
+	@seed=$(SEED); failed=0; echo "seed $$seed"; for package in $(SAMPLED); do \
+	  $(GO) run ./testrun/mutate -sample 100 -seed $$seed $(ARGS) $$package || failed=1; done; exit $$failed
 
 .PHONY: faults
 faults: ## three real balancers under random faults, with each store: about 5 minutes; needs root; SEED=n repeats a run

@@ -8,13 +8,34 @@ import (
 	"strings"
 )
 
+// switchSource is added to the mutated package. If $MUTANTS_REACHED names a file, a test sets the byte of each mutant
+// that it reaches. The file is mapped, so that this allocates nothing, and child processes count too.
 const switchSource = `package %s
 
-import ("os"; "strconv")
+import ("os"; "strconv"; "syscall")
 
 var activeMutant, _ = strconv.Atoi(os.Getenv("MUTANT"))
 
-func mutant(number int) bool { return number == activeMutant }
+var reachedMutants = func() []byte {
+	f, err := os.OpenFile(os.Getenv("MUTANTS_REACHED"), os.O_RDWR, 0)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	size, _ := f.Seek(0, 2)
+	all, err := syscall.Mmap(int(f.Fd()), 0, int(size), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
+	if err != nil {
+		panic(err)
+	}
+	return all
+}()
+
+func mutant(number int) bool {
+	if reachedMutants != nil && reachedMutants[number] == 0 {
+		reachedMutants[number] = 1
+	}
+	return number == activeMutant
+}
 `
 
 // mutation wraps a node in two texts. Their verb is the mutant's number.

@@ -1,41 +1,46 @@
 // Mutate measures how many planted faults the short tests of packages catch.
 //
-//	mutate [-least PERCENT] PACKAGE...
+//	mutate [-least PERCENT] [-sample N] [-seed N] [-match REGEXP] PACKAGE[+PACKAGE...]...
 //
 // A mutant negates a comparison or a condition, drops an operand of && or ||, or deletes an assignment or a
-// call. Each package is compiled once with all its mutants, and an environment variable turns one on. Only the
-// package's own tests count. A mutant that makes them hang is caught. Mutate lists the others.
+// call. Each package is compiled once with all its mutants, and an environment variable turns one on. The
+// package's own tests count, and those of the packages after a plus sign. Only the tests that reach a mutant run
+// for it, the quickest first. A mutant that makes them hang is caught. Mutate lists the others.
 package main
 
 import (
-	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
-	"go/build"
 	"log"
+	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
 func main() {
 	log.SetFlags(0)
+	var choice selection
 	least := flag.Float64("least", 90, "fail if the tests catch a smaller `percentage` of all mutants")
+	flag.IntVar(&choice.size, "sample", 0, "try only this `number` of mutants in each package; 0 tries all")
+	flag.Uint64Var(&choice.seed, "seed", 1, "the seed of the sample")
+	flag.TextVar(&choice.match, "match", regexp.MustCompile(""), "try only the mutants whose line in the output matches this `regexp`")
 	flag.Parse()
 	var all, caught int
-	for _, dir := range flag.Args() {
-		mutants, survivors, err := mutatePackage(dir)
+	for _, arg := range flag.Args() {
+		dirs := strings.Split(arg, "+")
+		mutants, survivors, err := mutatePackage(dirs, &choice)
 		if err != nil {
-			log.Fatalf("mutate %s: %v", dir, err)
+			log.Fatalf("mutate %s: %v", dirs[0], err)
 		}
 		for _, m := range survivors {
 			fmt.Println(m)
 		}
-		fmt.Printf("%s: caught %d of %d\n", dir, mutants-len(survivors), mutants)
+		fmt.Printf("%s: caught %d of %d\n", dirs[0], mutants-len(survivors), mutants)
 		all += mutants
 		caught += mutants - len(survivors)
 	}
@@ -46,79 +51,71 @@ func main() {
 	}
 }
 
-// mutatePackage returns the number of a package's mutants, and those that its tests miss.
-func mutatePackage(dir string) (_ int, survivors []string, _ error) {
+// selection holds the flags that choose mutants.
+type selection struct {
+	size  int
+	seed  uint64
+	match regexp.Regexp
+}
+
+// of returns the numbers of the chosen mutants, in ascending order.
+func (s *selection) of(mutants []string) (numbers []int) {
+	for _, i := range rand.New(rand.NewPCG(s.seed, 0)).Perm(len(mutants)) {
+		isFull := s.size > 0 && len(numbers) == s.size
+		if !isFull && s.match.MatchString(mutants[i]) {
+			numbers = append(numbers, i+1)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers
+}
+
+// mutatePackage tries the chosen mutants of dirs[0] with the tests of all dirs. It returns their number, and those
+// that the tests miss.
+func mutatePackage(dirs []string, choice *selection) (_ int, survivors []string, _ error) {
 	temp, err := os.MkdirTemp("", "mutate")
 	if err != nil {
 		return 0, nil, err
 	}
 	defer os.RemoveAll(temp)
-	binary := filepath.Join(temp, "test")
-	mutants, err := compile(dir, temp, binary)
+	mutants, err := writeOverlay(dirs[0], temp)
 	if err != nil {
 		return 0, nil, err
 	}
-	passes := func(mutant int, timeout time.Duration) bool {
-		ctx, cancel := context.WithTimeout(context.Background(), timeout)
-		defer cancel()
-		cmd := exec.CommandContext(ctx, binary, "-test.short", "-test.failfast")
-		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), fmt.Sprint("MUTANT=", mutant))
-		return cmd.Run() == nil
+	numbers := choice.of(mutants)
+	verdicts := make([]verdict, len(numbers))
+	for _, dir := range dirs {
+		s, err := newSuite(dir, temp, len(mutants))
+		if err != nil {
+			return 0, nil, err
+		}
+		inParallel(len(numbers), func(i int) {
+			if verdicts[i] != caught {
+				verdicts[i] = max(verdicts[i], s.try(numbers[i]))
+			}
+		})
 	}
-	began := time.Now()
-	if !passes(0, 10*time.Minute) {
-		return 0, nil, fmt.Errorf("its tests fail without a mutant")
+	for i, number := range numbers {
+		switch verdicts[i] {
+		case unreached:
+			survivors = append(survivors, mutants[number-1]+" (no test reaches it)")
+		case missed:
+			survivors = append(survivors, mutants[number-1])
+		}
 	}
-	timeout := 5*time.Since(began) + 3*time.Second
-	survives := make([]bool, len(mutants))
+	return len(numbers), survivors, nil
+}
+
+// inParallel calls f for 0 to n-1 on all CPUs.
+func inParallel(n int, f func(int)) {
+	var next atomic.Int64
 	var workers sync.WaitGroup
-	for first := range runtime.GOMAXPROCS(0) {
+	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
-			for i := first; i < len(mutants); i += runtime.GOMAXPROCS(0) {
-				survives[i] = passes(i+1, timeout)
+			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+				f(i)
 			}
 		})
 	}
 	workers.Wait()
-	for i, m := range mutants {
-		if survives[i] {
-			survivors = append(survivors, m)
-		}
-	}
-	return len(mutants), survivors, nil
-}
-
-// compile builds the tests of a package with all mutants, and returns their descriptions.
-func compile(dir, temp, binary string) (mutants []string, _ error) {
-	pkg, err := build.ImportDir(dir, 0)
-	if err != nil {
-		return nil, err
-	}
-	sources := map[string][]byte{"mutant_switch.go": fmt.Appendf(nil, switchSource, pkg.Name)}
-	for _, name := range pkg.GoFiles {
-		file := filepath.Join(dir, name)
-		text, err := os.ReadFile(file)
-		if err == nil {
-			sources[name], mutants, err = instrument(file, text, mutants)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	replace := map[string]string{}
-	for name, text := range sources {
-		replace[filepath.Join(dir, name)] = filepath.Join(temp, name)
-		if err := os.WriteFile(filepath.Join(temp, name), text, 0o600); err != nil {
-			return nil, err
-		}
-	}
-	overlay := filepath.Join(temp, "overlay.json")
-	text, _ := json.Marshal(map[string]map[string]string{"Replace": replace}) // strings always marshal
-	if err := os.WriteFile(overlay, text, 0o600); err != nil {
-		return nil, err
-	}
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, "./"+dir)
-	cmd.Stderr = os.Stderr
-	return mutants, cmd.Run()
 }
