@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os/exec"
-	"runtime"
 	"slices"
 	"syscall"
 	"testing"
@@ -108,20 +107,4 @@ func TestUpgradeKeepsAgentNodesWithoutAGap(t *testing.T) {
 	l.begun(t, 400)
 	served(t, l, was, "")
 	stayed(t, was, "", m)
-}
-
-// awaitSmallAgent waits until an agent has released its startup memory. Only private memory counts:
-// the pages of the executable are shared, and the kernel drops them when it needs room.
-func (c *child) awaitSmallAgent(t testing.TB) {
-	t.Helper()
-	if runtime.GOOS != "linux" {
-		return
-	}
-	waittest.Within(t, promptly, func() string {
-		if private := c.memory(t, "RssAnon:"); private > 8<<20 {
-			return fmt.Sprintf("the agent has %d KiB of private memory, want at most 8 MiB", private>>10)
-		}
-		return ""
-	})
-	t.Logf("the agent has %d KiB of private memory and %d KiB of shared", c.memory(t, "RssAnon:")>>10, c.memory(t, "RssFile:")>>10)
 }

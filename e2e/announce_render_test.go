@@ -1,16 +1,11 @@
 package e2e
 
 import (
-	"context"
-	"encoding/base64"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strings"
-	"sync"
 	"testing"
 
-	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/plan/control"
@@ -65,20 +60,4 @@ func TestAnnouncementsReachNginxAndHAProxyAndBreakNeither(t *testing.T) {
 			}
 		})
 	}
-}
-
-// joinAsAgent joins the cluster from the test process, in the role of an agent.
-func joinAsAgent(t *testing.T, to *member) *gossip.Cluster {
-	t.Helper()
-	text, _ := os.ReadFile(to.key)
-	key, _ := base64.StdEncoding.DecodeString(string(text)) // gossip.New rejects an invalid key
-	c, err := gossip.New(gossip.Options{Self: core.Member{ID: "stranger", Roles: core.Agent, Incarnation: core.Incarnation{1}}, Cluster: "roost",
-		Bind: "127.0.0.1:0", Keys: [][]byte{key}, Seeds: func(context.Context) []string { return []string{to.gossip} }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var running sync.WaitGroup
-	running.Go(func() { c.Run(t.Context()) })
-	t.Cleanup(running.Wait)
-	return c
 }

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -15,94 +14,6 @@ import (
 
 	"roost/internal/machine/waittest"
 )
-
-// announcingConfig has no pool. member.more adds rules to the announced list.
-const announcingConfig = `
-listeners:
-  web: { address: "%[1]s", debug_header: true }
-gossip: %[3]s
-store: "%[4]s"
-admin: { listen: "%[5]s" }
-announced:
-  - { domains: [ "*.example.com", 127.0.0.1 ], listener: web }
-%[6]s`
-
-func newAnnouncedTo(t testing.TB, rules string) *member {
-	t.Helper()
-	m := newMember(t, "lb1", "", freePorts(t, 3))
-	m.key, m.config, m.more = gossipKey(t), announcingConfig, rules
-	boot(t, m)
-	return m
-}
-
-// announcing is an agent with its directory of service files.
-type announcing struct {
-	*child
-	dir string
-}
-
-// startAgent starts an agent without state, so that its programs exit with it even if it is killed.
-func startAgent(t testing.TB, run func(string, ...string) *exec.Cmd, name, address string, to *member, args ...string) *announcing {
-	t.Helper()
-	dir := t.TempDir()
-	return &announcing{start(t, run(roostBinary(t), append([]string{"agent", "--services", dir, "--member", name, "--gossip", address,
-		"--join", to.gossip, "--gossip-key", to.key, "--drain", "1s", "--state", "off"}, args...)...)), dir}
-}
-
-func startLocalAgent(t testing.TB, name string, to *member, args ...string) *announcing {
-	t.Helper()
-	return startAgent(t, exec.Command, name, "127.0.0.1:0", to, args...)
-}
-
-// put writes the file of one service. Empty settings remove the file.
-func (a *announcing) put(t testing.TB, name, settings string, args ...any) {
-	t.Helper()
-	file := filepath.Join(a.dir, name+".yaml")
-	err := os.WriteFile(file, fmt.Appendf(nil, name+": { "+settings+" }\n", args...), 0o600)
-	if settings == "" {
-		err = os.Remove(file)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// clientOf returns a client that connects to address for every host name.
-func clientOf(t testing.TB, address string, dial func(context.Context, string, string) (net.Conn, error)) *http.Client {
-	c := newClient(t, false)
-	c.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, address) }
-	return c
-}
-
-func awaitAnswer(t testing.TB, c *http.Client, host string, status int) {
-	t.Helper()
-	waittest.Within(t, promptly, func() string {
-		resp, body, err := do(c, http.MethodGet, "http://"+host, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if resp.StatusCode != status {
-			return fmt.Sprintf("GET http://%s: status %s, body %q; want %d", host, resp.Status, body, status)
-		}
-		return ""
-	})
-}
-
-// awaitOutput waits until a command prints all lines, ignoring differences in white space.
-func (m *member) awaitOutput(t testing.TB, command string, lines ...string) {
-	t.Helper()
-	waittest.Within(t, promptly, func() string {
-		out := m.must(t, strings.Fields(command)...)
-		for _, line := range lines {
-			if !strings.Contains(strings.Join(strings.Fields(out), " "), line) {
-				return fmt.Sprintf("roost %s lacks %q:\n%s", command, line, out)
-			}
-		}
-		return ""
-	})
-}
-
-func portIn(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
 
 func TestAddingAndRemovingServicesDropsNoWebSocket(t *testing.T) {
 	m := newAnnouncedTo(t, "")

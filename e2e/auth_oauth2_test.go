@@ -193,13 +193,6 @@ func (s *loginSite) finishLogin(t testing.TB, page *tab, email, target string) (
 	return got
 }
 
-// pageSeen returns the response of inspect that a tab shows.
-func pageSeen(page *tab) (got seen) {
-	page.t.Helper()
-	page.eval(`JSON.parse(document.querySelector("pre").textContent)`, &got)
-	return got
-}
-
 // fetchSeen calls fetch with the given arguments, and returns the response of inspect. It bypasses the browser's cache.
 func fetchSeen(page *tab, args string) (got seen) {
 	page.t.Helper()

@@ -224,3 +224,7 @@ func listenOn(t testing.TB, addr string) net.Listener {
 	}
 	return ln
 }
+
+func portIn(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
+
+const onlyNode = "pools: { fn: { nodes: [ 'a=%s' ], health: { probe: none } } }"

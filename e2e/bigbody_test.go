@@ -1,46 +1,18 @@
 package e2e
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash"
 	"hash/crc32"
 	"io"
 	"net/http"
 	"os"
 	"runtime"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 )
-
-// pattern is a reader that produces left bytes in distinct blocks, and computes their checksum.
-type pattern struct {
-	left  int64
-	sum   hash.Hash32
-	n     uint64
-	block [64 << 10]byte
-	rest  []byte
-}
-
-func (p *pattern) Read(b []byte) (int, error) {
-	if p.left == 0 {
-		return 0, io.EOF
-	}
-	if len(p.rest) == 0 {
-		p.n++
-		binary.BigEndian.PutUint64(p.block[:], p.n)
-		p.rest = p.block[:min(int64(len(p.block)), p.left)]
-	}
-	n := copy(b, p.rest)
-	p.sum.Write(b[:n])
-	p.rest = p.rest[n:]
-	p.left -= int64(n)
-	return n, nil
-}
 
 // tally is the length and CRC-32C of a body.
 type tally struct {
@@ -181,22 +153,4 @@ func (b *balancer) resetPeak(t *testing.T) int64 {
 		t.Fatal(err)
 	}
 	return b.memory(t, "VmRSS:")
-}
-
-// memory reads a line of /proc/PID/status, in bytes.
-func (c *child) memory(t testing.TB, name string) int64 {
-	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) == 3 && f[0] == name {
-			if kib, err := strconv.ParseInt(f[1], 10, 64); err == nil {
-				return kib << 10
-			}
-		}
-	}
-	t.Fatalf("/proc/%d/status has no field %s", c.cmd.Process.Pid, name)
-	return 0
 }

@@ -26,11 +26,6 @@ var (
 	rabbitSettings = flag.String("rabbitmq.conf", "", "more `lines` for rabbitmq.conf")
 )
 
-const (
-	rabbitPassword = "secret"
-	rabbitPatience = 5 * time.Minute // for a node's start, or for all devices to log in
-)
-
 // rabbitNode is one node of a RabbitMQ cluster, on its own host.
 type rabbitNode struct {
 	*host

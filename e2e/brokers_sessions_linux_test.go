@@ -218,3 +218,8 @@ func mqttPacket(kind byte, parts ...[]byte) []byte {
 	body := slices.Concat(parts...)
 	return append(binary.AppendUvarint([]byte{kind}, uint64(len(body))), body...)
 }
+
+const (
+	rabbitPassword = "secret"
+	rabbitPatience = 5 * time.Minute // for a node's start, or for all devices to log in
+)

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
-
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
+
+	"roost/internal/machine/waittest"
 )
 
 // browserPatience bounds one call to Chromium, and one wait for a page.
@@ -255,4 +255,11 @@ func (p *tab) screenshot() []byte {
 	var shot struct{ Data []byte }
 	p.call("Page.captureScreenshot", cdp{"captureBeyondViewport": true}, &shot)
 	return shot.Data
+}
+
+// pageSeen returns the response of inspect that a tab shows.
+func pageSeen(page *tab) (got seen) {
+	page.t.Helper()
+	page.eval(`JSON.parse(document.querySelector("pre").textContent)`, &got)
+	return got
 }

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"roost/internal/format/pki/pkitest"
 )
 
 // ca signs the certificates of one test.
@@ -111,4 +113,12 @@ func serialOf(addr, name string, conf *tls.Config) (string, error) {
 	}
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0].SerialNumber.String(), nil
+}
+
+// expiringPair writes a certificate that has the given time left, and its key.
+func expiringPair(t *testing.T, dir files, name string, left time.Duration) (cert, key string) {
+	return dir.pair(t, name, pkitest.New(t, "ca").Issue(t, func(c *x509.Certificate) {
+		c.NotAfter = time.Now().Add(left)
+		c.NotBefore = c.NotAfter.AddDate(0, 0, -90)
+	}, name))
 }

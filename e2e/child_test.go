@@ -249,3 +249,8 @@ func readText(t testing.TB, path ...string) string {
 	}
 	return string(text)
 }
+
+func awaitLine(t testing.TB, c *child, text string) {
+	t.Helper()
+	c.stderr.await(t, 1, text, func(line string) bool { return strings.Contains(line, text) })
+}

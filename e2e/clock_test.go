@@ -2,13 +2,9 @@ package e2e
 
 import (
 	"fmt"
-	"path/filepath"
 	"testing"
-	"time"
 
-	"roost/internal/core"
 	"roost/internal/machine/waittest"
-	"roost/internal/store/stores"
 )
 
 // The leader has a node that was added while its clock was an hour ahead. The others reject that edit, but use the leader's table.
@@ -43,25 +39,4 @@ func TestBalancersRouteAlikeAfterAClockWasAhead(t *testing.T) {
 		waittest.For(t, m.name+" has the mended edit", func() bool { return m.status(t).Revision == ms[0].status(t).Revision })
 	}
 	routeAlike()
-}
-
-// membersWithFutureEdit returns stopped balancers. The first has added a node while its clock was an hour ahead.
-func membersWithFutureEdit(t *testing.T) []*member {
-	nodes := echoes(t, 2)
-	ms := newMembers(t, "sqlite", nodeList(nodes[0]))
-	s, err := stores.Open(t.Context(), filepath.Join(ms[0].state, "roost.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ahead := core.Stamp{Wall: uint64(time.Now().Add(time.Hour).UnixNano()), By: "lb1"}
-	err = s.Save(t.Context(), nil, &core.Edits{
-		Rev:    1,
-		Stamps: map[core.EditKey]core.Stamp{{Kind: "node", Pool: "default", Name: "n2"}: ahead},
-		Pools:  map[core.PoolID]core.PoolEdits{"default": {Nodes: []core.Node{{ID: "n2", Addr: nodes[1], Weight: core.WeightOne}}}},
-	})
-	s.Close()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ms
 }

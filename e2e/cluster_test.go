@@ -14,11 +14,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
+	"roost/internal/store/stores"
 )
 
 // member is a balancer in a cluster. Its name, addresses and state outlive its processes.
@@ -331,3 +333,38 @@ func but(ms []*member, one *member) []*member {
 
 // long reports whether tests should use realistic durations, such as minutes without a store or hundreds of rounds.
 func long() bool { return os.Getenv("ROOST_E2E_LONG") != "" }
+
+// awaitOutput waits until a command prints all lines, ignoring differences in white space.
+func (m *member) awaitOutput(t testing.TB, command string, lines ...string) {
+	t.Helper()
+	waittest.Within(t, promptly, func() string {
+		out := m.must(t, strings.Fields(command)...)
+		for _, line := range lines {
+			if !strings.Contains(strings.Join(strings.Fields(out), " "), line) {
+				return fmt.Sprintf("roost %s lacks %q:\n%s", command, line, out)
+			}
+		}
+		return ""
+	})
+}
+
+// membersWithFutureEdit returns stopped balancers. The first has added a node while its clock was an hour ahead.
+func membersWithFutureEdit(t *testing.T) []*member {
+	nodes := echoes(t, 2)
+	ms := newMembers(t, "sqlite", nodeList(nodes[0]))
+	s, err := stores.Open(t.Context(), filepath.Join(ms[0].state, "roost.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ahead := core.Stamp{Wall: uint64(time.Now().Add(time.Hour).UnixNano()), By: "lb1"}
+	err = s.Save(t.Context(), nil, &core.Edits{
+		Rev:    1,
+		Stamps: map[core.EditKey]core.Stamp{{Kind: "node", Pool: "default", Name: "n2"}: ahead},
+		Pools:  map[core.PoolID]core.PoolEdits{"default": {Nodes: []core.Node{{ID: "n2", Addr: nodes[1], Weight: core.WeightOne}}}},
+	})
+	s.Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ms
+}

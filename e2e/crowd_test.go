@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -198,4 +199,20 @@ func (c *crowd) disperse(t testing.TB) {
 		}
 	}
 	t.Logf("%d calls, %d failed; %d WebSockets with %d messages, %d dropped", len(calls), failed, len(c.echoClients), messages, dropped)
+}
+
+// masses returns the number of simultaneous connections to test with: 10,000, or fewer if the limit of open files is too low.
+func masses(t testing.TB) int {
+	t.Helper()
+	const wanted, spare = 10_000, 2000
+	var files syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+		t.Fatal(err)
+	}
+	n := wanted
+	if uint64(files.Max) < wanted+spare {
+		n = max(int(files.Max)-spare, int(files.Max)/2)
+		t.Logf("ATTENTION: a process may open %d files here: %d connections, not %d", files.Max, n, wanted)
+	}
+	return n
 }

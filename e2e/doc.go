@@ -36,6 +36,27 @@
 //	micromamba create --prefix /path/to/rabbitmq --channel conda-forge rabbitmq-server
 //	go test ./e2e -run '^$' -bench RabbitMQ -benchtime 1x -timeout 30m -rabbitmq /path/to/rabbitmq
 //
+// # Where helpers live
+//
+// A file with tests keeps only the helpers that no other file uses. A shared helper belongs in a file
+// without tests that is named for its subject, with the suffix _linux if it needs Linux. These are the
+// most used, without _test.go:
+//
+//	main                          finding, building and installing programs
+//	files, certs                  temporary directories, files and certificates
+//	child, child_memory           child processes, their output and their resources
+//	balancer                      starting a balancer and running its commands
+//	balancer_state                reading and awaiting its homes and status
+//	balancer_upgrade              replacing its binary
+//	released_binaries             earlier releases
+//	cluster, agents               several balancers, and agents
+//	node, *_server                nodes: this test binary, or real servers
+//	client, curl_client, browser  single clients
+//	load, crowd                   many requests, and many connections
+//	netns_linux, users_linux      hosts in network namespaces, and unprivileged users
+//
+// Helpers for one family of tests share its prefix, such as groups_site_linux and ui_checks.
+//
 // # The fault test
 //
 // make faults runs three balancers in network namespaces, with two agents, automatic certificates and

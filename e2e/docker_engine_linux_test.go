@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -223,4 +224,9 @@ func (e *dockerEngine) importImage(t testing.TB, name string, content map[string
 		args = append(args, "--change", instruction)
 	}
 	e.docker(t, append(args, files(t.TempDir()).write(t, "image.tar", archive.Bytes()), name)...)
+}
+
+// transport connects from the engine's host.
+func (e *dockerEngine) transport() *http.Transport {
+	return &http.Transport{DialContext: e.dial, DisableKeepAlives: true, ResponseHeaderTimeout: patience}
 }

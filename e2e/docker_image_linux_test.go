@@ -84,11 +84,6 @@ func (e *dockerEngine) awaitPool(t *testing.T, container, problem string, nodes 
 	})
 }
 
-// transport connects from the engine's host.
-func (e *dockerEngine) transport() *http.Transport {
-	return &http.Transport{DialContext: e.dial, DisableKeepAlives: true, ResponseHeaderTimeout: patience}
-}
-
 // fetch sends a GET request from the engine's host.
 func (e *dockerEngine) fetch(t *testing.T, url string) (status int, body string) {
 	t.Helper()

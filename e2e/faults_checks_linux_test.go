@@ -226,3 +226,6 @@ func (c *faultCluster) leaks() string {
 	}
 	return ""
 }
+
+// agreementTime is the time in which docs/guide/clusters.md promises agreement after a repair.
+const agreementTime = 10 * time.Second

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"flag"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -12,7 +11,8 @@ import (
 
 // The fault test treats a cluster as a black box: it uses only signals, firewalls, disks, the API and client traffic. Its files are:
 //
-//	faults_linux_test.go          the plan of a seed, and the course of a round
+//	faults_linux_test.go          the plan of a seed
+//	faults_round_linux_test.go    the course of a round
 //	faults_kinds_linux_test.go    the faults
 //	faults_cluster_linux_test.go  the network, nodes, agents, database and certificate authority
 //	faults_machine_linux_test.go  one balancer's processes and disk
@@ -26,18 +26,6 @@ var (
 	faultRounds = flag.Int("faults.rounds", 0, "with -faults.seed: the `number` of rounds; default: until each fault has occurred")
 	faultNames  = flag.String("faults.only", "", "with -faults.seed: the `faults` to choose from, separated by commas; default: all")
 )
-
-// agreementTime is the time in which docs/guide/clusters.md promises agreement after a repair.
-const agreementTime = 10 * time.Second
-
-// faultRound is one or two simultaneous faults.
-type faultRound struct {
-	faults   []fault
-	victims  []int // for each fault, the index of a balancer; 0 is the leader
-	duration time.Duration
-	newName  bool   // a host is added to the configuration, and needs a certificate
-	seed     uint64 // of the operator's edits
-}
 
 func TestClusterKeepsItsPromisesUnderFaults(t *testing.T) {
 	t.Parallel()
@@ -87,48 +75,4 @@ func planFaults(seed uint64, kinds []fault, rounds int) (plan []faultRound) {
 		deck = deck[n:]
 	}
 	return plan
-}
-
-// has reports whether a fault of the round has one of the traits.
-func (r faultRound) has(traits faultTraits) bool {
-	return slices.ContainsFunc(r.faults, func(f fault) bool { return f.traits&traits != 0 })
-}
-
-// play injects the faults of a round, makes edits while they last, repairs them, and checks the cluster.
-func (c *faultCluster) play(r faultRound) {
-	c.round = r
-	c.operator.rnd = rand.New(rand.NewPCG(r.seed, 0))
-	machines := c.leaderFirst()
-	var title []string
-	for i, f := range r.faults {
-		title = append(title, fmt.Sprintf("%s (%s)", f.name, machines[r.victims[i]].name))
-	}
-	c.logf("%s for %v; %s leads; new certificate: %v", strings.Join(title, " and "), r.duration, machines[0].name, r.newName)
-
-	if r.has(removesBalancer | cutsBalancers) {
-		// Without a shared store, the two other balancers keep the majority, and so must serve strict pools.
-		var refusing *faultMachine
-		if c.database == nil && len(r.faults) == 1 && r.has(removesBalancer) {
-			refusing = machines[r.victims[0]]
-		}
-		c.traffic.allow(strictRefusal, refusing)
-	}
-	orders := c.authority.Orders()
-	var repairs []func()
-	for i, f := range r.faults {
-		repairs = append(repairs, f.inject(c, machines[r.victims[i]]))
-	}
-	if r.newName {
-		c.addName()
-	}
-	c.operator.work(r.duration)
-	if !r.has(cutsBalancers | cutsNodes) {
-		c.expect("routing during the fault", c.limit, c.routesDiffer)
-	}
-	c.logf("repairing")
-	for _, repair := range repairs {
-		repair()
-	}
-	c.checkRepaired()
-	c.checkOrders(c.authority.Orders() - orders)
 }

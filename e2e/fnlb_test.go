@@ -76,11 +76,6 @@ func fnlb(t testing.TB, args ...string) *child {
 	return start(t, exec.Command(link, args...))
 }
 
-func awaitLine(t testing.TB, c *child, text string) {
-	t.Helper()
-	c.stderr.await(t, 1, text, func(line string) bool { return strings.Contains(line, text) })
-}
-
 // awaitFnlbNodes waits until /1/lb/nodes returns exactly want.
 func awaitFnlbNodes(t testing.TB, mgmt, want string) {
 	t.Helper()

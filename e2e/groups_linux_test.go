@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -72,47 +71,6 @@ func TestGroupsOfRealClientsStayTogether(t *testing.T) {
 		s.members[0].must(t, "nodes", "undrain", "n2")
 		s.awaitDevicesAt(t, "n2")
 	})
-}
-
-func (s *deviceSite) join(t testing.TB, node string) {
-	t.Helper()
-	s.members[0].must(t, "nodes", "add", node+"="+s.hosts[node].ip+":1884")
-	s.awaitDevicesAt(t, node)
-}
-
-// drain drains a node and checks that no device is left on it. It reads the kernel's socket table, because the server's log may lag.
-func (s *deviceSite) drain(t testing.TB, node string) {
-	t.Helper()
-	began, had := time.Now(), s.roll().loads()[node]
-	if had == 0 {
-		t.Fatalf("%s has no connections before the drain, want some", node)
-	}
-	s.members[0].must(t, "nodes", "drain", node, "--wait", "--timeout", "50s")
-	r := s.roll()
-	out, err := s.hosts[node].command("ss", "-Htn", "state", "established").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	peers := strings.Fields(strings.NewReplacer("[::ffff:", "", "]", "").Replace(string(out)))
-	t.Logf("%d connections were drained in %v", had, time.Since(began).Round(time.Millisecond))
-	errs := few{t: t}
-	defer errs.close()
-	for _, d := range r {
-		for _, open := range d.open() {
-			if open.node == node && slices.Contains(peers, open.peer) {
-				errs.Errorf("device is still connected to %s after drain --wait: %v", node, d)
-			}
-		}
-	}
-}
-
-// runConcurrently runs subtests concurrently, regardless of -parallel. It is for subtests that mostly wait.
-func runConcurrently(t *testing.T, names []string, test func(t testing.TB, name string)) {
-	var all sync.WaitGroup
-	for _, name := range names {
-		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, name) }) })
-	}
-	all.Wait()
 }
 
 // TestGroupsReuniteAfterAPartition cuts lb1 and n1 from the other balancers and nodes, while clients reach all balancers.

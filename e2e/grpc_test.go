@@ -4,24 +4,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net"
 	"net/http"
-	"os/exec"
 	"testing"
 	"time"
-
-	"roost/internal/machine/porttest"
 )
-
-// startGRPCServer starts gRPC's interoperability server.
-func startGRPCServer(t testing.TB, name string, args ...string) *process {
-	t.Helper()
-	server, addr := tool(t, "server"), porttest.Free(t)
-	_, port, _ := net.SplitHostPort(addr)
-	p := &process{child: start(t, exec.Command(server, append(args, "-port", port)...)), name: name, addr: addr}
-	p.listens(t, addr)
-	return p
-}
 
 // TestGRPCInteroperability runs gRPC's own test cases against gRPC's own server, through Roost.
 func TestGRPCInteroperability(t *testing.T) {

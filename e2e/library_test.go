@@ -15,12 +15,6 @@ import (
 	"roost/internal/admin/api"
 )
 
-// userModule returns the go.mod of a program that imports the module in the folder source.
-func userModule(t *testing.T, source string) []byte {
-	t.Helper()
-	return []byte(mustRun(t, source, "go", "list", "-m", "-f", "module user\ngo {{.GoVersion}}\nrequire {{.Path}} v0.0.0\nreplace {{.Path}} => {{.Dir}}"))
-}
-
 // libraryUser builds testdata/library in a module of its own, which may not download anything.
 func libraryUser(t *testing.T) string {
 	t.Helper()

@@ -17,20 +17,6 @@ import (
 	"roost/internal/machine/waittest"
 )
 
-// Conditions for tab.await, which identify the screen that the page shows.
-const (
-	showsView  = `!document.getElementById("main").hidden && document.getElementById("login").hidden`
-	showsLogin = `document.getElementById("main").hidden && !document.getElementById("login").hidden`
-)
-
-func (b *balancer) loginLink(t testing.TB, args ...string) (l api.Link) {
-	t.Helper()
-	if err := json.Unmarshal([]byte(b.must(t, append([]string{"web", "-o", "json"}, args...)...)), &l); err != nil {
-		t.Fatal(err)
-	}
-	return l
-}
-
 // awaitRefusal waits until the page shows the login form with the given reason, and holds neither a token nor data.
 func (p *tab) awaitRefusal(reason string) {
 	p.t.Helper()

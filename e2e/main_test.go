@@ -145,3 +145,16 @@ func missing(t testing.TB, what string) {
 	}
 	t.Skip("SKIP: " + what)
 }
+
+// npmInstall copies a package from testdata to dir, installs its pinned dependencies, and returns dir.
+func npmInstall(t testing.TB, name, dir string) string {
+	t.Helper()
+	if err := os.CopyFS(dir, os.DirFS("testdata/"+name)); err != nil {
+		t.Fatal(err)
+	}
+	install := online(program(t, "npm"), "ci", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts")
+	if out, errs, code := command(t, 2*time.Minute, dir, "env", install...); code != 0 {
+		missing(t, "npm cannot install "+name+": "+out+errs)
+	}
+	return dir
+}

@@ -8,34 +8,16 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"roost/internal/machine/waittest"
 )
-
-// masses returns the number of simultaneous connections to test with: 10,000, or fewer if the limit of open files is too low.
-func masses(t testing.TB) int {
-	t.Helper()
-	const wanted, spare = 10_000, 2000
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		t.Fatal(err)
-	}
-	n := wanted
-	if uint64(files.Max) < wanted+spare {
-		n = max(int(files.Max)-spare, int(files.Max)/2)
-		t.Logf("ATTENTION: a process may open %d files here: %d connections, not %d", files.Max, n, wanted)
-	}
-	return n
-}
 
 // dialMany dials n connections, a few at a time, and calls each in a new goroutine for every connection. It returns when all
 // are dialled; done waits for the goroutines.
@@ -301,26 +283,6 @@ func visitPath(c net.Conn, br *bufio.Reader, path string) int {
 		return 0
 	}
 	return res.StatusCode
-}
-
-// awaitConnections waits until the first listener has n connections open.
-func (b *balancer) awaitConnections(t testing.TB, n int64) {
-	t.Helper()
-	waittest.Until(t, func() string {
-		if got := b.status(t).Listeners[0].Connections; got != n {
-			return fmt.Sprintf("the listener has %d open connections, want %d", got, n)
-		}
-		return ""
-	})
-}
-
-// descriptors returns the number of files that the balancer has open, or 0 on a system without /proc.
-func descriptors(b *balancer) int {
-	all, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.cmd.Process.Pid))
-	if err != nil {
-		return 0
-	}
-	return len(all)
 }
 
 // TestMemoryIsBoundedWithManyNodesAndConnections checks the peak memory of a cluster member with 100 nodes and 10,000 open

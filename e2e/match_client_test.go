@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -22,8 +21,6 @@ const (
 	officeClient  = "203.0.113.9"
 	otherClient   = "192.0.2.1"
 )
-
-var yamlBlock = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 
 // clientRecipe returns a configuration with the routes of the manual's recipe at index. Its listeners take
 // the client's address from X-Forwarded-For, from a PROXY header, and from the connection.

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 )
@@ -146,12 +144,4 @@ func TestTheMetricsListenerServesNothingElse(t *testing.T) {
 		t.Errorf("roost reload with swapped admin and metrics addresses: exit code %d, want a failure with \"cannot change between\"\n%s%s", code, out, errs)
 	}
 	check()
-}
-
-// expiringPair writes a certificate that has the given time left, and its key.
-func expiringPair(t *testing.T, dir files, name string, left time.Duration) (cert, key string) {
-	return dir.pair(t, name, pkitest.New(t, "ca").Issue(t, func(c *x509.Certificate) {
-		c.NotAfter = time.Now().Add(left)
-		c.NotBefore = c.NotAfter.AddDate(0, 0, -90)
-	}, name))
 }

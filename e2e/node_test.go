@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -174,4 +176,41 @@ func nodeMain(name string) int {
 		return 1
 	}
 	return 0
+}
+
+func nodeWithBody(t *testing.T, text string) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, text) }))
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+// echoWithLogin is like echo, but sets a new session cookie at /app/login.
+func echoWithLogin(name string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/app/login" {
+			http.SetCookie(w, &http.Cookie{Name: "session", Value: rand.Text(), Path: "/"})
+		}
+		echo(name).ServeHTTP(w, r)
+	})
+}
+
+// greeter runs a TCP node that sends a text and closes the connection.
+func greeter(t testing.TB, text string) string {
+	ln, done := listenOn(t, "127.0.0.1:0"), make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			io.WriteString(conn, text)
+			conn.Close()
+		}
+	}()
+	t.Cleanup(func() {
+		ln.Close()
+		<-done
+	})
+	return ln.Addr().String()
 }

@@ -1,12 +1,10 @@
 package e2e
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 )
 
@@ -31,22 +29,4 @@ func TestDrainOfADeletedPodExpires(t *testing.T) {
 	if e, l := b.nodeStatus(t, early).Held, b.nodeStatus(t, late).Held; e == nil || l != nil {
 		t.Errorf("the node that returned at once has the hold %+v, and the other %+v; want only the first", e, l)
 	}
-}
-
-func returnDrainedNode(t *testing.T) *balancer {
-	dir, admin, nodes := files(t.TempDir()), porttest.Free(t), echoes(t, 2)
-	configure := func(nodes ...string) string {
-		return dir.write(t, "roost.yaml", fmt.Appendf(nil, `
-admin: { listen: %q }
-listeners: { web: { address: "127.0.0.1:0" } }
-pools: { app: { nodes: [ %s ] } }
-`, admin, nodeList(nodes...)))
-	}
-	b := launch(t, 1, admin, "-c", configure(nodes...))
-	b.must(t, "nodes", "drain", "n2")
-	for _, listed := range [][]string{nodes[:1], nodes} {
-		configure(listed...)
-		b.must(t, "reload")
-	}
-	return b
 }

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	_ "modernc.org/sqlite"
-
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
@@ -167,16 +165,6 @@ func TestOperatorChangesSurviveAKill(t *testing.T) {
 	}
 }
 
-// keyAt returns the homes of a key as JSON. It calls the API directly, which is cheaper than running the command line.
-func (b *balancer) keyAt(t testing.TB, key string) string {
-	t.Helper()
-	code, _, body := b.ask(t, "/api/v1/pools/default/keys/where?key="+key)
-	if code != 200 {
-		t.Fatalf("GET keys/where for %s: status %d, want 200\n%s", key, code, body)
-	}
-	return body
-}
-
 // TestAStoreThatFailsNeverStopsTraffic breaks the database of a running balancer in several ways.
 func TestAStoreThatFailsNeverStopsTraffic(t *testing.T) {
 	ways := []struct {
@@ -293,15 +281,6 @@ func TestAStoreThatFailsNeverStopsTraffic(t *testing.T) {
 		}
 		b.must(t, "nodes", "weight", "n1", "3")
 	})
-}
-
-func openDB(t *testing.T, file string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("sqlite", file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return db
 }
 
 // storeFails checks that a change fails with the store's error, while traffic and status requests still work.

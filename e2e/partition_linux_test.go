@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -231,26 +229,4 @@ func placementMismatch(t testing.TB, ms []*member, was homes) string {
 		}
 	}
 	return ""
-}
-
-// membersOn starts nodes on a site's hosts, and returns balancers that are configured but not started.
-func membersOn(t testing.TB, s *site, balancers, nodes []string) (ms []*member) {
-	t.Helper()
-	var addrs []string
-	for _, name := range nodes {
-		ln := s.hosts[name].listen(t, 80)
-		serveNode(t, ln, echo(name))
-		addrs = append(addrs, ln.Addr().String())
-	}
-	key := gossipKey(t)
-	for i, name := range balancers {
-		h := s.hosts[name]
-		m := &member{name: name, web: h.ip + ":80", gossip: h.ip + ":7946", admin: "127.0.0.1:7070", state: shortDir(t), store: "sqlite", key: key,
-			nodes: nodeList(addrs...), command: h.command, join: []string{s.hosts[balancers[(i+1)%len(balancers)]].ip}}
-		m.reach = func(ctx context.Context, _, _ string) (net.Conn, error) { // a Unix socket is reachable from every namespace
-			return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(m.state, "roost.sock"))
-		}
-		ms = append(ms, m)
-	}
-	return ms
 }

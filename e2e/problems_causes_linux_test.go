@@ -499,3 +499,21 @@ pools: { fn: { nodes: [ %s ] } }
 	})
 	return b
 }
+
+func returnDrainedNode(t *testing.T) *balancer {
+	dir, admin, nodes := files(t.TempDir()), porttest.Free(t), echoes(t, 2)
+	configure := func(nodes ...string) string {
+		return dir.write(t, "roost.yaml", fmt.Appendf(nil, `
+admin: { listen: %q }
+listeners: { web: { address: "127.0.0.1:0" } }
+pools: { app: { nodes: [ %s ] } }
+`, admin, nodeList(nodes...)))
+	}
+	b := launch(t, 1, admin, "-c", configure(nodes...))
+	b.must(t, "nodes", "drain", "n2")
+	for _, listed := range [][]string{nodes[:1], nodes} {
+		configure(listed...)
+		b.must(t, "reload")
+	}
+	return b
+}

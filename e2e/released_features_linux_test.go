@@ -310,27 +310,6 @@ func TestReleasedServicePoolKeepsKeysOnTheirInstances(t *testing.T) {
 	})
 }
 
-// terminateAtEnd ends a process that is not our child by SIGTERM, so that it also ends its supervisor.
-func terminateAtEnd(t *testing.T, pid int) {
-	t.Helper()
-	p, err := os.FindProcess(pid) // holds a pidfd, so the number cannot refer to another process later
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		defer p.Release()
-		if p.Signal(syscall.SIGTERM) != nil {
-			return
-		}
-		waittest.Until(t, func() string {
-			if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); err == nil {
-				return fmt.Sprintf("process %d still runs", pid)
-			}
-			return ""
-		})
-	})
-}
-
 func TestReleasedAndCurrentBalancersShareAllFeaturesByGossip(t *testing.T) {
 	t.Parallel()
 	forReleases(t, releasetest.All()[1:], func(t *testing.T, old string) {

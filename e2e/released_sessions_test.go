@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"net/http"
 	"net/http/cookiejar"
@@ -29,16 +28,6 @@ routes:
   - { match: { path: /own/* }, key: "cookie:lb", on_missing_key: set_cookie }
   - { match: { path: /app/* }, key: "cookie:session" }
 %s`
-
-// echoWithLogin is like echo, but sets a new session cookie at /app/login.
-func echoWithLogin(name string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/app/login" {
-			http.SetCookie(w, &http.Cookie{Name: "session", Value: rand.Text(), Path: "/"})
-		}
-		echo(name).ServeHTTP(w, r)
-	})
-}
 
 // cookieSession is a client with one cookie.
 type cookieSession struct {

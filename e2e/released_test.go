@@ -16,36 +16,6 @@ import (
 	"roost/internal/machine/waittest"
 )
 
-// forReleases runs a subtest with the binary of each release that the -releases flag selects. testrun finds the tests for
-// make qualify by the name of this function.
-func forReleases(t *testing.T, commits []string, test func(t *testing.T, old string)) {
-	for _, commit := range commits {
-		if testedReleases.Has(commit) {
-			t.Run(commit, func(t *testing.T) { test(t, releasedBinary(t, commit)) })
-		}
-	}
-}
-
-// releasedBinary builds a release from the git history, once for all test processes of a run.
-func releasedBinary(t *testing.T, commit string) string {
-	t.Helper()
-	return shared(t, "roost-"+commit, func(path string) {
-		build := online("CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", path,
-			"-gcflags=roost/...=-N -l -dwarf=false", "./cmd/roost") // unoptimized, which compiles faster
-		mustRun(t, releasetest.Source(t, commit), "env", build...)
-	})
-}
-
-// by runs a command of the given binary against the balancer, and returns its output.
-func (b *balancer) by(t testing.TB, bin string, args ...string) string {
-	t.Helper()
-	stdout, stderr, code := command(t, 2*patience, "", bin, append(args, "--socket", filepath.Join(b.state, "roost.sock"))...)
-	if code != 0 {
-		t.Fatalf("%s %s: exit %d\n%s%s", filepath.Base(bin), strings.Join(args, " "), code, stdout, stderr)
-	}
-	return stdout
-}
-
 // persistentState describes the state that must persist: the operator's changes, and the homes of 300 keys.
 func (b *balancer) persistentState(t testing.TB) string {
 	t.Helper()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -97,17 +96,6 @@ pools: { other: { nodes: [ "n1=N1" ], retry: { tries: 2 }, limits: { idle_timeou
 	})
 	if code := b.term(t); code != 0 {
 		t.Errorf("exit code after SIGTERM = %d, want 0", code)
-	}
-}
-
-// replaceFile replaces a file atomically, as editors and deployment tools do.
-func replaceFile(t testing.TB, file, text string) {
-	t.Helper()
-	if err := os.WriteFile(file+".new", []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(file+".new", file); err != nil {
-		t.Fatal(err)
 	}
 }
 

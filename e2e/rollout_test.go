@@ -8,7 +8,6 @@ import (
 	"net/http/cookiejar"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,26 +16,6 @@ import (
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 )
-
-// awaitHeir waits until heir has all the keys that old had, and no other key has moved.
-func awaitHeir(t *testing.T, b *balancer, before homes, old, heir string) {
-	t.Helper()
-	if !slices.Contains(before[:], old) {
-		t.Fatalf("node %s had no keys: %v", old, before)
-	}
-	waittest.Until(t, func() string {
-		for k, got := range b.places(t) {
-			want := before[k]
-			if want == old {
-				want = heir
-			}
-			if got != want {
-				return fmt.Sprintf("key %d was on %s and is on %s, want %s", k, before[k], got, want)
-			}
-		}
-		return ""
-	})
-}
 
 // Where the keys end up depends on the time between two commands, so only the other recipes check it.
 func TestDeployByCommands(t *testing.T) {

@@ -1,18 +1,12 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"regexp"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
 const acceptHTML = "text/html,application/xhtml+xml,*/*;q=0.8"
@@ -226,46 +220,6 @@ pools: { db: { nodes: [ %q ] } }
 	}
 }
 
-// greeter runs a TCP node that sends a text and closes the connection.
-func greeter(t testing.TB, text string) string {
-	ln, done := listenOn(t, "127.0.0.1:0"), make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			conn, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			io.WriteString(conn, text)
-			conn.Close()
-		}
-	}()
-	t.Cleanup(func() {
-		ln.Close()
-		<-done
-	})
-	return ln.Addr().String()
-}
-
-// readGreeting returns the bytes that arrive on a new connection before it is closed or reset.
-func readGreeting(t testing.TB, addr string) string {
-	t.Helper()
-	conn, err := net.DialTimeout("tcp", addr, patience)
-	if errors.Is(err, syscall.ECONNRESET) {
-		return ""
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
-	text, err := io.ReadAll(conn)
-	if err != nil && !errors.Is(err, syscall.ECONNRESET) {
-		t.Fatal(err)
-	}
-	return string(text)
-}
-
 func TestListenerHeadersApplyToAnnouncedServices(t *testing.T) {
 	t.Parallel()
 	m := newMember(t, "lb1", "", freePorts(t, 3))
@@ -280,42 +234,4 @@ func TestListenerHeadersApplyToAnnouncedServices(t *testing.T) {
 	got := siteResponse{resp, t, "/", body}.expect(200, "X-Frame-Options", "DENY", "Server", "").seen()
 	expectHeader(t, "request", got.Header, "X-Real-IP", "127.0.0.1")
 	c.get("/").expect(404, "X-Frame-Options", "DENY")
-}
-
-// checkOneNodeEach calls visit for 100 names of rooms. All nodes that it returns for one name must be the same, and the names must
-// spread over the given number of nodes.
-func checkOneNodeEach(t *testing.T, nodes int, visit func(name string) []string) {
-	t.Helper()
-	forms := []string{"Notes-%d", "Größe-%d", "会议%d", "g.Abc$team%d", "Team Meeting %d", "C++%d", "Q&A=%d", "100%%25-%d", "Совет_%d", "it's(%d)!"}
-	used, split := map[string]bool{}, few{t: t}
-	defer split.close()
-	for i := range 100 {
-		name := fmt.Sprintf(forms[i%len(forms)], i)
-		got := visit(name)
-		used[got[0]] = true
-		if len(slices.Compact(slices.Clone(got))) != 1 {
-			split.Errorf("the spellings of %q went to %v, want one node", name, got)
-		}
-	}
-	if len(used) != nodes {
-		t.Errorf("100 names are on %d nodes, want %d: %v", len(used), nodes, used)
-	}
-}
-
-// pathSpellings returns three encodings of each name as a path segment: with few escapes, as encodeURIComponent and its relatives write
-// it, and with every byte escaped in lower case.
-func pathSpellings(names ...string) (all []string) {
-	for _, name := range names {
-		var escaped []byte
-		for _, c := range []byte(name) {
-			escaped = fmt.Appendf(escaped, "%%%02x", c)
-		}
-		all = append(all, url.PathEscape(name), strings.ReplaceAll(url.QueryEscape(name), "+", "%20"), string(escaped))
-	}
-	return all
-}
-
-// querySpellings returns three encodings of a name as the value of a query parameter.
-func querySpellings(name string) []string {
-	return append(pathSpellings(name)[1:], url.QueryEscape(name))
 }

@@ -75,29 +75,6 @@ func realPrograms() map[string]realProgram {
 	}
 }
 
-// runAs runs a shell command as a user, and fails the test if the command fails.
-func runAs(t *testing.T, user int, dir, line string) {
-	t.Helper()
-	cmd := exec.Command("sh", "-c", line)
-	cmd.Dir, cmd.Env = dir, programEnvironment(dir)
-	if c := startAs(t, cmd, user); c.wait(t, buildTime) != 0 {
-		t.Fatalf("command %q failed as user %d", line, user)
-	}
-}
-
-func programEnvironment(dir string) []string {
-	return []string{usualPath + ":/usr/sbin", "HOME=" + dir, "XDG_RUNTIME_DIR=" + dir}
-}
-
-func preparePostgres(t *testing.T, dir string, _ int) string {
-	bins, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
-	if len(bins) == 0 {
-		missing(t, "PostgreSQL is not installed")
-	}
-	runAs(t, nobody, dir, bins[0]+"/initdb --no-sync -A trust -U me data && echo 'host all all all trust' >data/pg_hba.conf")
-	return bins[0] + "/postgres -D data -k DIR -p 3000 -h * -F"
-}
-
 // prepareContainer builds a container whose first process is this host's node.js.
 func prepareContainer(t *testing.T, dir string, user int) string {
 	const podman = "podman --root DIR/storage --runroot DIR/run --tmpdir DIR/tmp --storage-driver vfs --cgroup-manager cgroupfs --events-backend file --runtime runc"
@@ -215,25 +192,6 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	if log, _ := os.ReadFile(dir + "/state/services/supervisor.err"); strings.Contains(string(log), "was killed because") {
 		t.Errorf("the supervisor had to kill the program, want a clean stop:\n%s", log)
 	}
-}
-
-func killSupervisor(t *testing.T, socket string) {
-	t.Helper()
-	c, err := net.Dial("unix", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	raw, err := c.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw.Control(func(fd uintptr) {
-		supervisor, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
-		if err != nil || syscall.Kill(int(supervisor.Pid), syscall.SIGKILL) != nil {
-			t.Errorf("cannot kill the supervisor; error of SO_PEERCRED: %v", err)
-		}
-	})
 }
 
 // A dual-stack program cannot have both sockets while a client from another host waits for IPv4, and no proxy may stand in.

@@ -195,51 +195,6 @@ func TestDocumentedKubernetesRoleIsSufficient(t *testing.T) {
 	}
 }
 
-// followSource starts a balancer that gets its nodes from a source. Its environment is only env, so it cannot reach a developer's server.
-func followSource(t *testing.T, h *host, source string, env ...string) *balancer {
-	t.Helper()
-	return followPools(t, h, fmt.Sprintf("  api: { nodes: [ %q ] }", source), env...)
-}
-
-func followPools(t *testing.T, h *host, pools string, env ...string) *balancer {
-	t.Helper()
-	return serveOnHost(t, h, roostBinary(t), "127.0.0.1:9000", "pools:\n"+pools, env...)
-}
-
-// serveOnHost starts a balancer with one listener and the given further configuration.
-func serveOnHost(t *testing.T, h *host, binary, admin, config string, env ...string) *balancer {
-	t.Helper()
-	state := shortDir(t)
-	config = fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\nadmin: { listen: %q }\n%s\n", admin, config)
-	cmd := h.command(binary, "serve", "-c", fileWith(t, config))
-	cmd.Env = append([]string{"STATE_DIRECTORY=" + state}, env...)
-	b := &balancer{child: start(t, cmd), addrs: map[string]string{}, admin: admin, state: state, dial: h.dial}
-	b.serving(t, 1)
-	return b
-}
-
-// listed reports whether the pool's nodes are exactly these addresses with port 80, and whether their source is failing.
-func (b *balancer) listed(t *testing.T, ips []string) (same, silent bool, text string) {
-	t.Helper()
-	pool := b.status(t).Pools[0]
-	var have []string
-	for _, n := range pool.Nodes {
-		have = append(have, strings.TrimSuffix(n.Address, ":80"))
-	}
-	slices.Sort(have)
-	return slices.Equal(have, slices.Sorted(slices.Values(ips))), pool.Sources[0].SilentSince != nil, fmt.Sprintf("nodes %v, want %v; %+v", have, ips, pool.Sources[0])
-}
-
-func (b *balancer) awaitListed(t *testing.T, when string, ips ...string) {
-	t.Helper()
-	waittest.Within(t, promptly, func() string {
-		if same, silent, text := b.listed(t, ips); !same || silent {
-			return when + ", want these nodes from a responding source: " + text
-		}
-		return ""
-	})
-}
-
 // awaitFailingSource waits until the balancer reports that its source is failing. The nodes must not change meanwhile.
 func (b *balancer) awaitFailingSource(t *testing.T, when string, ips []string) {
 	t.Helper()
@@ -250,16 +205,6 @@ func (b *balancer) awaitFailingSource(t *testing.T, when string, ips []string) {
 		}
 		if !silent {
 			return when + ": the source is not reported as failing: " + text
-		}
-		return ""
-	})
-}
-
-func (b *balancer) awaitInStatus(t *testing.T, text string) {
-	t.Helper()
-	waittest.Within(t, promptly, func() string {
-		if out, errs, _ := b.roost(t, "status"); !strings.Contains(out, text) {
-			return fmt.Sprintf("roost status lacks %q:\n%s%s", text, out, errs)
 		}
 		return ""
 	})

@@ -17,26 +17,6 @@ func decidingParts(t *testing.T, addr string) string {
 	return decidingPartsFrom(t, addr, func(int) *http.Client { return client })
 }
 
-// decidingPartsFrom is like decidingParts, but sends the requests of client number i with clients(i).
-func decidingPartsFrom(t *testing.T, addr string, clients func(i int) *http.Client) string {
-	t.Helper()
-	var deciding []string
-	for _, part := range []string{"host", "path", "room", "page", "tenant", "sid", "client"} {
-		nodes := map[string]bool{}
-		for i := 0; i < 24 && len(nodes) < 2; i++ {
-			v := map[string]int{part: i}
-			resp := responseVia(t, clients(v["client"]), fmt.Sprintf("http://%s/p%d?room=%d&page=%d", addr, v["path"], v["room"], v["page"]),
-				"Host", fmt.Sprintf("h%d.test", v["host"]), "X-Tenant", fmt.Sprint(v["tenant"]), "Cookie", fmt.Sprint("sid=", v["sid"]),
-				"X-Forwarded-For", fmt.Sprintf("10.0.%d.1", v["client"]))
-			nodes[resp.Header.Get("Node")] = true
-		}
-		if len(nodes) > 1 {
-			deciding = append(deciding, part)
-		}
-	}
-	return strings.Join(deciding, " ")
-}
-
 // proxyOfDirective returns the program that has a directive, and the part that users would copy into a key.
 func proxyOfDirective(directive string) (name, argument string) {
 	switch word, rest, _ := strings.Cut(directive, " "); word {

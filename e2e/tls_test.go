@@ -1,12 +1,10 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
 	"fmt"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -17,26 +15,6 @@ import (
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 )
-
-// files is a directory that a test writes files to.
-type files string
-
-func (d files) write(t testing.TB, name string, parts ...[]byte) string {
-	t.Helper()
-	file := filepath.Join(string(d), name)
-	if err := os.WriteFile(file+".new", bytes.Join(parts, nil), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(file+".new", file); err != nil {
-		t.Fatal(err)
-	}
-	return file
-}
-
-func (d files) pair(t testing.TB, name string, l pkitest.Leaf) (cert, key string) {
-	t.Helper()
-	return d.write(t, name+".pem", l.PEM), d.write(t, name+".key", l.KeyPEM)
-}
 
 // sClient makes one request with openssl s_client, and returns all its output.
 func sClient(t testing.TB, addr string, args ...string) string {

@@ -2,12 +2,15 @@ package e2e
 
 import (
 	_ "embed"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"roost/internal/admin/api"
 )
 
 var screenshots = flag.String("screenshots", "", "a directory for pictures of the web page as its tests see it")
@@ -111,4 +114,25 @@ func (c *chromium) newPage(t testing.TB) *tab {
 		}
 	})
 	return p
+}
+
+// Conditions for tab.await, which identify the screen that the page shows.
+const (
+	showsView  = `!document.getElementById("main").hidden && document.getElementById("login").hidden`
+	showsLogin = `document.getElementById("main").hidden && !document.getElementById("login").hidden`
+)
+
+func (b *balancer) loginLink(t testing.TB, args ...string) (l api.Link) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(b.must(t, append([]string{"web", "-o", "json"}, args...)...)), &l); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func (p *tab) find(text string) {
+	p.t.Helper()
+	p.press("/")
+	p.paste(text)
+	p.press("Enter")
 }

@@ -16,13 +16,6 @@ func (p *tab) awaitQuestion(pattern string) {
 	p.await(`document.activeElement.textContent == "No"`)
 }
 
-func (p *tab) find(text string) {
-	p.t.Helper()
-	p.press("/")
-	p.paste(text)
-	p.press("Enter")
-}
-
 // firstNumbers logs in by a link, and returns the milliseconds from the start of navigation to the first frame with numbers.
 func (p *tab) firstNumbers(link string) (ms float64) {
 	p.t.Helper()

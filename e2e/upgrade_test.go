@@ -1,9 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
-	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,80 +8,9 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 )
-
-// installed starts a balancer from a replaceable copy of the binary, and returns the path of the copy.
-func installed(t testing.TB, args ...string) (b *balancer, bin string) {
-	t.Helper()
-	bin = filepath.Join(shortDir(t), "roost")
-	install(t, roostBinary(t), bin)
-	admin := porttest.Free(t)
-	b = launchBinary(t, bin, 1, shortDir(t), admin, append([]string{"--admin", admin, "--listen", "127.0.0.1:0"}, args...)...)
-	return b, bin
-}
-
-// install copies a program atomically, as package managers do, so the destination may be running.
-func install(t testing.TB, from, to string) {
-	t.Helper()
-	src, err := os.Open(from)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer src.Close()
-	dst, err := os.OpenFile(to+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o755)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.Copy(dst, src); err != nil {
-		t.Fatal(err)
-	}
-	if err := dst.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(to+".new", to); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// upgrade runs roost upgrade, and kills the new process when the test ends.
-func (b *balancer) upgrade(t testing.TB) api.Upgrade {
-	t.Helper()
-	var u api.Upgrade
-	if err := json.Unmarshal([]byte(b.must(t, "upgrade", "-o", "json")), &u); err != nil || u.PID <= 0 || u.PID == b.cmd.Process.Pid {
-		t.Fatalf("roost upgrade = %+v, %v; want the PID of a new process", u, err)
-	}
-	t.Cleanup(func() {
-		// The PID may have been reused by now.
-		if exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", u.PID)); err == nil && strings.Contains(filepath.Base(exe), "roost") {
-			syscall.Kill(u.PID, syscall.SIGKILL)
-		}
-	})
-	return u
-}
-
-// homes returns the homes of 50 keys, for comparison.
-func (b *balancer) homes(t testing.TB) (homes string) {
-	t.Helper()
-	for i := range 50 {
-		var k api.Key
-		if err := json.Unmarshal([]byte(b.keyAt(t, fmt.Sprintf("/r/f%d", i))), &k); err != nil || len(k.Homes) == 0 {
-			t.Fatalf("keys/where for /r/f%d = %+v, %v; want at least one home", i, k, err)
-		}
-		homes += fmt.Sprint(k.Homes)
-	}
-	return homes
-}
-
-// awaitOld waits until n processes that were upgraded have served their last connection.
-func (b *balancer) awaitOld(t testing.TB, n int) {
-	t.Helper()
-	b.stderr.await(t, n, "the end of an old process", func(line string) bool {
-		return strings.Contains(line, "the last connection from before the upgrade has ended")
-	})
-}
 
 // TestUpgradesDropNothing replaces a balancer under 500 WebSockets and 1,000 requests/s, and then once more while the first
 // process still serves its WebSockets.

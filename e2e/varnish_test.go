@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,24 +12,6 @@ import (
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 )
-
-// purgingVCL takes the address of the origin.
-const purgingVCL = `vcl 4.1;
-backend origin { .host = "%s"; }
-sub vcl_recv {
-	if (req.method == "PURGE") { return (purge); }
-	if (req.method == "BAN") {
-		ban("req.url ~ " + req.url);
-		return (synth(200));
-	}
-}
-`
-
-func startVarnish(t testing.TB, addr, vcl string) *child {
-	t.Helper()
-	return start(t, exec.Command(program(t, "varnishd"), "-F", "-j", "none", "-T", "none", "-a", addr, "-f", vcl, "-n", shortDir(t),
-		"-s", "malloc,8m", "-p", "vsl_space=1m", "-p", "thread_pool_min=10"))
-}
 
 // startVarnishExample starts the caches of examples/varnish.yaml, and returns that file with their addresses.
 func startVarnishExample(t *testing.T, origin string) (config string, caches []*child, addrs []string) {

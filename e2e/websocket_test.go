@@ -4,15 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
-
 	"github.com/coder/websocket"
+
+	"roost/internal/machine/waittest"
 )
 
 // TestSocketsOfOneRoomMeetOnOneNode opens many WebSockets at once.
@@ -114,19 +112,6 @@ func TestWebSocketsWorkWithNpmWS(t *testing.T) {
 	checkClientClose(t, h)
 }
 
-// npmInstall copies a package from testdata to dir, installs its pinned dependencies, and returns dir.
-func npmInstall(t testing.TB, name, dir string) string {
-	t.Helper()
-	if err := os.CopyFS(dir, os.DirFS("testdata/"+name)); err != nil {
-		t.Fatal(err)
-	}
-	install := online(program(t, "npm"), "ci", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts")
-	if out, errs, code := command(t, 2*time.Minute, dir, "env", install...); code != 0 {
-		missing(t, "npm cannot install "+name+": "+out+errs)
-	}
-	return dir
-}
-
 // TestWebSocketsAndEventsWorkInABrowser opens a page through Roost in a real browser, and checks the page's report.
 func TestWebSocketsAndEventsWorkInABrowser(t *testing.T) {
 	t.Parallel()
@@ -153,25 +138,6 @@ admin: { listen: "ADMIN" }
 	}
 }
 
-// browse opens a page in a Chromium that resolves no names and accepts any certificate. The page's console goes to stderr.
-func browse(t testing.TB, url string) *child {
-	t.Helper()
-	return start(t, browserCommand(t, url, "127.0.0.1"))
-}
-
-// browserCommand returns the command for a Chromium that reaches only one IP address.
-func browserCommand(t testing.TB, url, ip string) *exec.Cmd {
-	t.Helper()
-	path := program(t, "chromium", "chromium-browser", "google-chrome")
-	args := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-		"--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE " + ip,
-		"--ignore-certificate-errors", "--enable-logging=stderr", "--user-data-dir=" + profile(t), "--remote-debugging-port=0"}
-	if os.Geteuid() == 0 {
-		args = append(args, "--no-sandbox") // Chromium's sandbox refuses to run as root
-	}
-	return exec.Command(path, append(args, url)...)
-}
-
 func checkPageReport(t *testing.T, browser *child, h *roomEvents) {
 	t.Helper()
 	var report []byte
@@ -188,23 +154,6 @@ func checkPageReport(t *testing.T, browser *child, h *roomEvents) {
 	}
 	checkFindings(t, found, append([]string{"events"}, commonChecks...))
 	checkClientClose(t, h)
-}
-
-// profile returns a new directory for a browser. The cleanup retries, because an exiting browser may still write to it.
-func profile(t testing.TB) string {
-	dir, err := os.MkdirTemp("", "roost-e2e-browser-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		waittest.Until(t, func() string {
-			if err := os.RemoveAll(dir); err != nil {
-				return err.Error()
-			}
-			return ""
-		})
-	})
-	return dir
 }
 
 // TestWebSocketMessagesOfManySizesPassUnchanged echoes messages with sizes around those of buffers, without waiting for each reply.
