@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"roost/internal/machine/waittest"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 func upgradeSupervisor(t *testing.T, socket, bin string) {
 	t.Helper()
-	c, err := supervisor.Dial(socket)
+	c, err := protocol.Dial(socket)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // byKey returns a configuration that routes /KEY to the instances of a service. Each instance responds with its PID.
@@ -187,7 +187,7 @@ func TestFailedStartLeavesNoSupervisor(t *testing.T) {
 	if b != nil || err == nil || !strings.Contains(err.Error(), "shop: listen on "+backend) {
 		t.Fatalf("Open with the service's address in use = %p, %v; want nil and the error \"shop: listen on %s\"", b, err, backend)
 	}
-	if _, err := supervisor.Dial(filepath.Join(dir, "services.sock")); err == nil {
+	if _, err := protocol.Dial(filepath.Join(dir, "services.sock")); err == nil {
 		t.Error("the supervisor is still running after Open failed")
 	}
 }
@@ -284,7 +284,7 @@ func TestWaitingClientFollowsAReloadFromAServiceToAnOverlappingAddress(t *testin
 			c := dial(t, address)
 			defer c.Close()
 			c.send("/x")
-			lb.awaitService("the service is starting", func(s supervisor.Status) bool { return s.State == "starting" })
+			lb.awaitService("the service is starting", func(s protocol.Status) bool { return s.State == "starting" })
 
 			lb.write(fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n", hosts[1]+":"+port, backend))
 			lb.reloaded()

@@ -25,6 +25,7 @@ import (
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // supervise runs this test binary as the service supervisor, as cmd/roost does.
@@ -97,9 +98,9 @@ func nodejs(t *testing.T) string {
 	return pages(t, "node", "-e", "require('http').createServer((q, a) => a.end('page')).listen(3000)")
 }
 
-func (lb *testBalancer) awaitService(what string, ok func(supervisor.Status) bool) supervisor.Status {
+func (lb *testBalancer) awaitService(what string, ok func(protocol.Status) bool) protocol.Status {
 	lb.t.Helper()
-	var found supervisor.Status
+	var found protocol.Status
 	lb.await(what, func(core.Status) bool {
 		for _, s := range lb.services.States() {
 			if s.ID == "shop" && ok(s) {
@@ -118,14 +119,14 @@ func TestAServiceStartsWithItsFirstConnectionAndEndsWithTheBalancer(t *testing.T
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			lb := start(t, `listeners: { web: { address: "127.0.0.1:0", service: shop } }`+"\n"+service(t), testOptions{})
-			if s := lb.awaitService("the supervisor reports the service", func(supervisor.Status) bool { return true }); s.State != "stopped" {
+			if s := lb.awaitService("the supervisor reports the service", func(protocol.Status) bool { return true }); s.State != "stopped" {
 				t.Errorf("state before the first connection = %s, want stopped", s.State)
 			}
 			addr := lb.addr("web")
 			if body := getOnce(t, addr); body != "page" {
 				t.Errorf("body from the service = %q, want \"page\"", body)
 			}
-			lb.awaitService("the service is running after one start", func(s supervisor.Status) bool { return s.State == "running" && s.Starts == 1 })
+			lb.awaitService("the service is running after one start", func(s protocol.Status) bool { return s.State == "running" && s.Starts == 1 })
 			socket := lb.services.Client()
 			if err := lb.end(); err != nil {
 				t.Errorf("Run() = %v, want a clean shutdown", err)
@@ -241,7 +242,7 @@ func TestBalancerRespondsForProgramThatCannotStart(t *testing.T) {
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(string(body), `"service_unavailable"`) {
 		t.Errorf("GET /x = %s %v %s, want 503 with Retry-After and the code service_unavailable", resp.Status, resp.Header, body)
 	}
-	s := lb.awaitService("the service reports a problem", func(s supervisor.Status) bool { return s.Problem != "" })
+	s := lb.awaitService("the service reports a problem", func(s protocol.Status) bool { return s.Problem != "" })
 	if !strings.Contains(s.Problem, "last output: ValueError: no luck") {
 		t.Errorf("Problem = %q, want it to contain \"last output: ValueError: no luck\"", s.Problem)
 	}
@@ -258,7 +259,7 @@ func TestConnectionsAreForwardedWhenHandoverFails(t *testing.T) {
 			t.Errorf("body through the relay = %q, want \"page\"", body)
 		}
 	}
-	if s := lb.awaitService("the service is running", func(s supervisor.Status) bool { return s.State == "running" }); s.Relayed == "" {
+	if s := lb.awaitService("the service is running", func(s protocol.Status) bool { return s.State == "running" }); s.Relayed == "" {
 		t.Errorf("service status = %+v, want a reason in Relayed", s)
 	}
 	tunnel := dial(t, addr) // a relayed connection must not delay the shutdown longer than a direct one
@@ -300,7 +301,7 @@ func TestKilledSupervisorIsReplaced(t *testing.T) {
 	killSupervisor(t, dir)
 	lb.log.await(0, "the service supervisor exited; starting a new one")
 	lb.await("another supervisor runs", func(core.Status) bool { return lb.services.Client() != killed })
-	lb.awaitService("the service has no problem under the new supervisor", func(s supervisor.Status) bool { return s.Problem == "" })
+	lb.awaitService("the service has no problem under the new supervisor", func(s protocol.Status) bool { return s.Problem == "" })
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("body with the new supervisor = %q, want \"page\"", body)
 	}
@@ -358,7 +359,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 		}
 		t.Cleanup(func() { c.Process.Signal(syscall.SIGTERM); c.Wait() })
 		waittest.Until(t, func() string {
-			if _, err := supervisor.Dial(socket); err != nil {
+			if _, err := protocol.Dial(socket); err != nil {
 				return err.Error()
 			}
 			return ""
@@ -377,7 +378,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 		return len(s.Services) == 1 && strings.Contains(s.Services[0].Problem, "supervisor")
 	})
 	unit()
-	lb.awaitService("the service has no problem under the restarted supervisor", func(s supervisor.Status) bool { return s.Problem == "" })
+	lb.awaitService("the service has no problem under the restarted supervisor", func(s protocol.Status) bool { return s.Problem == "" })
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("body with the restarted supervisor = %q, want \"page\"", body)
 	}
@@ -412,7 +413,7 @@ func TestServicesOutliveTheirBalancer(t *testing.T) {
 	}
 	stop := startLoad(t, "http://"+web+"/x", func(status int, body string) bool { return status == 200 && body == "page" })
 	lb := upgradable(t, text)
-	if s := lb.awaitService("the next balancer reports the service as running", func(s supervisor.Status) bool { return s.State == "running" }); s.Starts != 1 {
+	if s := lb.awaitService("the next balancer reports the service as running", func(s protocol.Status) bool { return s.State == "running" }); s.Starts != 1 {
 		t.Errorf("the service was started %d times, want 1", s.Starts)
 	}
 	up, err := lb.Upgrade(t.Context())
@@ -428,7 +429,7 @@ func TestServicesOutliveTheirBalancer(t *testing.T) {
 	if err := lb.end(); err != nil {
 		t.Errorf("Run() = %v, want a clean shutdown", err)
 	}
-	c, err := supervisor.Dial(filepath.Join(dir, "services.sock"))
+	c, err := protocol.Dial(filepath.Join(dir, "services.sock"))
 	if err != nil {
 		t.Fatalf("the supervisor is unreachable after the old process has exited: %v", err)
 	}

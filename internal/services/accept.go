@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"roost/internal/core"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // acceptors accepts connections on behalf of programs that fail to start or cannot be given a
@@ -32,7 +32,7 @@ const (
 	forward                          // forward them to the program's own port
 )
 
-func acceptModeOf(s *supervisor.Status) acceptMode {
+func acceptModeOf(s *protocol.Status) acceptMode {
 	switch {
 	case s.Refusing:
 		return refuse
@@ -43,7 +43,7 @@ func acceptModeOf(s *supervisor.Status) acceptMode {
 }
 
 // follow starts or stops accepting for a service according to its new status.
-func (a *acceptors) follow(ctx context.Context, status supervisor.Status) {
+func (a *acceptors) follow(ctx context.Context, status protocol.Status) {
 	id, mode := status.ID, acceptModeOf(&status)
 	if status.State == "removed" {
 		mode = leaveToProgram
@@ -111,7 +111,7 @@ func (s *Services) Retry(id core.ServiceID) *atomic.Int32 {
 	return &s.local(id).Retry
 }
 
-func (s *Services) note(status supervisor.Status) {
+func (s *Services) note(status protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.blocked[status.ID] { // ignore a program that is still stopping on an earlier address

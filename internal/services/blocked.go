@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // A reload is rejected if the address of a service is in use. At startup, or when a new supervisor
@@ -21,16 +21,16 @@ func anyService(core.ServiceID) bool { return true }
 
 // applyExcept applies the wanted services. It leaves out a service whose address cannot be opened
 // if mayBlock returns true for it. The caller holds s.telling.
-func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted []core.Service, given []supervisor.Listener,
-	mayBlock func(core.ServiceID) bool) ([]supervisor.Listener, error) {
-	problems := map[core.ServiceID]supervisor.Status{}
+func (s *Services) applyExcept(ctx context.Context, c *protocol.Client, wanted []core.Service, given []protocol.Listener,
+	mayBlock func(core.ServiceID) bool) ([]protocol.Listener, error) {
+	problems := map[core.ServiceID]protocol.Status{}
 	for wanted = slices.Clone(wanted); ; {
 		released, err := c.Apply(ctx, wanted, given)
 		if err == nil {
 			s.setBlocked(problems)
 			return released, nil
 		}
-		failed, ok := errors.AsType[*supervisor.AddressError](err)
+		failed, ok := errors.AsType[*protocol.AddressError](err)
 		if !ok || !mayBlock(failed.Service) {
 			return nil, err
 		}
@@ -38,14 +38,14 @@ func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted
 		if i < 0 || len(wanted[i].Listeners) == 0 {
 			return nil, err
 		}
-		problems[failed.Service] = supervisor.Status{ID: failed.Service, State: "paused", Since: time.Now(), Problem: failed.Text,
+		problems[failed.Service] = protocol.Status{ID: failed.Service, State: "paused", Since: time.Now(), Problem: failed.Text,
 			Address: wanted[i].Listeners[0], Port: wanted[i].Port}
 		wanted = slices.Delete(wanted, i, i+1)
 	}
 }
 
 // setBlocked records which services are blocked, and logs the changes.
-func (s *Services) setBlocked(problems map[core.ServiceID]supervisor.Status) {
+func (s *Services) setBlocked(problems map[core.ServiceID]protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id := range s.blocked {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"roost/internal/services/lifecycle"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // End gracefully stops all services and the supervisor, if a balancer started the supervisor. Open
@@ -29,7 +29,7 @@ func (s *Services) End(ctx context.Context, within time.Duration) {
 	s.forwards.drain(forwarding)
 }
 
-func (s *Services) endSupervisor(ctx context.Context, client *supervisor.Client, within time.Duration) {
+func (s *Services) endSupervisor(ctx context.Context, client *protocol.Client, within time.Duration) {
 	// The supervisor keeps the programs' timeouts itself, so this one ends only if the supervisor hangs.
 	ctx, cancel := context.WithTimeout(ctx, within+lifecycle.ShutdownTime(s.configured())+callTimeout)
 	defer cancel()
@@ -39,7 +39,7 @@ func (s *Services) endSupervisor(ctx context.Context, client *supervisor.Client,
 	if ctx.Err() != nil {
 		err = client.Kill(last)
 	}
-	if err != nil && !errors.Is(err, supervisor.ErrNotRunning) {
+	if err != nil && !errors.Is(err, protocol.ErrNotRunning) {
 		s.o.Log.Warn("services have not finished stopping", "error", err)
 	}
 	awaitUnlocked(last, s.dir)

@@ -8,7 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/services/sockets"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // leavingInstances returns the previously wanted instances that are missing from wanted.
@@ -75,7 +75,7 @@ func (s *Services) returnWaitingClients(ctx context.Context, id core.ServiceID) 
 }
 
 // acceptQueued returns the connections that are queued on the sockets, and closes the sockets' files.
-func (s *Services) acceptQueued(taken []supervisor.Listener) (all []net.Conn, err error) {
+func (s *Services) acceptQueued(taken []protocol.Listener) (all []net.Conn, err error) {
 	queued := 0
 	for _, l := range taken {
 		n, _ := sockets.Queued(l.File)

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // listener accepts from sockets that a program may take over at any time and switch to blocking
@@ -24,7 +24,7 @@ type listener struct {
 }
 
 // newListener returns a listener for sockets and takes ownership of their files.
-func newListener(sockets []supervisor.Listener, late func(net.Conn)) (net.Listener, error) {
+func newListener(sockets []protocol.Listener, late func(net.Conn)) (net.Listener, error) {
 	if len(sockets) == 0 {
 		return nil, errors.New("service has no listener")
 	}

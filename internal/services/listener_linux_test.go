@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/machine/budgettest"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // A client that connects while the process is out of descriptors is accepted later.
@@ -24,7 +24,7 @@ func TestListenerSurvivesDescriptorExhaustion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := newListener([]supervisor.Listener{{Address: socket.Addr().String(), File: file}}, func(c net.Conn) { c.Close() })
+	ln, err := newListener([]protocol.Listener{{Address: socket.Addr().String(), File: file}}, func(c net.Conn) { c.Close() })
 	if err != nil {
 		t.Fatal(err)
 	}

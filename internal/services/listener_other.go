@@ -6,9 +6,9 @@ import (
 	"errors"
 	"net"
 
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
-func newListener([]supervisor.Listener, func(net.Conn)) (net.Listener, error) {
+func newListener([]protocol.Listener, func(net.Conn)) (net.Listener, error) {
 	return nil, errors.New("services need Linux")
 }

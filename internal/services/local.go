@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 type localNode struct {
 	core.LocalNode
-	diverted time.Time // the supervisor.Status.Diverted from which Replaced was converted
+	diverted time.Time // the protocol.Status.Diverted from which Replaced was converted
 }
 
 // local returns the state that the engine shares for a service of the supervisor. The caller holds s.mu.
@@ -38,16 +38,16 @@ func (s *Services) forgetLocals(cfg *core.Config) {
 	})
 }
 
-func isAwake(status *supervisor.Status) bool {
+func isAwake(status *protocol.Status) bool {
 	return status.State == "starting" || status.State == "running"
 }
 
-func isReady(status *supervisor.Status) bool {
+func isReady(status *protocol.Status) bool {
 	return status.State == "running" || status.State == "frozen"
 }
 
 // share passes a service's new status to the engine and the control plane. The caller holds s.mu.
-func (s *Services) share(old, status *supervisor.Status) {
+func (s *Services) share(old, status *protocol.Status) {
 	l := s.local(status.ID)
 	if isReady(status) {
 		l.Unaccepted.Store(nil) // the instance may have been added again, and ports are reused
@@ -56,7 +56,7 @@ func (s *Services) share(old, status *supervisor.Status) {
 		l.Asleep.Store(!isAwake(status))
 	}
 	if by := s.wokenBy(status); status.Pooled && status.State == "starting" && old.WokenBy == "" && by != "" {
-		s.logSupervisorMessage(&supervisor.Log{Text: string(status.ID) + ": started by a client at " + by})
+		s.logSupervisorMessage(&protocol.Log{Text: string(status.ID) + ": started by a client at " + by})
 	}
 	var trouble *core.Trouble
 	retry := 0.0
@@ -101,7 +101,7 @@ func (s *Services) shareHang(service core.ServiceID) {
 
 // wokenBy returns the client that woke a service. Behind a pool, the supervisor sees only the engine's
 // connection. The caller holds s.mu.
-func (s *Services) wokenBy(status *supervisor.Status) string {
+func (s *Services) wokenBy(status *protocol.Status) string {
 	if status.Pooled && status.WokenBy != "" {
 		return s.local(status.ID).Waker()
 	}

@@ -8,7 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // instanceMark separates the service name from the number in an instance's ID. It is valid in file
@@ -82,7 +82,7 @@ func getsRawTCP(cfg *core.Config, id core.ServiceID) bool {
 
 // noteDiverted makes the engine give up its connections to a program that is being stopped. Call it once
 // new connections reach the next program.
-func (s *Services) noteDiverted(status *supervisor.Status) {
+func (s *Services) noteDiverted(status *protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.locals[status.ID]

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 func config(service core.ServiceID) *core.Config {
@@ -24,7 +24,7 @@ func TestPoolInstancesMapToServicesAndNodes(t *testing.T) {
 	if got := supervised(config("shop")); !reflect.DeepEqual(got, want) {
 		t.Errorf("supervised() = %+v, want %+v", got, want)
 	}
-	s := Services{states: map[core.ServiceID]supervisor.Status{"shop@1": {Address: "127.0.0.1:4001"}}, locals: map[core.ServiceID]*localNode{}}
+	s := Services{states: map[core.ServiceID]protocol.Status{"shop@1": {Address: "127.0.0.1:4001"}}, locals: map[core.ServiceID]*localNode{}}
 	source := core.Source{Kind: "service"}
 	nodes := []core.Node{{ID: "shop-1", Addr: "127.0.0.1:4001", Weight: core.WeightOne, Sleeps: true, Local: s.local("shop@1")},
 		{ID: "shop-2", Addr: "unix:/shop-2", Weight: core.WeightOne, Sleeps: true, Local: s.local("shop@2")}}
@@ -97,11 +97,11 @@ func TestVersionHasNotFailedWhileAnInstanceServesIt(t *testing.T) {
 }
 
 func TestServiceBehindATCPListenerIsMarked(t *testing.T) {
-	for protocol, want := range map[core.ListenProtocol]bool{core.ServesHTTP: false, core.ServesTCP: true} {
+	for serves, want := range map[core.ListenProtocol]bool{core.ServesHTTP: false, core.ServesTCP: true} {
 		cfg := config("shop")
-		cfg.Listeners = []core.Listener{{Settings: core.ListenerSettings{Protocol: protocol}, Routes: []*core.Route{{PoolID: "web"}}}}
+		cfg.Listeners = []core.Listener{{Settings: core.ListenerSettings{Protocol: serves}, Routes: []*core.Route{{PoolID: "web"}}}}
 		if got := supervised(cfg)[1].GetsRawTCP; got != want {
-			t.Errorf("with protocol %d, GetsRawTCP = %v, want %v", protocol, got, want)
+			t.Errorf("with protocol %d, GetsRawTCP = %v, want %v", serves, got, want)
 		}
 	}
 }
@@ -109,14 +109,14 @@ func TestServiceBehindATCPListenerIsMarked(t *testing.T) {
 func TestServiceHangsOnlyWhileNoInstanceResponds(t *testing.T) {
 	for other, want := range map[string]bool{"stopped": true, "starting": true, "running": false, "frozen": false} {
 		s := New(&core.Config{}, Options{})
-		s.note(supervisor.Status{ID: "shop@2", State: "running", Hangs: true})
-		s.note(supervisor.Status{ID: "shop@1", State: other})
+		s.note(protocol.Status{ID: "shop@2", State: "running", Hangs: true})
+		s.note(protocol.Status{ID: "shop@1", State: other})
 		for id, l := range s.locals {
 			if got := l.Hang.Load() != nil; got != want {
 				t.Errorf("with a hung and a %s instance, %s counts as hung: %v, want %v", other, id, got, want)
 			}
 		}
-		s.note(supervisor.Status{ID: "shop@2", State: "removed"})
+		s.note(protocol.Status{ID: "shop@2", State: "removed"})
 		if s.local("shop@1").Hang.Load() != nil {
 			t.Errorf("a %s instance counts as hung after the hung one was removed", other)
 		}

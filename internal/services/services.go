@@ -27,6 +27,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // Options holds the balancer's settings and callbacks for [New].
@@ -64,13 +65,13 @@ type Services struct {
 
 	mu      sync.Mutex // guards the fields below; never held during a call to the supervisor
 	claimed *os.File   // lock file held by claim, or nil
-	client  *supervisor.Client
+	client  *protocol.Client
 	started bool                    // this process started the supervisor
 	applied bool                    // an Apply of this process has succeeded
 	wanted  []core.Service          // as returned by supervised
 	changed map[core.ServiceID]bool // see TakeChanged
 	leaving []core.Service          // instances that the supervisor still has, but that are no longer wanted
-	states  map[core.ServiceID]supervisor.Status
+	states  map[core.ServiceID]protocol.Status
 	blocked map[core.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
 	locals  map[core.ServiceID]*localNode
 	scalers map[core.ServiceID]*scaler // replaced, but never modified
@@ -85,7 +86,7 @@ type Services struct {
 // directory when the balancer's unit stops.
 func New(cfg *core.Config, o Options) *Services {
 	s := &Services{o: o, limit: applyTimeout, blocking: make(chan struct{}, 1), scaling: make(chan struct{}, 1),
-		states: map[core.ServiceID]supervisor.Status{}, locals: map[core.ServiceID]*localNode{}}
+		states: map[core.ServiceID]protocol.Status{}, locals: map[core.ServiceID]*localNode{}}
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
@@ -103,7 +104,7 @@ func New(cfg *core.Config, o Options) *Services {
 	if _, err := os.Stat(s.socket); err != nil || s.claim() != nil {
 		return s
 	}
-	c, err := supervisor.Dial(s.socket)
+	c, err := protocol.Dial(s.socket)
 	if err != nil {
 		return s // Apply reports the error if services are wanted
 	}
@@ -130,14 +131,14 @@ func (s *Services) withTimeout(ctx context.Context) (context.Context, context.Ca
 }
 
 // Client returns the supervisor's client, or nil if this balancer has no supervisor.
-func (s *Services) Client() *supervisor.Client {
+func (s *Services) Client() *protocol.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.client
 }
 
 // States returns the last reported status of each service, sorted by name.
-func (s *Services) States() (all []supervisor.Status) {
+func (s *Services) States() (all []protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.states)) {
@@ -192,7 +193,7 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 	if err != nil {
 		return nil, err
 	}
-	var files []supervisor.Listener
+	var files []protocol.Listener
 	defer func() {
 		for _, f := range files {
 			f.File.Close()
@@ -205,7 +206,7 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 			return nil, err
 		}
 		for _, f := range list {
-			files = append(files, supervisor.Listener{Address: g.Address, File: f})
+			files = append(files, protocol.Listener{Address: g.Address, File: f})
 		}
 		if len(list) > 1 {
 			undo = append(undo, supervisor.Gather(list[0]))
@@ -240,7 +241,7 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 }
 
 // look fetches and records the status of all services.
-func (s *Services) look(ctx context.Context, c *supervisor.Client) {
+func (s *Services) look(ctx context.Context, c *protocol.Client) {
 	all, _ := c.Status(ctx) // on error, Watch delivers the statuses later
 	for _, status := range all {
 		s.note(status)
@@ -248,7 +249,7 @@ func (s *Services) look(ctx context.Context, c *supervisor.Client) {
 }
 
 // listeners combines the sockets of each address into one listener.
-func listeners(files []supervisor.Listener) (all []listen.Socket, err error) {
+func listeners(files []protocol.Listener) (all []listen.Socket, err error) {
 	byAddress := map[string][]*os.File{}
 	for _, f := range files {
 		byAddress[f.Address] = append(byAddress[f.Address], f.File)
@@ -267,7 +268,7 @@ func listeners(files []supervisor.Listener) (all []listen.Socket, err error) {
 // connect finds or starts the supervisor, and upgrades it to our version. It does not start one if
 // the previous supervisor was not started by a balancer. Such a supervisor belongs in its own
 // systemd unit; in ours, its programs would be subject to our limits.
-func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
+func (s *Services) connect(ctx context.Context) (*protocol.Client, error) {
 	if s.socket == "" {
 		dir, err := os.MkdirTemp("", "roost-")
 		if err != nil {
@@ -281,8 +282,8 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 	}
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
-	c, err := supervisor.Dial(s.socket)
-	starts := errors.Is(err, supervisor.ErrNotRunning)
+	c, err := protocol.Dial(s.socket)
+	starts := errors.Is(err, protocol.ErrNotRunning)
 	if before := s.Client(); starts && before != nil && !before.WithBalancer {
 		return nil, fmt.Errorf("%w; it is managed externally, so start it again, for example with systemctl start roost-services", err)
 	}
@@ -302,7 +303,7 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 		}
 		if err != nil {
 			s.o.Log.Warn("failed to upgrade the service supervisor", "version", c.Version, "error", err)
-		} else if c, err = supervisor.Dial(s.socket); err != nil {
+		} else if c, err = protocol.Dial(s.socket); err != nil {
 			return nil, err
 		}
 	}
@@ -314,7 +315,7 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 
 // runsOtherBinary reports whether the supervisor's binary differs both from this process's and from
 // the file at path, which may have been replaced since this process started.
-func (s *Services) runsOtherBinary(c *supervisor.Client, path string) bool {
+func (s *Services) runsOtherBinary(c *protocol.Client, path string) bool {
 	ours := supervisor.Build(supervisor.ThisBinary)
 	if ours == "" { // this binary has no build ID
 		return c.Version != s.o.Version
@@ -346,7 +347,7 @@ func (s *Services) watch(ctx context.Context) error {
 	retries.Go(func() { s.retryBlocked(ctx) })
 	retries.Go(func() { s.followLoad(ctx) })
 	for ctx.Err() == nil {
-		err := s.Client().Watch(ctx, func(e supervisor.Event) {
+		err := s.Client().Watch(ctx, func(e protocol.Event) {
 			if e.Log != nil {
 				s.logSupervisorMessage(e.Log)
 				return
@@ -370,7 +371,7 @@ func (s *Services) watch(ctx context.Context) error {
 		for _, w := range s.wanted {
 			status, known := s.states[w.ID]
 			if !known { // the service had stopped cleanly
-				status = supervisor.Status{ID: w.ID, State: "stopped", Since: time.Now()}
+				status = protocol.Status{ID: w.ID, State: "stopped", Since: time.Now()}
 			}
 			status.Problem = errNoSupervisor.Error()
 			s.states[w.ID] = status
@@ -411,7 +412,7 @@ func (s *Services) reconnect(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	maps.DeleteFunc(s.states, func(id core.ServiceID, _ supervisor.Status) bool { return !s.blocked[id] })
+	maps.DeleteFunc(s.states, func(id core.ServiceID, _ protocol.Status) bool { return !s.blocked[id] })
 	s.mu.Unlock()
 	s.look(ctx, c)
 	return nil
@@ -419,7 +420,7 @@ func (s *Services) reconnect(ctx context.Context) error {
 
 // logSupervisorMessage logs a message from the supervisor, replacing an instance's ID with its node
 // name.
-func (s *Services) logSupervisorMessage(l *supervisor.Log) {
+func (s *Services) logSupervisorMessage(l *protocol.Log) {
 	text := l.Text
 	if id, rest, _ := strings.Cut(text, ": "); strings.Contains(id, instanceMark) {
 		text = strings.Replace(id, instanceMark, "-", 1) + ": " + rest
@@ -438,7 +439,7 @@ func (s *Services) Leave() {
 	s.unclaim()
 	if client := s.Client(); client != nil {
 		s.o.Go("replaced programs", func(ctx context.Context) error {
-			client.Watch(ctx, func(e supervisor.Event) { // if the supervisor exits, the next one stops the programs
+			client.Watch(ctx, func(e protocol.Event) { // if the supervisor exits, the next one stops the programs
 				if e.Service != nil {
 					s.noteDiverted(e.Service)
 				}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
 )
 
 var errNoSupervisor = errors.New("the supervisor, which keeps services running, is not responding; see the log")
@@ -42,7 +42,7 @@ func (s *Services) List(ctx context.Context) ([]core.ServiceStatus, error) {
 	all, err := client.Status(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all = slices.DeleteFunc(all, func(status supervisor.Status) bool { return s.blocked[status.ID] })
+	all = slices.DeleteFunc(all, func(status protocol.Status) bool { return s.blocked[status.ID] })
 	for id := range s.blocked {
 		all = append(all, s.states[id])
 	}
@@ -57,7 +57,7 @@ func (s *Services) Control(ctx context.Context, id core.ServiceID, what string) 
 	}
 	ask := map[string]func(context.Context, ...core.ServiceID) error{"wake": client.Wake, "sleep": client.Sleep, "stop": client.Stop, "restart": client.Restart}[what]
 	err := ask(ctx, s.commandTargets(id, what)...)
-	if errors.Is(err, supervisor.ErrUnknown) {
+	if errors.Is(err, protocol.ErrUnknown) {
 		return s.missing(id)
 	}
 	return err
@@ -95,7 +95,7 @@ func (s *Services) missing(id core.ServiceID) error {
 }
 
 // statuses converts the supervisor's statuses. The caller holds s.mu.
-func (s *Services) statuses(all []supervisor.Status) (list []core.ServiceStatus) {
+func (s *Services) statuses(all []protocol.Status) (list []core.ServiceStatus) {
 	at := func(t time.Time) *time.Time {
 		if t.IsZero() {
 			return nil

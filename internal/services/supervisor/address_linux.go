@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/services/launch"
 	"roost/internal/services/sockets"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // address is the listen address of a service. New connections arrive at its front sockets, one for
@@ -335,7 +336,7 @@ func (a *address) abandon(unused []*socket) {
 
 // release gives up the front sockets permanently and returns them. Connections queued on the other
 // sockets are still forwarded to them.
-func (a *address) release() (listeners []Listener) {
+func (a *address) release() (listeners []protocol.Listener) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, family := range slices.Sorted(maps.Keys(a.front)) {
@@ -353,7 +354,7 @@ func (a *address) release() (listeners []Listener) {
 			s.chooseAny() // the engine may have one socket per event loop
 		}
 		if file, err := openFile(s.file); err == nil { // on failure (too many open files), the new owner reopens the address
-			listeners = append(listeners, Listener{Address: a.text, File: file})
+			listeners = append(listeners, protocol.Listener{Address: a.text, File: file})
 		}
 		s.file.Close()
 		delete(a.front, family)

@@ -20,17 +20,18 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // engine stands in for the balancer. It serves HTTP on the sockets of one address.
 type engine struct {
-	files     []Listener
+	files     []protocol.Listener
 	listeners []net.Listener
 	accepts   sync.WaitGroup
 	conns     sync.WaitGroup
 }
 
-func newEngine(t *testing.T, files []Listener) *engine {
+func newEngine(t *testing.T, files []protocol.Listener) *engine {
 	t.Helper()
 	e := &engine{files: files}
 	for _, f := range files {
@@ -69,12 +70,12 @@ func (e *engine) close() {
 		l.Close()
 	}
 	e.accepts.Wait()
-	closeAll(e.files)
+	protocol.CloseAll(e.files)
 	e.conns.Wait()
 }
 
 // openShared opens an address n times, as an engine with n loops does.
-func openShared(t *testing.T, n int) (files []Listener, address string) {
+func openShared(t *testing.T, n int) (files []protocol.Listener, address string) {
 	t.Helper()
 	address = "127.0.0.1:0"
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
@@ -93,7 +94,7 @@ func openShared(t *testing.T, n int) (files []Listener, address string) {
 			t.Fatal(err)
 		}
 		l.Close()
-		files = append(files, Listener{Address: address, File: f})
+		files = append(files, protocol.Listener{Address: address, File: f})
 	}
 	return files, address
 }
@@ -159,34 +160,8 @@ func TestLogsReturnAndFollowOutput(t *testing.T) {
 	if err != nil || string(file) != string(text) {
 		t.Errorf("shop.log = %q, %v; want %q", file, err, text)
 	}
-	if err := h.Logs(t.Context(), "other", 2, false, &last); !errors.Is(err, ErrUnknown) {
+	if err := h.Logs(t.Context(), "other", 2, false, &last); !errors.Is(err, protocol.ErrUnknown) {
 		t.Errorf("Logs of an unknown service = %v, want ErrUnknown", err)
-	}
-}
-
-func TestOutputFilesRotate(t *testing.T) {
-	t.Parallel()
-	o, err := newOutput(t.TempDir(), "shop")
-	if err != nil {
-		t.Fatal(err)
-	}
-	line := bytes.Repeat([]byte("x"), 1<<10)
-	for range 3 * logSize / len(line) {
-		o.write.Write(line)
-	}
-	if words := o.lastOutput(); len(words) < tailSize || len(words) > 2*tailSize {
-		t.Errorf("lastOutput() has %d bytes, want %d to %d", len(words), tailSize, 2*tailSize)
-	}
-	o.close()
-	for _, path := range []string{o.path, o.path + ".1"} {
-		if info, err := os.Stat(path); err != nil {
-			t.Errorf("log file after rotation: %v", err)
-		} else if limit := int64(logSize + 64<<10); info.Size() > limit {
-			t.Errorf("%s has %d bytes, want at most %d", path, info.Size(), limit)
-		}
-	}
-	if files, _ := os.ReadDir(o.path[:strings.LastIndexByte(o.path, '/')]); len(files) != 2 {
-		t.Errorf("the log directory holds %v, want 2 files", files)
 	}
 }
 
@@ -195,7 +170,7 @@ func TestNextSupervisorCleansUpAfterKilledOne(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	files, address := openShared(t, 1)
-	closeAll(files)
+	protocol.CloseAll(files)
 	service := core.Service{Command: goServer(), Listeners: []string{address}, Environment: h.marked("shop")}
 	h.apply(service)
 	requestConcurrently(t, 4, address)
@@ -204,7 +179,7 @@ func TestNextSupervisorCleansUpAfterKilledOne(t *testing.T) {
 	if len(before) != 1 || requestOnce(address) != nil {
 		t.Errorf("processes after the supervisor was killed = %v, want one that still serves requests", before)
 	}
-	if err := h.Wake(t.Context(), "shop"); !errors.Is(err, ErrNotRunning) {
+	if err := h.Wake(t.Context(), "shop"); !errors.Is(err, protocol.ErrNotRunning) {
 		t.Errorf("Wake without a supervisor = %v, want ErrNotRunning", err)
 	}
 	h.start()
@@ -380,22 +355,22 @@ func TestProtocolIsCompatibleWithOtherVersions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &conn{UnixConn: nc.(*net.UnixConn)}
+	c := &protocol.Conn{UnixConn: nc.(*net.UnixConn)}
 	defer c.Close()
 	for _, test := range []struct {
 		line string
-		want reply
+		want protocol.Reply
 	}{
-		{`{"call":"version","colour":"red"}`, reply{Version: "v1"}},
-		{`{"call":"dance"}`, reply{Version: "v1", Error: `supervisor version v1 does not support "dance"; upgrade the supervisor`}},
+		{`{"call":"version","colour":"red"}`, protocol.Reply{Version: "v1"}},
+		{`{"call":"dance"}`, protocol.Reply{Version: "v1", Error: `supervisor version v1 does not support "dance"; upgrade the supervisor`}},
 		{`{"call":"apply","services":[{"ID":"shop","Command":["true"],"Dir":"/","User":"","Environment":["A=1"],"Port":3000,"Min":0,"Max":1,` +
-			`"Freeze":1000000000,"Stop":2000000000,"Listeners":["127.0.0.1:0"],"Colour":"red"}]}`, reply{Version: "v1"}},
+			`"Freeze":1000000000,"Stop":2000000000,"Listeners":["127.0.0.1:0"],"Colour":"red"}]}`, protocol.Reply{Version: "v1"}},
 	} {
 		if _, err := fmt.Fprintln(c, test.line); err != nil {
 			t.Fatal(err)
 		}
-		var got reply
-		err := c.receive(&got)
+		var got protocol.Reply
+		err := c.Receive(&got)
 		got.Build = "" // differs for each binary
 		if err != nil || !reflect.DeepEqual(got, test.want) {
 			t.Errorf("reply to %s = %+v, %v; want %+v", test.line, got, err, test.want)

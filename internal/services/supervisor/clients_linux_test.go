@@ -12,6 +12,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
 	"roost/internal/services/launch"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // pythonServer returns a server that responds with the client's address. listeners is a Python expression that calls listen.
@@ -101,7 +102,7 @@ func TestNodeClusterStartsBehindAScript(t *testing.T) {
 		if err := h.Stop(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}
-		if s := h.until("stopped", func(s Status) bool { return s.State == "stopped" && s.Starts >= starts }); s.Starts != starts || s.Problem != "" {
+		if s := h.until("stopped", func(s protocol.Status) bool { return s.State == "stopped" && s.Starts >= starts }); s.Starts != starts || s.Problem != "" {
 			t.Errorf("status after Stop = %+v, want %d starts and no problem", s, starts)
 		}
 	}

@@ -28,6 +28,7 @@ import (
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
 	"roost/internal/services/launch"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // libraries returns the directories that this binary needs in a container.
@@ -264,7 +265,7 @@ func TestContainersFreezeAndWake(t *testing.T) {
 			if err := requestOnce(address); err != nil {
 				t.Errorf("request to the frozen container on a new connection: %v", err)
 			}
-			h.until("frozen again", func(s Status) bool { return s.State == "frozen" && s.Since.After(frozen.Since) })
+			h.until("frozen again", func(s protocol.Status) bool { return s.State == "frozen" && s.Since.After(frozen.Since) })
 			if err := requestOn(c, false); err != nil {
 				t.Errorf("request to the frozen container on an open connection: %v", err)
 			}
@@ -293,7 +294,7 @@ func TestContainerStopsWhenItsCommandExits(t *testing.T) {
 			t.Fatalf("Status() = %+v, %v; want 1 process", all, err)
 		}
 		killNamed(t, "runc", filepath.Dir(command[0]))
-		h.until("stopped after the crash", func(s Status) bool { return s.State == "stopped" && s.Crashes == i+1 })
+		h.until("stopped after the crash", func(s protocol.Status) bool { return s.State == "stopped" && s.Crashes == i+1 })
 		requestConcurrently(t, 10, address)
 	}
 }
@@ -326,9 +327,9 @@ func TestUpgradeKeepsContainersRunning(t *testing.T) {
 	h := newHost(t)
 	h.apply(core.Service{Command: command}, core.Service{ID: "frozen", Command: command, Freeze: 100 * time.Millisecond})
 	address := h.address()
-	frozen := h.untilOf("frozen", "bound to an address", func(s Status) bool { return s.Address != "" }).Address
+	frozen := h.untilOf("frozen", "bound to an address", func(s protocol.Status) bool { return s.Address != "" }).Address
 	requestConcurrently(t, 4, frozen)
-	h.untilOf("frozen", "frozen", func(s Status) bool { return s.State == "frozen" })
+	h.untilOf("frozen", "frozen", func(s protocol.Status) bool { return s.State == "frozen" })
 	stop := startLoad(t, 4, address)
 	path, err := os.Executable()
 	if err != nil {
@@ -341,11 +342,11 @@ func TestUpgradeKeepsContainersRunning(t *testing.T) {
 		if err := h.Restart(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}
-		h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts > i+1 })
+		h.until("started again", func(s protocol.Status) bool { return s.State == "running" && s.Starts > i+1 })
 	}
 	t.Log(stop(), "requests")
 	requestConcurrently(t, 4, frozen)
-	if s := h.untilOf("frozen", "running", func(s Status) bool { return s.State != "" }); s.Starts != 1 {
+	if s := h.untilOf("frozen", "running", func(s protocol.Status) bool { return s.State != "" }); s.Starts != 1 {
 		t.Errorf("the frozen container was started %d times across the upgrades, want 1", s.Starts)
 	}
 }
@@ -395,7 +396,7 @@ func TestContainerStartFailuresAreExplained(t *testing.T) {
 		}
 	}
 	for id, want := range words {
-		s := h.untilOf(id, "refusing", func(s Status) bool { return s.Refusing })
+		s := h.untilOf(id, "refusing", func(s protocol.Status) bool { return s.Refusing })
 		if want = strings.ReplaceAll(want, "TIME", "[0-9.]+ m?s"); !regexp.MustCompile("^"+want+"$").MatchString(s.Problem) || s.Relayed != "" {
 			t.Errorf("problem of service %s:\ngot  %s\nwant %s\nand no relaying; status: %+v", id, s.Problem, want, s)
 		}
@@ -413,7 +414,7 @@ func TestCommandWithOwnSeccompProfileIsRelayed(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := `cannot hand over a listener: the command sets its own seccomp profile with "--security-opt"`
-	if s := h.until("relayed", func(s Status) bool { return s.Relayed != "" }); s.Relayed != want {
+	if s := h.until("relayed", func(s protocol.Status) bool { return s.Relayed != "" }); s.Relayed != want {
 		t.Errorf("Relayed = %q, want %q", s.Relayed, want)
 	}
 }
@@ -452,7 +453,7 @@ func TestDockerCreateRequest(t *testing.T) {
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
-	s := h.until("refusing", func(s Status) bool { return s.Refusing })
+	s := h.until("refusing", func(s protocol.Status) bool { return s.Refusing })
 	if !strings.HasSuffix(s.Problem, `; last output: Conflict. The container name "/shop" is already in use`) {
 		t.Errorf("Problem = %q, want it to end with the daemon's name conflict error", s.Problem)
 	}
@@ -560,7 +561,7 @@ func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
 		if err := h.Restart(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}
-		h.until("started again", func(s Status) bool { return s.Starts >= i+2 })
+		h.until("started again", func(s protocol.Status) bool { return s.Starts >= i+2 })
 	}
 	requestConcurrently(t, 4, h.address())
 	if s := h.untilState("running"); s.Problem != "" {

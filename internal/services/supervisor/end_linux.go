@@ -7,9 +7,10 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/services/lifecycle"
+	"roost/internal/services/supervisor/protocol"
 )
 
-// end begins stopping all services. within is as in Client.End.
+// end begins stopping all services. within is as in protocol.Client.End.
 func (s *supervisor) end(within time.Duration) {
 	s.calls.Lock()
 	defer s.calls.Unlock()
@@ -50,7 +51,7 @@ func (s *supervisor) endNext() {
 		next = slices.Collect(maps.Keys(s.keys))
 	}
 	s.leave(next)
-	closeAll(s.release(s.keys)) // their clients are refused from now on
+	protocol.CloseAll(s.release(s.keys)) // their clients are refused from now on
 	if len(s.services) == 0 {
 		close(s.over)
 	}
@@ -64,5 +65,5 @@ func (s *supervisor) kill() {
 	for _, v := range s.services {
 		v.do(func() { v.step(lifecycle.Unwanted{Last: true, Now: true}) })
 	}
-	closeAll(s.release(nil))
+	protocol.CloseAll(s.release(nil))
 }

@@ -8,17 +8,22 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"roost/internal/core"
+	"roost/internal/services/supervisor/output"
 )
 
 // A host with a service for each branch removes services all the time. Their newest log files are kept within
 // these limits, for a look at why a service had to go.
 const (
 	maxRemovedLogs    = 8
-	maxRemovedLogSize = 4 * logSize
+	maxRemovedLogSize = 4 * output.RotateSize
 )
 
 // ownLogName is the file in the state directory to which Start directs a supervisor's output.
 const ownLogName = "supervisor.err"
+
+func logPath(dir string, id core.ServiceID) string { return filepath.Join(dir, fileName(id)+".log") }
 
 // pruneFiles deletes the old files of services that are no longer configured. The caller holds s.calls.
 func (s *supervisor) pruneFiles() {
@@ -60,7 +65,7 @@ func pruneRemoved(dir string, inUse map[string]bool) {
 // such as the journal.
 func rotateOwnLog(dir string, outputs ...*os.File) {
 	current, err := outputs[0].Stat()
-	if err != nil || current.Size() < logSize {
+	if err != nil || current.Size() < output.RotateSize {
 		return
 	}
 	path := filepath.Join(dir, ownLogName)

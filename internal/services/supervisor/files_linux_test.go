@@ -10,13 +10,14 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
+	"roost/internal/services/supervisor/output"
 )
 
 func TestOnlyTheNewestLogsOfRemovedServicesStay(t *testing.T) {
 	t.Parallel()
 	for size, want := range map[int64]string{
-		1:       "a.log a.log.1 a.traits b.log b.log.1 b.traits c.log c.log.1 c.traits d.log d.log.1 d.traits used.log used.log.1 used.traits",
-		logSize: "a.log a.log.1 a.traits b.log b.log.1 b.traits used.log used.log.1 used.traits",
+		1:                 "a.log a.log.1 a.traits b.log b.log.1 b.traits c.log c.log.1 c.traits d.log d.log.1 d.traits used.log used.log.1 used.traits",
+		output.RotateSize: "a.log a.log.1 a.traits b.log b.log.1 b.traits used.log used.log.1 used.traits",
 	} {
 		dir, at := t.TempDir(), time.Now()
 		for _, service := range strings.Fields("a b c d e f used") {
@@ -59,15 +60,15 @@ func TestSupervisorRotatesItsOwnLogWhileItRuns(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	path := filepath.Join(h.o.State, ownLogName)
-	if err := os.Truncate(path, logSize); err != nil {
+	if err := os.Truncate(path, output.RotateSize); err != nil {
 		t.Fatal(err)
 	}
 	h.apply(core.Service{Command: []string{"false"}, Min: 1})
 	waittest.For(t, "a new file has a later message", func() bool {
 		text, _ := os.ReadFile(path)
-		return len(text) < logSize && strings.Contains(string(text), "restarting in")
+		return len(text) < output.RotateSize && strings.Contains(string(text), "restarting in")
 	})
-	if old, err := os.Stat(path + ".1"); err != nil || old.Size() < logSize {
+	if old, err := os.Stat(path + ".1"); err != nil || old.Size() < output.RotateSize {
 		t.Errorf("the previous file: %v, %v; want it kept", old, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
 	"roost/internal/services/sockets"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // countsChecks prints a line for each request of /up.
@@ -22,7 +23,7 @@ func TestRunningProgramIsCheckedAndStillSleeps(t *testing.T) {
 	h.apply(core.Service{Command: command(t, "node", "-e", countsChecks), Ready: core.Readiness{HTTP: "/up"}, Stop: 2 * time.Second})
 	requestConcurrently(t, 1, h.address())
 	requestConcurrently(t, 1, h.address()) // the first client came before the check for readiness
-	s := h.until("stopped again", func(s Status) bool { return s.State == "stopped" && s.Starts > 0 })
+	s := h.until("stopped again", func(s protocol.Status) bool { return s.State == "stopped" && s.Starts > 0 })
 	log, _ := os.ReadFile(logPath(h.o.State, "shop"))
 	if checks := strings.Count(string(log), "checked"); checks < 2 || s.Starts != 1 {
 		t.Errorf("the program had %d checks and %d starts, want a second check after the one for readiness, and 1 start", checks, s.Starts)
@@ -64,7 +65,7 @@ func TestHungInstanceGetsNoNewClientsOnItsOwnListener(t *testing.T) {
 	if err := h.Restart(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
-	h.until("deployed", func(s Status) bool { return s.Starts > 1 && s.Deploying == "" && s.Instances == 2 })
+	h.until("deployed", func(s protocol.Status) bool { return s.Starts > 1 && s.Deploying == "" && s.Instances == 2 })
 	if _, err := get("127.0.0.1", h.address(), "/hang"); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +110,7 @@ func TestConnectionToItsOwnListenerAtShutdownDoesNotRestartAProgram(t *testing.T
 			if err := h.Wake(t.Context(), "shop"); err != nil {
 				t.Fatal(err)
 			}
-			h.until("stopped or started again", func(s Status) bool { return s.Starts > 1 || s.Starts == 1 && s.State == "stopped" })
+			h.until("stopped or started again", func(s protocol.Status) bool { return s.Starts > 1 || s.Starts == 1 && s.State == "stopped" })
 			if _, err := os.Stat(filepath.Join(dir, "called")); err != nil {
 				t.Fatalf("the program has not connected to itself: %v", err)
 			}
@@ -117,7 +118,7 @@ func TestConnectionToItsOwnListenerAtShutdownDoesNotRestartAProgram(t *testing.T
 			if err != nil || len(files) != 1 {
 				t.Fatalf("Take() = %v, %v; want one listener", files, err)
 			}
-			defer closeAll(files)
+			defer protocol.CloseAll(files)
 			queued, _ := sockets.Queued(files[0].File)
 			if all, err := h.Status(t.Context()); err != nil || queued != 0 || all[0].Starts != 1 {
 				t.Errorf("%d connections are queued, and the status is %+v, %v; want none, and 1 start", queued, all, err)

@@ -25,6 +25,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
+	"roost/internal/services/supervisor/protocol"
 )
 
 const patience = waittest.HangTimeout
@@ -69,7 +70,7 @@ func TestMain(m *testing.M) {
 		}
 		panic(err)
 	case "status":
-		c, err := Dial(os.Args[2])
+		c, err := protocol.Dial(os.Args[2])
 		fmt.Println(c != nil, err)
 	default:
 		os.Exit(m.Run())
@@ -146,11 +147,11 @@ func forbid(call, errno uint32) error {
 // host is a supervisor with its client.
 type host struct {
 	t *testing.T
-	*Client
+	*protocol.Client
 	o Options
 
 	mu     sync.Mutex
-	states map[core.ServiceID]Status
+	states map[core.ServiceID]protocol.Status
 	logged []string
 	sizes  []int         // history of the number of instances of "shop"
 	news   chan struct{} // closed by the next event
@@ -163,7 +164,7 @@ func newHost(t *testing.T) *host {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &host{t: t, o: Options{Socket: filepath.Join(dir, "s"), State: filepath.Join(dir, "state")}, states: map[core.ServiceID]Status{}, news: make(chan struct{})}
+	h := &host{t: t, o: Options{Socket: filepath.Join(dir, "s"), State: filepath.Join(dir, "state")}, states: map[core.ServiceID]protocol.Status{}, news: make(chan struct{})}
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(h.o.State, "supervisor.err"))
 		if t.Failed() || strings.Contains(string(text), "DATA RACE") {
@@ -196,14 +197,14 @@ func (h *host) start() {
 	h.t.Cleanup(func() {
 		end, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		if err := c.End(end, 0); err != nil && !errors.Is(err, ErrNotRunning) {
+		if err := c.End(end, 0); err != nil && !errors.Is(err, protocol.ErrNotRunning) {
 			h.t.Errorf("cleanup: End: %v", err)
 		}
 		h.leave()
 	})
 }
 
-func (h *host) take(e Event) {
+func (h *host) take(e protocol.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if e.Service != nil {
@@ -237,12 +238,12 @@ func (h *host) apply(services ...core.Service) {
 }
 
 // until waits for the status of the service "shop" to satisfy a condition, and returns that status.
-func (h *host) until(what string, is func(Status) bool) Status {
+func (h *host) until(what string, is func(protocol.Status) bool) protocol.Status {
 	h.t.Helper()
 	return h.untilOf("shop", what, is)
 }
 
-func (h *host) untilOf(id core.ServiceID, what string, is func(Status) bool) (s Status) {
+func (h *host) untilOf(id core.ServiceID, what string, is func(protocol.Status) bool) (s protocol.Status) {
 	h.t.Helper()
 	waittest.OnChange(h.t, func() (string, <-chan struct{}) {
 		h.mu.Lock()
@@ -257,9 +258,9 @@ func (h *host) untilOf(id core.ServiceID, what string, is func(Status) bool) (s 
 	return s
 }
 
-func (h *host) untilState(state string) Status {
+func (h *host) untilState(state string) protocol.Status {
 	h.t.Helper()
-	return h.until(state, func(s Status) bool { return s.State == state })
+	return h.until(state, func(s protocol.Status) bool { return s.State == state })
 }
 
 // untilLogged waits for a log line that contains text.
@@ -278,7 +279,7 @@ func (h *host) untilLogged(text string) {
 }
 
 func (h *host) address() string {
-	return h.until("bound to an address", func(s Status) bool { return s.Address != "" }).Address
+	return h.until("bound to an address", func(s protocol.Status) bool { return s.Address != "" }).Address
 }
 
 // requestOnce sends one request on a new connection, and returns an error unless the response is 200.

@@ -18,6 +18,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
 	"roost/internal/services/sockets"
+	"roost/internal/services/supervisor/protocol"
 )
 
 var ramps = flag.Int("ramps", 2, "how often the load of TestInstancesFollowTheLoad goes up and down")
@@ -25,9 +26,9 @@ var ramps = flag.Int("ramps", 2, "how often the load of TestInstancesFollowTheLo
 // slowServer returns the command of a server that handles one client at a time.
 func slowServer() []string { return []string{"/proc/self/exe", "slow", "3000"} }
 
-func (h *host) untilInstances(n int) Status {
+func (h *host) untilInstances(n int) protocol.Status {
 	h.t.Helper()
-	return h.until(fmt.Sprintf("at %d instances", n), func(s Status) bool { return s.Instances == n })
+	return h.until(fmt.Sprintf("at %d instances", n), func(s protocol.Status) bool { return s.Instances == n })
 }
 
 // instanceCounts returns the history of the number of instances since the last call.
@@ -254,7 +255,7 @@ func TestFirstInstanceServesWhenSecondCannotStart(t *testing.T) {
 	h := newHost(t)
 	h.apply(core.Service{Command: []string{"sh", "-c", "mkdir one && exec " + path + " serve 3000"}, Dir: t.TempDir(), Min: 2, Max: 2})
 	address := h.address()
-	h.until("reporting that another instance exited with status 1", func(s Status) bool {
+	h.until("reporting that another instance exited with status 1", func(s protocol.Status) bool {
 		return strings.HasPrefix(s.Problem, "another instance: exited with status 1 after ") && strings.Contains(s.Problem, "; last output: mkdir: ")
 	})
 	requestConcurrently(t, 30, address)

@@ -16,6 +16,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // processes returns the PIDs of a service that has the environment from marked.
@@ -57,11 +58,11 @@ func TestAFrozenProgramWakesForConnectionsAndBytes(t *testing.T) {
 	if err := requestOnce(address); err != nil {
 		t.Errorf("request to the frozen program on a new connection: %v", err)
 	}
-	again := h.until("frozen again", func(s Status) bool { return s.State == "frozen" && s.Since.After(frozen.Since) })
+	again := h.until("frozen again", func(s protocol.Status) bool { return s.State == "frozen" && s.Since.After(frozen.Since) })
 	if err := requestOn(c, false); err != nil {
 		t.Errorf("request to the frozen program on an open connection: %v", err)
 	}
-	h.until("frozen for the third time", func(s Status) bool { return s.State == "frozen" && s.Since.After(again.Since) })
+	h.until("frozen for the third time", func(s protocol.Status) bool { return s.State == "frozen" && s.Since.After(again.Since) })
 	if s := h.untilState("frozen"); s.Starts != 1 || s.Problem != "" {
 		t.Errorf("status = %+v, want 1 start and no problem", s)
 	}
@@ -147,7 +148,7 @@ func TestStopAndStartUnderContinuousLoad(t *testing.T) {
 	h.apply(core.Service{Command: goServer()})
 	stop := startLoad(t, 4, h.address())
 	for i := range stops {
-		h.until("running", func(s Status) bool { return s.State == "running" && s.Starts > i })
+		h.until("running", func(s protocol.Status) bool { return s.State == "running" && s.Starts > i })
 		if t.Failed() {
 			break
 		}
@@ -221,7 +222,7 @@ func TestQueuedClientsSurviveKilledProgram(t *testing.T) {
 		}
 		syscall.Kill(pids[0], syscall.SIGKILL)
 		done()
-		h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts == i+2 })
+		h.until("started again", func(s protocol.Status) bool { return s.State == "running" && s.Starts == i+2 })
 	}
 	h.untilLogged("shop: was terminated by SIGKILL after")
 }
@@ -231,7 +232,7 @@ func TestQueuedClientsOfRemovedServiceAreNotLeftWaiting(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	files, address := openShared(t, 1)
-	closeAll(files)
+	protocol.CloseAll(files)
 	h.apply(core.Service{Command: goServer(), Environment: h.marked("shop"), Listeners: []string{address}})
 	requestConcurrently(t, 1, address)
 	pid := h.processes("shop")[0]
@@ -249,7 +250,7 @@ func TestQueuedClientsOfRemovedServiceAreNotLeftWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	closeAll(released)
+	protocol.CloseAll(released)
 	syscall.Kill(pid, syscall.SIGKILL)
 	for _, c := range waiting {
 		if err := requestOn(c, true); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -268,43 +269,43 @@ func TestTwoServicesAreIndependent(t *testing.T) {
 	}
 	h := newHost(t)
 	h.apply(core.Service{ID: "a", Command: goServer()}, core.Service{ID: "b", Command: node(t)})
-	a := h.untilOf("a", "reported", func(s Status) bool { return true })
-	b := h.untilOf("b", "reported", func(s Status) bool { return true })
+	a := h.untilOf("a", "reported", func(s protocol.Status) bool { return true })
+	b := h.untilOf("b", "reported", func(s protocol.Status) bool { return true })
 	requestConcurrently(t, 10, a.Address)
-	h.untilOf("a", "running", func(s Status) bool { return s.State == "running" })
-	if s := h.untilOf("b", "reported", func(s Status) bool { return true }); s.State != "stopped" {
+	h.untilOf("a", "running", func(s protocol.Status) bool { return s.State == "running" })
+	if s := h.untilOf("b", "reported", func(s protocol.Status) bool { return true }); s.State != "stopped" {
 		t.Errorf("state of service b after requests to a = %s, want stopped", s.State)
 	}
 	requestConcurrently(t, 10, b.Address)
 
 	// The services swap addresses. Queued connections follow the address.
 	files, first := openShared(t, 1)
-	closeAll(files)
+	protocol.CloseAll(files)
 	files, second := openShared(t, 1)
-	closeAll(files)
+	protocol.CloseAll(files)
 	for i, at := range [][]string{{first, second}, {second, first}, {first, second}} {
 		h.apply(core.Service{ID: "a", Command: goServer(), Listeners: at[:1]}, core.Service{ID: "b", Command: node(t), Listeners: at[1:]})
 		requestConcurrently(t, 10, first)
 		requestConcurrently(t, 10, second)
-		if s := h.untilOf("b", "running", func(s Status) bool { return s.State == "running" }); s.Starts != i+2 || s.Address != at[1] {
+		if s := h.untilOf("b", "running", func(s protocol.Status) bool { return s.State == "running" }); s.Starts != i+2 || s.Address != at[1] {
 			t.Errorf("service b has %d starts and address %s, want %d and %s", s.Starts, s.Address, i+2, at[1])
 		}
 	}
 	h.apply(core.Service{ID: "a", Command: goServer()}, core.Service{ID: "b", Command: node(t)})
-	a = h.untilOf("a", "at a new address", func(s Status) bool { return s.Address != first })
-	b = h.untilOf("b", "at a new address", func(s Status) bool { return s.Address != second })
+	a = h.untilOf("a", "at a new address", func(s protocol.Status) bool { return s.Address != first })
+	b = h.untilOf("b", "at a new address", func(s protocol.Status) bool { return s.Address != second })
 	requestConcurrently(t, 1, a.Address)
 	requestConcurrently(t, 1, b.Address)
-	starts := h.untilOf("a", "running", func(s Status) bool { return s.State == "running" }).Starts
+	starts := h.untilOf("a", "running", func(s protocol.Status) bool { return s.State == "running" }).Starts
 
 	// Removing b does not affect a.
 	h.apply(core.Service{ID: "a", Command: goServer(), Listeners: []string{"127.0.0.1:0"}})
-	h.untilOf("b", "removed", func(s Status) bool { return s.State == "removed" })
+	h.untilOf("b", "removed", func(s protocol.Status) bool { return s.State == "removed" })
 	if err := requestOnce(b.Address); err == nil {
 		t.Error("service b still responds after it was removed")
 	}
 	requestConcurrently(t, 10, a.Address)
-	if s := h.untilOf("a", "running", func(s Status) bool { return s.State == "running" }); s.Starts != starts {
+	if s := h.untilOf("a", "running", func(s protocol.Status) bool { return s.State == "running" }); s.Starts != starts {
 		t.Errorf("service a has %d starts after b was removed, want %d", s.Starts, starts)
 	}
 	if err := h.Wake(t.Context(), "b"); err == nil || err.Error() != "no such service: b" {

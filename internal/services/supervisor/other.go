@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"roost/internal/core"
+	"roost/internal/services/supervisor/protocol"
 )
 
 var errLinux = errors.New("services need Linux")
@@ -19,7 +20,7 @@ func Run(context.Context, Options) error { return errLinux }
 func Check(core.Service) error { return nil }
 
 // Start always fails on this platform.
-func Start(context.Context, Options, ...string) (*Client, error) { return nil, errLinux }
+func Start(context.Context, Options, ...string) (*protocol.Client, error) { return nil, errLinux }
 
 // Gather does nothing on this platform.
 func Gather(*os.File) (undo func()) { return func() {} }

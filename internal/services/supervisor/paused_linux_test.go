@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // A supervisor may be given a socket that it could not open itself, such as port 80. It then has no second socket for the clients that
@@ -41,14 +42,14 @@ func TestRestartWithoutSecondSocketLosesNoRequest(t *testing.T) {
 	if _, err := h.Apply(t.Context(), []core.Service{{ID: "shop", Command: goServer(), Port: 3000, Listeners: []string{address}}}, files); err != nil {
 		t.Fatal(err)
 	}
-	closeAll(files)
+	protocol.CloseAll(files)
 	stop := startLoad(t, 4, address)
 	for i := range 3 {
-		h.until("running", func(s Status) bool { return s.State == "running" && s.Starts > i })
+		h.until("running", func(s protocol.Status) bool { return s.State == "running" && s.Starts > i })
 		if err := h.Restart(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	h.until("running", func(s Status) bool { return s.State == "running" && s.Starts > 3 })
+	h.until("running", func(s protocol.Status) bool { return s.State == "running" && s.Starts > 3 })
 	t.Log(stop(), "requests")
 }

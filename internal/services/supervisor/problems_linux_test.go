@@ -13,6 +13,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // The service's problem names the cause and, where possible, the fix.
@@ -53,7 +54,7 @@ func TestProgramStartFailuresAreExplained(t *testing.T) {
 		}
 	}
 	for id, want := range words {
-		s := h.untilOf(id, "reporting a problem", func(s Status) bool { return s.Problem != "" })
+		s := h.untilOf(id, "reporting a problem", func(s protocol.Status) bool { return s.Problem != "" })
 		refuses := id != "port" // that program may still open its port
 		if !regexp.MustCompile("^"+want+"$").MatchString(s.Problem) || s.Refusing != refuses || (s.Retry > 0) != refuses {
 			t.Errorf("problem of service %s:\ngot  %s\nwant %s\nand Refusing and Retry set: %v; status: %+v", id, s.Problem, want, refuses, s)
@@ -72,7 +73,7 @@ func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer waits.Close()
-	h.until("refusing", func(s Status) bool { return s.Refusing })
+	h.until("refusing", func(s protocol.Status) bool { return s.Refusing })
 	files, err := h.Take(t.Context(), "shop")
 	if err != nil || len(files) != 1 {
 		t.Fatalf("Take() = %v, %v; want one listener", files, err)
@@ -90,7 +91,7 @@ func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
 	if err := requestOn(waits, true); err == nil || err.Error() != "503 Service Unavailable" {
 		t.Errorf("request of the queued client: error %v, want 503 Service Unavailable", err)
 	}
-	closeAll(files)
+	protocol.CloseAll(files)
 	engine.Close()
 
 	h.apply(core.Service{Command: goServer()})

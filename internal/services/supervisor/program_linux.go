@@ -89,9 +89,9 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 			return fmt.Errorf("cannot kill %d processes of an earlier instance; they may be blocked on disk I/O", len(left))
 		}
 	}
-	s.output.begin(credential)
+	s.output.Begin(credential)
 	what := i.describe(p, relayed)
-	what.Credential, what.Environment, what.Output, what.Group = credential, append(environment, p.group.Environment()), s.output.write, p.group.Dir()
+	what.Credential, what.Environment, what.Output, what.Group = credential, append(environment, p.group.Environment()), s.output.Pipe(), p.group.Dir()
 	if err := i.contain(p, &what); err != nil {
 		return err
 	}
@@ -289,7 +289,7 @@ func (i *instance) monitorProgram(p *program, relayed bool) {
 func (i *instance) await(p *program) {
 	s := i.service
 	exit := p.process.Wait()
-	e := lifecycle.Ended{Instance: p.number, Status: exit.Status, ExitReason: lifecycle.ExitReason(s.output.lastOutput())}
+	e := lifecycle.Ended{Instance: p.number, Status: exit.Status, ExitReason: lifecycle.ExitReason(s.output.Last())}
 	if exit.Signal != 0 {
 		e.Signal = unix.SignalName(exit.Signal)
 	}

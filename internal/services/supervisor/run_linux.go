@@ -22,6 +22,8 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
+	"roost/internal/services/supervisor/output"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // supervisor holds the state of the supervisor process.
@@ -49,8 +51,8 @@ type supervisor struct {
 
 	mu       sync.Mutex // guards the fields below
 	alone    *time.Timer
-	watchers map[chan Event]struct{}
-	states   map[core.ServiceID]Status
+	watchers map[chan protocol.Event]struct{}
+	states   map[core.ServiceID]protocol.Status
 }
 
 // Run runs the supervisor until ctx is done or a client requests shutdown. It returns when all
@@ -64,7 +66,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	s := &supervisor{o: o, start: mono.Now().Add(-time.Duration(now())), over: make(chan struct{}),
 		turnsDue: newTrigger(), deploymentsDue: newTrigger(), checksDue: newTrigger(),
 		services:  map[core.ServiceID]*service{},
-		addresses: map[string]*address{}, keys: map[core.ServiceID]string{}, watchers: map[chan Event]struct{}{}, states: map[core.ServiceID]Status{}}
+		addresses: map[string]*address{}, keys: map[core.ServiceID]string{}, watchers: map[chan protocol.Event]struct{}{}, states: map[core.ServiceID]protocol.Status{}}
 	if asked() {
 		return nil
 	}
@@ -93,7 +95,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	s.running.Go(func() { s.repeat(s.checksDue, s.compareChecks) })
 	s.running.Go(func() { group.ReapOrphans(s.over) })
 	if caller != nil {
-		s.running.Go(func() { s.serve(caller, &reply{Version: o.Version}) })
+		s.running.Go(func() { s.serve(caller, &protocol.Reply{Version: o.Version}) })
 	}
 	forgotten := false
 	select {
@@ -194,10 +196,10 @@ func (s *supervisor) log(warn bool, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	rotateOwnLog(s.o.State, os.Stderr, os.Stdout)
-	s.broadcast(Event{Log: &Log{Warn: warn, Text: text}})
+	s.broadcast(protocol.Event{Log: &protocol.Log{Warn: warn, Text: text}})
 }
 
-func (s *supervisor) publishStatus(status Status) {
+func (s *supervisor) publishStatus(status protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if status.State == lifecycle.Removed.String() {
@@ -205,14 +207,14 @@ func (s *supervisor) publishStatus(status Status) {
 	} else {
 		s.states[status.ID] = status
 	}
-	s.broadcast(Event{Service: &status})
+	s.broadcast(protocol.Event{Service: &status})
 }
 
 // maxBehind is the number of events by which a watcher may lag. A slower watcher is disconnected
 // and must fetch the full state again.
 const maxBehind = 1000
 
-func (s *supervisor) broadcast(e Event) {
+func (s *supervisor) broadcast(e protocol.Event) {
 	for w := range s.watchers {
 		select {
 		case w <- e:
@@ -225,10 +227,10 @@ func (s *supervisor) broadcast(e Event) {
 
 // watch returns the status of all services and a channel of subsequent events, which is closed at
 // shutdown.
-func (s *supervisor) watch() (all []Status, next chan Event) {
+func (s *supervisor) watch() (all []protocol.Status, next chan protocol.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next = make(chan Event, maxBehind)
+	next = make(chan protocol.Event, maxBehind)
 	s.watchers[next] = struct{}{}
 	s.alone.Stop()
 	for _, id := range slices.Sorted(maps.Keys(s.states)) {
@@ -237,7 +239,7 @@ func (s *supervisor) watch() (all []Status, next chan Event) {
 	return all, next
 }
 
-func (s *supervisor) unwatch(w chan Event) {
+func (s *supervisor) unwatch(w chan protocol.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.watchers, w)
@@ -277,20 +279,20 @@ func (s *supervisor) removed(v *service) {
 
 // apply sets the list of wanted services. It changes nothing if it fails, or if the client has
 // already disconnected, since a client that timed out assumes that nothing changed.
-func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (released []Listener, err error) {
+func (s *supervisor) apply(c *protocol.Conn, wanted []core.Service, given []protocol.Listener) (released []protocol.Listener, err error) {
 	s.calls.Lock()
 	defer s.calls.Unlock()
 	if s.ending {
-		closeAll(given)
+		protocol.CloseAll(given)
 		return nil, errors.New("the supervisor is shutting down")
 	}
 	if hasDisconnected(c) {
-		closeAll(given)
+		protocol.CloseAll(given)
 		return nil, errors.New("the client has disconnected")
 	}
 	keys, err := keysOf(wanted)
 	if err != nil {
-		closeAll(given)
+		protocol.CloseAll(given)
 		return nil, err
 	}
 	files := map[string][]*os.File{}
@@ -298,13 +300,13 @@ func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (re
 		key, _ := keyOf(l.Address)
 		files[key] = append(files[key], l.File)
 	}
-	fresh, outputs := map[string]*address{}, map[core.ServiceID]*output{}
+	fresh, outputs := map[string]*address{}, map[core.ServiceID]*output.Collector{}
 	defer func() {
 		for _, a := range fresh { // non-empty only on failure
-			closeAll(a.release())
+			protocol.CloseAll(a.release())
 		}
 		for _, o := range outputs {
-			o.close()
+			o.Close()
 		}
 		for _, list := range files {
 			for _, f := range list {
@@ -317,12 +319,12 @@ func (s *supervisor) apply(c *conn, wanted []core.Service, given []Listener) (re
 		if s.addresses[key] == nil || !s.addresses[key].isOpen() {
 			a, err := s.openAddress(key, w, files)
 			if err != nil {
-				return nil, &AddressError{w.ID, err.Error()}
+				return nil, &protocol.AddressError{Service: w.ID, Text: err.Error()}
 			}
 			fresh[key] = a
 		}
 		if s.services[w.ID] == nil {
-			o, err := newOutput(s.o.State, w.ID)
+			o, err := output.New(logPath(s.o.State, w.ID))
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", w.ID, err)
 			}
@@ -382,14 +384,14 @@ func (s *supervisor) leave(ids []core.ServiceID) {
 }
 
 // release gives up all addresses except those in kept.
-func (s *supervisor) release(kept map[core.ServiceID]string) (released []Listener) {
+func (s *supervisor) release(kept map[core.ServiceID]string) (released []protocol.Listener) {
 	left := maps.Clone(s.addresses)
 	for _, key := range kept {
 		delete(left, key)
 	}
 	for _, key := range slices.Sorted(maps.Keys(left)) {
 		if a := s.addresses[key]; strings.HasPrefix(key, ownKey) {
-			closeAll(a.release())
+			protocol.CloseAll(a.release())
 		} else if !a.retire() {
 			released = append(released, a.release()...)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/services/supervisor/protocol"
 )
 
 func TestProgramsSharingAPortNumberReachThemselves(t *testing.T) {
@@ -40,7 +41,7 @@ func (h *host) checkSelfCalls(ids ...core.ServiceID) {
 	}
 	for range 2 {
 		for _, id := range ids {
-			address := h.untilOf(id, "bound to an address", func(s Status) bool { return s.Address != "" }).Address
+			address := h.untilOf(id, "bound to an address", func(s protocol.Status) bool { return s.Address != "" }).Address
 			if got, err := get("127.0.0.1", address, "/self"); got != string(id) {
 				h.t.Errorf("service %s called its own port and got %q, %v; want its own name", id, got, err)
 			}

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/services/lifecycle"
+	"roost/internal/services/supervisor/output"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // accept serves clients until the listener is closed.
@@ -26,13 +28,13 @@ func (s *supervisor) accept() {
 			time.Sleep(time.Second)
 			continue
 		}
-		s.running.Go(func() { s.serve(&conn{UnixConn: c}, nil) })
+		s.running.Go(func() { s.serve(&protocol.Conn{UnixConn: c}, nil) })
 	}
 }
 
 // serve handles the calls of one client. If first is not nil, it is the reply to a call that was
 // made before this process was upgraded.
-func (s *supervisor) serve(c *conn, first *reply) {
+func (s *supervisor) serve(c *protocol.Conn, first *protocol.Reply) {
 	defer c.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -50,15 +52,15 @@ func (s *supervisor) serve(c *conn, first *reply) {
 	if err := allowed(c); err != nil {
 		c.SetDeadline(time.Now().Add(time.Second))
 		c.Read(make([]byte, 1)) // otherwise the client's write could fail before it reads the error
-		c.send(reply{Error: err.Error()}, nil)
+		c.Send(protocol.Reply{Error: err.Error()}, nil)
 		return
 	}
-	if first != nil && c.send(first, nil) != nil {
+	if first != nil && c.Send(first, nil) != nil {
 		return
 	}
 	for {
-		var q request
-		if c.receive(&q) != nil {
+		var q protocol.Request
+		if c.Receive(&q) != nil {
 			return
 		}
 		if !s.answer(ctx, c, q) {
@@ -69,7 +71,7 @@ func (s *supervisor) serve(c *conn, first *reply) {
 
 // allowed rejects clients other than root and our own user, because a client can start programs as
 // our user.
-func allowed(c *conn) error {
+func allowed(c *protocol.Conn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return err
@@ -89,25 +91,25 @@ func allowed(c *conn) error {
 }
 
 // answer handles one request. It returns false if the connection should be closed.
-func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
-	given, err := c.take(q.Addresses)
+func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Request) bool {
+	given, err := c.Take(q.Addresses)
 	if err != nil {
-		return c.send(reply{Error: err.Error()}, nil) == nil
+		return c.Send(protocol.Reply{Error: err.Error()}, nil) == nil
 	}
-	a, with := reply{Version: s.o.Version}, []Listener(nil)
+	a, with := protocol.Reply{Version: s.o.Version}, []protocol.Listener(nil)
 	switch q.Call {
 	case "version":
 		a.Build, a.WithBalancer = Build(ThisBinary), s.o.WithBalancer
 	case "apply":
 		with, err = s.apply(c, q.Services, given)
 		given = nil
-		defer closeAll(with)
+		defer protocol.CloseAll(with)
 	case "status":
 		a.Services = s.all()
 	case "loads":
 		a.Loads = make([]lifecycle.Load, len(q.IDs))
 		for n, id := range q.IDs {
-			err = errors.Join(err, s.with(request{Service: id}, func(v *service) { v.do(func() { a.Loads[n] = v.first.load() }) }))
+			err = errors.Join(err, s.with(protocol.Request{Service: id}, func(v *service) { v.do(func() { a.Loads[n] = v.first.load() }) }))
 		}
 	case "wake", "sleep", "stop", "restart":
 		err = s.command(q)
@@ -117,12 +119,12 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 			v.do(func() {
 				for _, f := range v.address.files() {
 					if file, err := openFile(f); err == nil { // fails if too many files are open
-						with = append(with, Listener{Address: v.address.text, File: file})
+						with = append(with, protocol.Listener{Address: v.address.text, File: file})
 					}
 				}
 			})
 		})
-		defer closeAll(with)
+		defer protocol.CloseAll(with)
 	case "logs":
 		return s.logs(ctx, c, q)
 	case "watch":
@@ -140,17 +142,17 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	default:
 		err = fmt.Errorf("supervisor version %s does not support %q; upgrade the supervisor", s.o.Version, q.Call)
 	}
-	closeAll(given)
+	protocol.CloseAll(given)
 	if err != nil {
-		a.Error, a.Unknown = err.Error(), errors.Is(err, ErrUnknown)
-		a.Address, _ = errors.AsType[*AddressError](err)
+		a.Error, a.Unknown = err.Error(), errors.Is(err, protocol.ErrUnknown)
+		a.Address, _ = errors.AsType[*protocol.AddressError](err)
 	}
-	a.Addresses = addresses(with)
-	return c.send(a, with) == nil
+	a.Addresses = protocol.Addresses(with)
+	return c.Send(a, with) == nil
 }
 
 // command passes an operator's command to a service and to those in q.IDs. No round of decisions comes between them.
-func (s *supervisor) command(q request) error {
+func (s *supervisor) command(q protocol.Request) error {
 	e := map[string]lifecycle.Event{"wake": lifecycle.Wake, "sleep": lifecycle.Sleep, "stop": lifecycle.Stop, "restart": lifecycle.Restart}[q.Call]
 	if q.AsClient {
 		e = lifecycle.Waiting{}
@@ -160,7 +162,7 @@ func (s *supervisor) command(q request) error {
 	for _, id := range slices.Insert(q.IDs, 0, q.Service) {
 		v := s.services[id]
 		if v == nil {
-			return fmt.Errorf("%w: %s", ErrUnknown, id)
+			return fmt.Errorf("%w: %s", protocol.ErrUnknown, id)
 		}
 		v.do(func() { v.step(e) })
 	}
@@ -168,7 +170,7 @@ func (s *supervisor) command(q request) error {
 }
 
 // hasDisconnected reports whether the client has closed its connection.
-func hasDisconnected(c *conn) (gone bool) {
+func hasDisconnected(c *protocol.Conn) (gone bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return true
@@ -181,18 +183,18 @@ func hasDisconnected(c *conn) (gone bool) {
 }
 
 // with calls f with the service that q names.
-func (s *supervisor) with(q request, f func(*service)) error {
+func (s *supervisor) with(q protocol.Request, f func(*service)) error {
 	s.calls.RLock()
 	defer s.calls.RUnlock()
 	v := s.services[q.Service]
 	if v == nil {
-		return fmt.Errorf("%w: %s", ErrUnknown, q.Service)
+		return fmt.Errorf("%w: %s", protocol.ErrUnknown, q.Service)
 	}
 	f(v)
 	return nil
 }
 
-func (s *supervisor) all() (all []Status) {
+func (s *supervisor) all() (all []protocol.Status) {
 	s.calls.RLock()
 	defer s.calls.RUnlock()
 	for _, id := range slices.Sorted(maps.Keys(s.services)) {
@@ -203,13 +205,13 @@ func (s *supervisor) all() (all []Status) {
 	return all
 }
 
-func (s *supervisor) logs(ctx context.Context, c *conn, q request) bool {
-	var o *output
+func (s *supervisor) logs(ctx context.Context, c *protocol.Conn, q protocol.Request) bool {
+	var o *output.Collector
 	if err := s.with(q, func(v *service) { o = v.output }); err != nil {
-		return c.send(reply{Error: err.Error(), Unknown: true}, nil) == nil
+		return c.Send(protocol.Reply{Error: err.Error(), Unknown: true}, nil) == nil
 	}
-	if c.send(reply{}, nil) == nil {
-		o.follow(s.whileOpen(ctx, c), q.Lines, q.Follow, func(text []byte) error {
+	if c.Send(protocol.Reply{}, nil) == nil {
+		o.Follow(s.whileOpen(ctx, c), q.Lines, q.Follow, func(text []byte) error {
 			_, err := c.Write(text)
 			return err
 		})
@@ -217,14 +219,14 @@ func (s *supervisor) logs(ctx context.Context, c *conn, q request) bool {
 	return false
 }
 
-func (s *supervisor) events(ctx context.Context, c *conn) {
+func (s *supervisor) events(ctx context.Context, c *protocol.Conn) {
 	all, next := s.watch()
 	defer s.unwatch(next)
-	if c.send(reply{Version: s.o.Version}, nil) != nil {
+	if c.Send(protocol.Reply{Version: s.o.Version}, nil) != nil {
 		return
 	}
 	for _, status := range all {
-		if c.send(Event{Service: &status}, nil) != nil {
+		if c.Send(protocol.Event{Service: &status}, nil) != nil {
 			return
 		}
 	}
@@ -232,7 +234,7 @@ func (s *supervisor) events(ctx context.Context, c *conn) {
 	for {
 		select {
 		case e, ok := <-next:
-			if !ok || c.send(e, nil) != nil {
+			if !ok || c.Send(e, nil) != nil {
 				return
 			}
 		case <-open.Done():
@@ -242,7 +244,7 @@ func (s *supervisor) events(ctx context.Context, c *conn) {
 }
 
 // whileOpen returns a context that ends when the client closes its connection.
-func (s *supervisor) whileOpen(ctx context.Context, c *conn) context.Context {
+func (s *supervisor) whileOpen(ctx context.Context, c *protocol.Conn) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	s.running.Go(func() {
 		defer cancel()

@@ -10,6 +10,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/services/lifecycle"
+	"roost/internal/services/supervisor/output"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // service is an address and the program instances that serve it. A single goroutine drives all
@@ -17,7 +19,7 @@ import (
 type service struct {
 	id      core.ServiceID
 	sup     *supervisor
-	output  *output
+	output  *output.Collector
 	work    chan func()
 	quit    chan struct{} // closed when the service is gone
 	running sync.WaitGroup
@@ -31,8 +33,8 @@ type service struct {
 	others  []*instance // started by resize
 	scale   lifecycle.Scale
 	traits  traits
-	status  Status // as last published
-	changed bool   // an instance has changed since status was published
+	status  protocol.Status // as last published
+	changed bool            // an instance has changed since status was published
 
 	deployment lifecycle.Deployment
 	phase      lifecycle.Phase // of deployment, as last reported to orderDeployments
@@ -43,7 +45,7 @@ type service struct {
 	capableEngine string // identifies the container engine that last passed checkHandover
 }
 
-func newService(sup *supervisor, id core.ServiceID, o *output) *service {
+func newService(sup *supervisor, id core.ServiceID, o *output.Collector) *service {
 	s := &service{id: id, sup: sup, output: o, work: make(chan func()), quit: make(chan struct{}), traits: loadTraits(sup.o.State, id)}
 	s.first = &instance{id: id, service: s, queue: frontQueue{}}
 	return s
@@ -138,5 +140,5 @@ func (s *service) update() {
 func (s *service) close() {
 	close(s.quit)
 	s.running.Wait()
-	s.output.close()
+	s.output.Close()
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/services/group"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // readyVariable holds the descriptor on which a background supervisor reports that it is ready, or
@@ -32,7 +33,7 @@ const ready = "ready"
 // sibling of ours, unless o.Alone is set. Without that cgroup, a service manager that stops this
 // process's unit also stops the supervisor and all services. A supervisor with its own unit is
 // started by the service manager, not by this function.
-func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
+func Start(ctx context.Context, o Options, args ...string) (*protocol.Client, error) {
 	if err := os.MkdirAll(o.State, 0o700); err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 		<-ended
 		return nil, context.Cause(ctx)
 	case string(text) == ready, strings.Contains(string(text), ErrRunning.Error()):
-		return Dial(o.Socket)
+		return protocol.Dial(o.Socket)
 	case len(text) == 0:
 		text = []byte("the process exited; see " + log.Name())
 	}

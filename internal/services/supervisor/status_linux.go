@@ -2,22 +2,22 @@ package supervisor
 
 import (
 	"cmp"
-	"time"
 
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // publish sends the status to watchers if it has changed.
 func (s *service) publish() {
 	m, w, old := &s.first.machine, s.first.wakes, s.status
-	s.status = Status{ID: s.id, State: m.State.String(), Since: s.sup.time(m.Since), Starts: m.Instance, Started: s.sup.time(m.Started),
+	s.status = protocol.Status{ID: s.id, State: m.State.String(), Since: s.sup.time(m.Since), Starts: m.Instance, Started: s.sup.time(m.Started),
 		Woken: w.last, Wakes: w.count, Took: w.took, WokenBy: w.client, Problem: m.Problem, Refusing: m.Refusing, Retry: s.first.retry,
 		Relayed: m.Relayed, Address: s.address.String(), Port: s.first.relayPort(), Connections: m.Open, Pooled: m.Pooled(), Failing: m.Pooled() && m.Shunned(),
 		Crashes: old.Crashes, Repeats: old.Repeats, Crashed: old.Crashed, Crash: old.Crash}
 	for _, i := range s.instances() {
 		if cause := i.machine.TakeCrash(); cause != "" {
-			s.status.addCrash(cause)
+			s.status.AddCrash(cause)
 		}
 	}
 	if m.AwaitsTurn {
@@ -58,18 +58,8 @@ func (s *service) publish() {
 	}
 }
 
-func (s *Status) addCrash(cause string) {
-	if time.Since(s.Crashed) >= crashMemory {
-		s.Repeats = 0
-	}
-	s.Crashes++
-	s.Repeats++
-	s.Crashed = time.Now()
-	s.Crash = cause
-}
-
 // current returns the status, including the fields that are computed on demand.
-func (s *service) current() (status Status, ok bool) {
+func (s *service) current() (status protocol.Status, ok bool) {
 	ok = s.do(func() {
 		status = s.status
 		for _, i := range s.instances() {

@@ -8,6 +8,8 @@
 //	                              ▼             ▼
 //	                           address ─────▶ program
 //
+// Package protocol has the Client and its messages, and package output collects the programs' output.
+//
 // Each service has a goroutine that carries out the decisions of its instances' lifecycle.Machines.
 //
 // A client that connects to a service's address is served by the current or the next instance of
@@ -20,11 +22,8 @@ package supervisor
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"time"
-
-	"roost/internal/core"
 )
 
 // Options configures a supervisor.
@@ -39,84 +38,5 @@ type Options struct {
 	WithBalancer bool   // a balancer started it and stops it at shutdown; reported to clients
 }
 
-// Status is the state of a service as shown to operators.
-type Status struct {
-	ID       core.ServiceID `json:"id"`
-	State    string         `json:"state"`
-	Since    time.Time      `json:"since"` // when State began
-	Starts   int            `json:"starts"`
-	Started  time.Time      `json:"started,omitzero"`   // start of the current instance; zero if never started
-	Woken    time.Time      `json:"woken,omitzero"`     // when it last started or thawed
-	Wakes    int            `json:"wakes"`              // how often it started or thawed
-	Took     time.Duration  `json:"took,omitempty"`     // time from Woken until it was running
-	WokenBy  string         `json:"woken_by,omitempty"` // the client that caused the last wake
-	Problem  string         `json:"problem,omitempty"`
-	Refusing bool           `json:"refusing,omitempty"` // the engine responds with 503 and Retry
-	Retry    time.Duration  `json:"retry,omitempty"`
-	// Relayed is the reason why the program cannot be given a listener, so that the balancer
-	// forwards its connections. It is empty otherwise.
-	Relayed     string `json:"relayed,omitempty"`
-	Address     string `json:"address"`     // listen address, with the actual port
-	Port        uint16 `json:"port"`        // port that the program binds, or on which that port is published
-	Connections int    `json:"connections"` // open connections at the last count
-	Instances   int    `json:"instances"`   // running or frozen instances
-
-	Pooled  bool `json:"pooled,omitempty"`  // it has no listener of its own, so its client is the engine
-	Failing bool `json:"failing,omitempty"` // it fails its checks, and another instance in its pool passes them
-	Hangs   bool `json:"hangs,omitempty"`   // it responds to neither its checks nor its clients
-
-	Crashes int       `json:"crashes,omitempty"` // of all instances
-	Repeats int       `json:"repeats,omitempty"` // the latest crashes, each within crashMemory of the one before
-	Crashed time.Time `json:"crashed,omitzero"`  // time of the last one
-	Crash   string    `json:"crash,omitempty"`   // cause of the last one
-
-	// ContainerPort is the port that the program binds, if Port differs from it.
-	ContainerPort uint16 `json:"container_port,omitempty"`
-
-	Deploying   string    `json:"deploying,omitempty"`    // as in core.ServiceStatus
-	DeployError string    `json:"deploy_error,omitempty"` // as in core.ServiceStatus
-	Diverted    time.Time `json:"diverted,omitzero"`      // earlier connections lead to a program that is being stopped
-
-	// These fields are set only by Client.Status, and cover all instances.
-	KeptUpBy  string        `json:"kept_up_by,omitempty"`
-	Processes int           `json:"processes,omitempty"`
-	CPU       time.Duration `json:"cpu,omitempty"`
-	Memory    int64         `json:"memory,omitempty"`
-}
-
-// crashMemory is the time within which a further crash counts as a repeat.
-const crashMemory = 10 * time.Minute
-
-// RepeatedCrashes describes the crashes of a program that keeps crashing. It returns "" for others.
-func (s *Status) RepeatedCrashes() string {
-	if s.Repeats < 2 || time.Since(s.Crashed) >= crashMemory {
-		return ""
-	}
-	return fmt.Sprintf("crashed %d times recently; the last time, it %s", s.Repeats, s.Crash)
-}
-
-// Event is either a service's new status or a log message.
-type Event struct {
-	Service *Status `json:"service,omitempty"`
-	Log     *Log    `json:"log,omitempty"`
-}
-
-// Log is a message for operators. Text includes the service's name.
-type Log struct {
-	Warn bool   `json:"warn,omitempty"`
-	Text string `json:"text"`
-}
-
-var (
-	ErrNotRunning = errors.New("no supervisor is running")
-	ErrRunning    = errors.New("a supervisor already runs")
-	ErrUnknown    = errors.New("no such service")
-)
-
-// AddressError is the error of Client.Apply if the address of one service cannot be opened.
-type AddressError struct {
-	Service core.ServiceID
-	Text    string
-}
-
-func (e *AddressError) Error() string { return string(e.Service) + ": " + e.Text }
+// ErrRunning means that another supervisor is already running.
+var ErrRunning = errors.New("a supervisor already runs")

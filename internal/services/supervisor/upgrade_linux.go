@@ -22,6 +22,8 @@ import (
 	"roost/internal/services/group"
 	"roost/internal/services/launch"
 	"roost/internal/services/lifecycle"
+	"roost/internal/services/supervisor/output"
+	"roost/internal/services/supervisor/protocol"
 )
 
 const (
@@ -69,7 +71,7 @@ type (
 		Key     string // empty if the service is no longer wanted
 		Address int
 		Machine lifecycle.Machine
-		Status  Status
+		Status  protocol.Status
 		Output  [2]int
 		Tail    []byte
 		Last    int
@@ -104,7 +106,7 @@ type (
 
 // upgrade replaces this process with the binary at path. It returns only on failure, in which case
 // the supervisor continues as before.
-func (s *supervisor) upgrade(c *conn, path string) error {
+func (s *supervisor) upgrade(c *protocol.Conn, path string) error {
 	s.calls.RLock()
 	format := s.format()
 	s.calls.RUnlock()
@@ -132,8 +134,7 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 	}()
 	for _, v := range s.services {
 		held = append(held, v.hold())
-		v.output.mu.Lock() // leave unread output in the pipe for the next process
-		held = append(held, v.output.mu.Unlock)
+		held = append(held, v.output.Pause()) // leave unread output in the pipe for the next process
 	}
 	s.forwards.skipDrain.Store(true)
 	defer s.forwards.skipDrain.Store(false)
@@ -201,8 +202,8 @@ func canTakeOver(path string, format int) error {
 	c := exec.CommandContext(ctx, path, os.Args[1:]...)
 	c.Env = with(os.Environ(), []string{takeoverCheckVariable + "=" + strconv.Itoa(format)})
 	c.WaitDelay = time.Second
-	output, err := c.Output()
-	if err != nil || !strings.HasSuffix(string(output), takeoverReply) {
+	text, err := c.Output()
+	if err != nil || !strings.HasSuffix(string(text), takeoverReply) {
 		return fmt.Errorf("%s can't take over the services of this version (%v)", path, err)
 	}
 	return nil
@@ -257,7 +258,7 @@ func (s *service) hold() (release func()) {
 	}
 }
 
-func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
+func (s *supervisor) save(c *protocol.Conn, forwards []*forward, keep func(int)) state {
 	number := func(f syscall.Conn) int {
 		n := -1
 		if raw, err := f.SyscallConn(); err == nil && raw.Control(func(fd uintptr) { n = int(fd) }) == nil {
@@ -319,7 +320,8 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 		to := saveInstance(v.first)
 		to.Key, to.Scale, to.Status = s.keys[id], v.scale, v.status
 		to.Deployment = v.deployment
-		to.Output, to.Tail, to.Last = [2]int{number(v.output.read), number(v.output.write)}, v.output.tail, v.output.last
+		out := v.output.Save(number)
+		to.Output, to.Tail, to.Last = out.Pipe, out.Tail, out.Last
 		for _, i := range v.others {
 			to.Others = append(to.Others, saveInstance(i))
 		}
@@ -336,7 +338,7 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 
 // resume restores the state saved before an upgrade, if any. It returns the connection of the
 // client that requested the upgrade.
-func (s *supervisor) resume() (*conn, error) {
+func (s *supervisor) resume() (*protocol.Conn, error) {
 	number, err := strconv.Atoi(os.Getenv(stateVariable))
 	if err != nil {
 		return nil, nil
@@ -415,7 +417,7 @@ func (s *supervisor) resume() (*conn, error) {
 	if err != nil {
 		return nil, nil // the client has disconnected
 	}
-	return &conn{UnixConn: connection.(*net.UnixConn)}, nil
+	return &protocol.Conn{UnixConn: connection.(*net.UnixConn)}, nil
 }
 
 // inherit returns a file for a descriptor that was inherited across execve.
@@ -427,13 +429,10 @@ func inherit(fd int, name string) *os.File {
 // resumeService restores a service. places holds the addresses in their saved order, and taken maps
 // descriptors to sockets.
 func (s *supervisor) resumeService(from savedService, places []*address, taken map[int]*socket) error {
-	o, err := openOutput(s.o.State, from.ID, from.Output, from.Tail)
+	o, err := output.Resume(logPath(s.o.State, from.ID), output.Saved{Pipe: from.Output, Tail: from.Tail, Last: from.Last})
 	if err != nil {
 		return err
 	}
-	o.mu.Lock() // the program may have written more already
-	o.last += from.Last
-	o.mu.Unlock()
 	v := newService(s, from.ID, o)
 	v.address, v.scale, v.status = places[from.Address], from.Scale, from.Status
 	v.first.wakes = wakes{count: v.status.Wakes, last: v.status.Woken, took: v.status.Took, client: v.status.WokenBy}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // The supervisor is upgraded under load, with an open connection and with services in each state. It must still handle later bind calls.
@@ -21,8 +22,8 @@ func TestUpgradeKeepsServicesAndConnections(t *testing.T) {
 	h.apply(core.Service{Command: goServer()}, core.Service{ID: "frozen", Command: node(t), Freeze: 100 * time.Millisecond, Listeners: []string{"[::1]:0"}},
 		core.Service{ID: "stopped", Command: goServer()})
 	address := h.address()
-	frozen := h.untilOf("frozen", "bound to an address", func(s Status) bool { return s.Address != "" }).Address
-	stopped := h.untilOf("stopped", "bound to an address", func(s Status) bool { return s.Address != "" }).Address
+	frozen := h.untilOf("frozen", "bound to an address", func(s protocol.Status) bool { return s.Address != "" }).Address
+	stopped := h.untilOf("stopped", "bound to an address", func(s protocol.Status) bool { return s.Address != "" }).Address
 	c, err := net.Dial("tcp", frozen)
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +32,7 @@ func TestUpgradeKeepsServicesAndConnections(t *testing.T) {
 	if err := requestOn(c, false); err != nil {
 		t.Fatal(err)
 	}
-	h.untilOf("frozen", "frozen", func(s Status) bool { return s.State == "frozen" })
+	h.untilOf("frozen", "frozen", func(s protocol.Status) bool { return s.State == "frozen" })
 
 	stop := startLoad(t, 4, address)
 	path, err := os.Executable()
@@ -47,7 +48,7 @@ func TestUpgradeKeepsServicesAndConnections(t *testing.T) {
 			if err := h.Restart(t.Context(), "shop"); err != nil {
 				t.Fatal(err)
 			}
-			h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts > before })
+			h.until("started again", func(s protocol.Status) bool { return s.State == "running" && s.Starts > before })
 		}
 	}
 	t.Log(stop(), "requests")
@@ -152,7 +153,7 @@ signal.pause()`)
 			}
 			h.untilState("running")
 			h.apply(core.Service{Command: python(t, "--bind", "0.0.0.0"), Listeners: []string{":0"}})
-			h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts == 2 })
+			h.until("started again", func(s protocol.Status) bool { return s.State == "running" && s.Starts == 2 })
 			if err := disturb(h); err != nil {
 				t.Fatal(err)
 			}

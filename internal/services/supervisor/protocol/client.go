@@ -1,4 +1,4 @@
-package supervisor
+package protocol
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
 	"syscall"
 	"time"
 
@@ -18,7 +17,7 @@ import (
 // connection, so a Client need not be closed.
 type Client struct {
 	Version      string // the supervisor's version
-	Build        string // the supervisor's build ID; see the function Build
+	Build        string // the supervisor's build ID; see supervisor.Build
 	WithBalancer bool   // the supervisor's Options.WithBalancer
 	path         string
 }
@@ -33,7 +32,7 @@ func Dial(path string) (*Client, error) {
 	c := &Client{path: path}
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
-	answer, err := c.call(ctx, request{Call: "version"}, nil)
+	answer, err := c.call(ctx, Request{Call: "version"}, nil)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, fmt.Errorf("the supervisor at %s is running, but did not respond within %v", path, dialTimeout)
 	} else if err != nil {
@@ -51,19 +50,19 @@ func Dial(path string) (*Client, error) {
 // if the engine stops accepting from given before the call and accepts from released afterwards.
 func (c *Client) Apply(ctx context.Context, services []core.Service, given []Listener) (released []Listener, err error) {
 	var sockets []Listener
-	_, err = c.exchange(ctx, request{Call: "apply", Services: services, Addresses: addresses(given)}, given, &sockets)
+	_, err = c.exchange(ctx, Request{Call: "apply", Services: services, Addresses: Addresses(given)}, given, &sockets)
 	return sockets, err
 }
 
 // Status returns the status of all services, sorted by name.
 func (c *Client) Status(ctx context.Context) ([]Status, error) {
-	answer, err := c.call(ctx, request{Call: "status"}, nil)
+	answer, err := c.call(ctx, Request{Call: "status"}, nil)
 	return answer.Services, err
 }
 
 // Loads returns the load of each service's first instance, with the CPU time since the last call.
 func (c *Client) Loads(ctx context.Context, ids []core.ServiceID) ([]lifecycle.Load, error) {
-	answer, err := c.call(ctx, request{Call: "loads", IDs: ids}, nil)
+	answer, err := c.call(ctx, Request{Call: "loads", IDs: ids}, nil)
 	return answer.Loads, err
 }
 
@@ -74,7 +73,7 @@ func (c *Client) Wake(ctx context.Context, ids ...core.ServiceID) error {
 
 // Demand starts or thaws a service as a connection would. Unlike Wake, it respects the backoff after failed starts.
 func (c *Client) Demand(ctx context.Context, id core.ServiceID) error {
-	_, err := c.call(ctx, request{Call: "wake", Service: id, AsClient: true}, nil)
+	_, err := c.call(ctx, Request{Call: "wake", Service: id, AsClient: true}, nil)
 	return err
 }
 
@@ -95,7 +94,7 @@ func (c *Client) Restart(ctx context.Context, ids ...core.ServiceID) error {
 
 func (c *Client) command(ctx context.Context, name string, ids []core.ServiceID) error {
 	for n, id := range ids { // the supervisor of an earlier release takes one at a time
-		answer, err := c.call(ctx, request{Call: name, Service: id, IDs: ids[n+1:]}, nil)
+		answer, err := c.call(ctx, Request{Call: name, Service: id, IDs: ids[n+1:]}, nil)
 		if err != nil || answer.AllIDs {
 			return err
 		}
@@ -108,14 +107,14 @@ func (c *Client) command(ctx context.Context, name string, ids []core.ServiceID)
 //
 // The program may get the same sockets and switch them to blocking mode, so poll before accepting.
 func (c *Client) Take(ctx context.Context, id core.ServiceID) (listeners []Listener, err error) {
-	_, err = c.exchange(ctx, request{Call: "take", Service: id}, nil, &listeners)
+	_, err = c.exchange(ctx, Request{Call: "take", Service: id}, nil, &listeners)
 	return listeners, err
 }
 
 // Logs copies the last lines of a service's output. With follow, it keeps copying new output until
 // ctx is done.
 func (c *Client) Logs(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error {
-	conn, answer, err := c.open(ctx, request{Call: "logs", Service: id, Lines: lines, Follow: follow}, nil)
+	conn, answer, err := c.open(ctx, Request{Call: "logs", Service: id, Lines: lines, Follow: follow}, nil)
 	if err != nil {
 		return err
 	}
@@ -139,7 +138,7 @@ func (c *Client) Logs(ctx context.Context, id core.ServiceID, lines int, follow 
 // supervisor has exited.
 func (c *Client) Watch(ctx context.Context, f func(Event)) error {
 	for {
-		conn, answer, err := c.open(ctx, request{Call: "watch"}, nil)
+		conn, answer, err := c.open(ctx, Request{Call: "watch"}, nil)
 		if err == nil {
 			err = answer.err()
 		}
@@ -152,7 +151,7 @@ func (c *Client) Watch(ctx context.Context, f func(Event)) error {
 		stop := context.AfterFunc(ctx, func() { conn.UnixConn.Close() })
 		for {
 			var e Event
-			if conn.receive(&e) != nil {
+			if conn.Receive(&e) != nil {
 				break
 			}
 			f(e)
@@ -169,7 +168,7 @@ func (c *Client) Watch(ctx context.Context, f func(Event)) error {
 // responds. Programs and connections are unaffected. If the binary cannot take over, nothing
 // changes.
 func (c *Client) Upgrade(ctx context.Context, path string) error {
-	_, err := c.call(ctx, request{Call: "upgrade", Path: path}, nil)
+	_, err := c.call(ctx, Request{Call: "upgrade", Path: path}, nil)
 	return err
 }
 
@@ -177,23 +176,23 @@ func (c *Client) Upgrade(ctx context.Context, path string) error {
 // the shutdown should take, or 0 if that is unknown. It limits only the wait for open connections: each
 // program still gets SIGTERM and its whole StopTimeout.
 func (c *Client) End(ctx context.Context, within time.Duration) error {
-	_, err := c.call(ctx, request{Call: "end", Within: within}, nil)
+	_, err := c.call(ctx, Request{Call: "end", Within: within}, nil)
 	return err
 }
 
 // Kill is like End, but does not wait for connections to finish or for programs to exit gracefully.
 func (c *Client) Kill(ctx context.Context) error {
-	_, err := c.call(ctx, request{Call: "kill"}, nil)
+	_, err := c.call(ctx, Request{Call: "kill"}, nil)
 	return err
 }
 
-func (c *Client) call(ctx context.Context, q request, with []Listener) (reply, error) {
+func (c *Client) call(ctx context.Context, q Request, with []Listener) (Reply, error) {
 	return c.exchange(ctx, q, with, nil)
 }
 
 // exchange sends a request and returns the reply. If sockets is not nil, it receives the sockets
 // sent with the reply.
-func (c *Client) exchange(ctx context.Context, q request, with []Listener, sockets *[]Listener) (reply, error) {
+func (c *Client) exchange(ctx context.Context, q Request, with []Listener, sockets *[]Listener) (Reply, error) {
 	conn, answer, err := c.open(ctx, q, with)
 	if err != nil {
 		return answer, err
@@ -203,33 +202,21 @@ func (c *Client) exchange(ctx context.Context, q request, with []Listener, socke
 		return answer, err
 	}
 	if sockets != nil {
-		*sockets, err = conn.take(answer.Addresses)
+		*sockets, err = conn.Take(answer.Addresses)
 	}
 	return answer, err
 }
 
-func (r reply) err() error {
-	switch {
-	case r.Unknown:
-		return fmt.Errorf("%w%s", ErrUnknown, strings.TrimPrefix(r.Error, ErrUnknown.Error()))
-	case r.Address != nil:
-		return r.Address
-	case r.Error != "":
-		return errors.New(r.Error)
-	}
-	return nil
-}
-
 // open sends a request and returns the connection and the first reply. It retries once if there is
 // no reply, which happens while the supervisor is being upgraded.
-func (c *Client) open(ctx context.Context, q request, with []Listener) (*conn, reply, error) {
+func (c *Client) open(ctx context.Context, q Request, with []Listener) (*Conn, Reply, error) {
 	for again := false; ; again = true {
 		conn, answer, err := c.tryOpen(ctx, q, with)
 		if ctx.Err() != nil {
 			if conn != nil { // the reply arrived just as ctx ended
 				conn.Close()
 			}
-			return nil, reply{}, context.Cause(ctx)
+			return nil, Reply{}, context.Cause(ctx)
 		}
 		if err == nil || again || !errors.Is(err, errNoAnswer) {
 			return conn, answer, err
@@ -239,15 +226,15 @@ func (c *Client) open(ctx context.Context, q request, with []Listener) (*conn, r
 
 var errNoAnswer = errors.New("the supervisor closed the connection without replying")
 
-func (c *Client) tryOpen(ctx context.Context, q request, with []Listener) (*conn, reply, error) {
+func (c *Client) tryOpen(ctx context.Context, q Request, with []Listener) (*Conn, Reply, error) {
 	var dialer net.Dialer
 	nc, err := dialer.DialContext(ctx, "unix", c.path)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT) {
-		return nil, reply{}, fmt.Errorf("%w at %s", ErrNotRunning, c.path)
+		return nil, Reply{}, fmt.Errorf("%w at %s", ErrNotRunning, c.path)
 	} else if err != nil {
-		return nil, reply{}, err
+		return nil, Reply{}, err
 	}
-	conn := &conn{UnixConn: nc.(*net.UnixConn)}
+	conn := &Conn{UnixConn: nc.(*net.UnixConn)}
 	defer context.AfterFunc(ctx, func() {
 		// Shut down first: a child that has been forked keeps the socket open until it execs, and
 		// the supervisor would take the request for one whose client still waits.
@@ -255,9 +242,9 @@ func (c *Client) tryOpen(ctx context.Context, q request, with []Listener) (*conn
 		conn.CloseRead()
 		conn.UnixConn.Close()
 	})()
-	if err = conn.send(q, with); err == nil {
-		var answer reply
-		if err = conn.receive(&answer); err == nil {
+	if err = conn.Send(q, with); err == nil {
+		var answer Reply
+		if err = conn.Receive(&answer); err == nil {
 			return conn, answer, nil
 		}
 	}
@@ -265,5 +252,5 @@ func (c *Client) tryOpen(ctx context.Context, q request, with []Listener) (*conn
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) {
 		err = errNoAnswer
 	}
-	return nil, reply{}, err
+	return nil, Reply{}, err
 }

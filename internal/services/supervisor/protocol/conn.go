@@ -1,4 +1,4 @@
-package supervisor
+package protocol
 
 import (
 	"bytes"
@@ -9,42 +9,6 @@ import (
 	"net"
 	"os"
 	"syscall"
-	"time"
-
-	"roost/internal/core"
-	"roost/internal/services/lifecycle"
-)
-
-// The client and the supervisor may be different versions. Fields and calls may be added, but
-// existing ones must keep their meaning.
-type (
-	request struct {
-		Call      string         `json:"call"`
-		Service   core.ServiceID `json:"service,omitempty"`
-		Services  []core.Service `json:"services,omitempty"`
-		Addresses []string       `json:"addresses,omitempty"` // one per attached socket
-		Lines     int            `json:"lines,omitempty"`
-		Follow    bool           `json:"follow,omitempty"`
-		Path      string         `json:"path,omitempty"`
-
-		IDs      []core.ServiceID `json:"ids,omitempty"`
-		Within   time.Duration    `json:"within,omitempty"`    // see Client.End
-		AsClient bool             `json:"as_client,omitempty"` // see Client.Demand
-	}
-	reply struct {
-		Error     string   `json:"error,omitempty"`
-		Unknown   bool     `json:"unknown,omitempty"` // the service does not exist
-		Version   string   `json:"version,omitempty"`
-		Build     string   `json:"build,omitempty"`
-		Services  []Status `json:"services,omitempty"`
-		Addresses []string `json:"addresses,omitempty"`
-
-		Address *AddressError `json:"address_error,omitempty"` // set in addition to Error
-
-		WithBalancer bool             `json:"with_balancer,omitempty"`
-		Loads        []lifecycle.Load `json:"loads,omitempty"`
-		AllIDs       bool             `json:"all_ids,omitempty"` // the command has also reached the request's IDs
-	}
 )
 
 const (
@@ -53,8 +17,8 @@ const (
 	perWrite = 200 // the kernel allows 253 descriptors per message
 )
 
-// conn exchanges JSON messages, one per line, with attached file descriptors.
-type conn struct {
+// Conn exchanges JSON messages, one per line, with attached file descriptors.
+type Conn struct {
 	*net.UnixConn
 	input []byte
 	files []*os.File // received but not yet taken
@@ -66,20 +30,23 @@ type Listener struct {
 	File    *os.File
 }
 
-func addresses(listeners []Listener) (list []string) {
+// Addresses returns the address of each listener, for the message to which they are attached.
+func Addresses(listeners []Listener) (list []string) {
 	for _, l := range listeners {
 		list = append(list, l.Address)
 	}
 	return list
 }
 
-func closeAll(listeners []Listener) {
+// CloseAll closes the listeners.
+func CloseAll(listeners []Listener) {
 	for _, l := range listeners {
 		l.File.Close()
 	}
 }
 
-func (c *conn) send(message any, with []Listener) error {
+// Send writes one message with sockets attached. The caller still owns the sockets.
+func (c *Conn) Send(message any, with []Listener) error {
 	text, err := json.Marshal(message)
 	if err != nil {
 		return err
@@ -116,8 +83,8 @@ func number(f *os.File) (n int, err error) {
 	return n, err
 }
 
-// receive reads and decodes one message.
-func (c *conn) receive(message any) error {
+// Receive reads and decodes one message.
+func (c *Conn) Receive(message any) error {
 	for {
 		if i := bytes.IndexByte(c.input, '\n'); i >= 0 {
 			line := c.input[:i]
@@ -133,7 +100,7 @@ func (c *conn) receive(message any) error {
 	}
 }
 
-func (c *conn) fill() error {
+func (c *Conn) fill() error {
 	text, rights := make([]byte, 64<<10), make([]byte, syscall.CmsgSpace(perWrite*4))
 	n, nr, _, _, err := c.ReadMsgUnix(text, rights)
 	if nr > 0 {
@@ -162,8 +129,8 @@ func (c *conn) fill() error {
 	return err
 }
 
-// take returns the sockets that were attached to a message.
-func (c *conn) take(addresses []string) (listeners []Listener, err error) {
+// Take returns the sockets that were attached to a message.
+func (c *Conn) Take(addresses []string) (listeners []Listener, err error) {
 	if len(addresses) > len(c.files) {
 		return nil, fmt.Errorf("supervisor protocol: expected %d sockets, received %d", len(addresses), len(c.files))
 	}
@@ -174,7 +141,8 @@ func (c *conn) take(addresses []string) (listeners []Listener, err error) {
 	return listeners, nil
 }
 
-func (c *conn) Close() error {
+// Close closes the connection, and the received sockets that were not taken.
+func (c *Conn) Close() error {
 	for _, f := range c.files {
 		f.Close()
 	}
