@@ -30,13 +30,3 @@ func (b *balancer) awaitListed(t *testing.T, when string, ips ...string) {
 		return ""
 	})
 }
-
-func (b *balancer) awaitInStatus(t *testing.T, text string) {
-	t.Helper()
-	waittest.Within(t, promptly, func() string {
-		if out, errs, _ := b.roost(t, "status"); !strings.Contains(out, text) {
-			return fmt.Sprintf("roost status lacks %q:\n%s%s", text, out, errs)
-		}
-		return ""
-	})
-}

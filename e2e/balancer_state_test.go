@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	_ "modernc.org/sqlite"
@@ -74,4 +75,14 @@ func (b *balancer) homes(t testing.TB) (homes string) {
 		homes += fmt.Sprint(k.Homes)
 	}
 	return homes
+}
+
+func (b *balancer) awaitInStatus(t *testing.T, text string) {
+	t.Helper()
+	waittest.Within(t, promptly, func() string {
+		if out, errs, _ := b.roost(t, "status"); !strings.Contains(out, text) {
+			return fmt.Sprintf("roost status lacks %q:\n%s%s", text, out, errs)
+		}
+		return ""
+	})
 }
