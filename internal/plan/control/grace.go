@@ -31,7 +31,21 @@ const (
 type failure struct {
 	since     mono.Time
 	graceFrom mono.Time // start of the grace time: since, or when the node last served connections
-	kept      string    // see core.NodeLoad.Unhealthy
+	kept      keepReason
+}
+
+// keepReason is the reason why a failed node keeps its groups.
+type keepReason uint8
+
+const (
+	notKept     keepReason = iota
+	keptInGrace            // it may still return within moves.grace
+	keptServing            // its connections have outlived the failure by fullAfter
+)
+
+// status returns the value for core.NodeLoad.Unhealthy.
+func (r keepReason) status() string {
+	return [...]string{keptInGrace: core.UnhealthyInGrace, keptServing: core.UnhealthyServing}[r]
 }
 
 func (f *failure) begin(now mono.Time) {
@@ -43,7 +57,7 @@ func (f *failure) begin(now mono.Time) {
 // recover ends a node's failure. A node without health checks is only on probation: if it fails
 // again, it gets no second grace time.
 func (n *node) recover(p *pool) {
-	n.dead, n.failure.kept = false, ""
+	n.dead, n.failure.kept = false, notKept
 	if n.health.State != core.Checking || p.healthSettings(n).Kind != core.HealthNone {
 		n.failure = failure{}
 	}
@@ -72,7 +86,7 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 func (w *World) keepsGroups(now mono.Time, p *pool, n *node, serving, refused bool) bool {
 	f, grace := &n.failure, p.conf.Settings.Moves.Grace
 	was := f.kept
-	f.kept = ""
+	f.kept = notKept
 	if p.mover == nil {
 		return false
 	}
@@ -85,23 +99,23 @@ func (w *World) keepsGroups(now mono.Time, p *pool, n *node, serving, refused bo
 	hasGroups := p.mover.HasGroups(p.table, n.conf.ID) || now < w.censusBy
 	switch {
 	case serving && now.Sub(f.since) >= fullAfter:
-		f.kept = core.UnhealthyServing
+		f.kept = keptServing
 	case serving || hasGroups && now.Sub(f.graceFrom) < grace:
-		f.kept = core.UnhealthyInGrace
+		f.kept = keptInGrace
 	}
 	if f.kept != was {
 		w.logGraceState(p, n)
 	}
-	return f.kept != ""
+	return f.kept != notKept
 }
 
 func (w *World) logGraceState(p *pool, n *node) {
 	attrs, grace := n.logAttrs(p), p.conf.Settings.Moves.Grace
 	switch {
-	case n.failure.kept == core.UnhealthyServing:
+	case n.failure.kept == keptServing:
 		w.log(slog.LevelWarn, "node fails its health checks but serves its connections; it keeps its groups and gets no new ones", attrs...)
 	case grace == 0 || !p.mover.HasGroups(p.table, n.conf.ID):
-	case n.failure.kept == core.UnhealthyInGrace:
+	case n.failure.kept == keptInGrace:
 		w.log(slog.LevelWarn, "node has failed; its groups wait for it to return", append(attrs, slog.Duration("grace", grace))...)
 	default:
 		w.log(slog.LevelWarn, "node did not return within moves.grace; its groups move to other nodes", attrs...)

@@ -120,8 +120,8 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 			in.Nodes[i].Doubted = true
 			continue
 		}
-		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
-			Outlier: n.outlier.Evidence != "",
+		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept.status(),
+			Outlier: n.outlier.Suspect(),
 			Doubted: n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)

@@ -37,16 +37,18 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 		if n.outlier.Steady() && n.verdict == (verdict{}) {
 			continue
 		}
-		was := n.verdict.evidence
-		n.verdict = verdict{n.outlier.Evidence, !n.outlier.Steady()}
+		was := n.verdict
+		n.verdict = verdict{evidence: n.outlier.Evidence, suspect: n.outlier.Suspect(), reduced: !n.outlier.Steady()}
 		p.checkView(now, n)
-		if n.outlier.Evidence == was {
+		if n.outlier.Evidence != was.evidence {
+			p.facts = nil
+		}
+		if n.verdict.suspect == was.suspect {
 			continue
 		}
-		p.facts = nil
-		if was == "" {
+		if n.verdict.suspect {
 			w.log(slog.LevelWarn, "node is suspect and gets fewer keys", append(n.logAttrs(p), slog.String("evidence", n.outlier.Evidence))...)
-		} else if n.outlier.Evidence == "" && n.listed && !n.outlier.Out {
+		} else if n.listed && !n.outlier.Out {
 			w.log(slog.LevelInfo, "node is no longer suspect", n.logAttrs(p)...)
 		}
 	}
@@ -55,5 +57,6 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 // verdict is what judgeOutliers has last applied to a node.
 type verdict struct {
 	evidence string
+	suspect  bool
 	reduced  bool
 }

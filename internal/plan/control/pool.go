@@ -473,7 +473,7 @@ func (p *pool) buildView(now mono.Time) {
 		x.Avoids = n.outlier.Avoids()
 		x.Paced = n.outlier.Paced()
 		x.Phase = p.phase(now, n, nil)
-		x.Newcomer = p.rollout.IsNewcomer(x.ID) && n.outlier.Evidence == ""
+		x.Newcomer = p.rollout.IsNewcomer(x.ID) && !n.outlier.Suspect()
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns
 		}

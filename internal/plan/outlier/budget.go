@@ -34,7 +34,7 @@ func (b *budget) count(n *Node, delta int) {
 	switch {
 	case n.Ejected:
 		b.ejected += delta
-	case !n.Out && n.Evidence != "":
+	case !n.Out && n.Suspect():
 		b.suspects += delta
 	}
 }

@@ -77,7 +77,7 @@ func (f *farm) tick() {
 	}
 	f.Judge(f.nodes, f.now)
 	for i, n := range f.nodes {
-		if n.Evidence != "" {
+		if n.Suspect() {
 			f.evidence[i] = n.Evidence
 		}
 	}
@@ -119,7 +119,7 @@ func (f *farm) respond(node int, result core.Result, client uint8, keys ...keylo
 
 func (f *farm) suspects() (count int) {
 	for _, n := range f.nodes {
-		if n.Evidence != "" {
+		if n.Suspect() {
 			count++
 		}
 	}

@@ -82,7 +82,7 @@ func (key *keyFacts) learn(n *Node, level float32, now mono.Time) {
 			key.usual = min(key.usual, level)
 			key.origin = nil
 		}
-	case now.Sub(key.learnedAt) >= learnEvery && (change < 0 || n.Evidence == ""):
+	case now.Sub(key.learnedAt) >= learnEvery && (change < 0 || !n.Suspect()):
 		key.usual += min(change/2, maxRise)
 		key.learnedAt = now
 	}

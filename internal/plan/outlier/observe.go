@@ -180,7 +180,7 @@ func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time)
 // lagOf returns the number of levels by which a request at n has taken longer than expected.
 func (p *Pool) lagOf(n *Node, result core.Result, level float32, key *keyFacts) float32 {
 	unknown := key.servedBy == 0
-	learnedAtSlowNode := key.origin == n && n.slowTrial.evidence != ""
+	learnedAtSlowNode := key.origin == n && n.slowTrial.provedSlow
 	switch {
 	case p.IgnoreSlow && result != core.Abandoned:
 		return 0

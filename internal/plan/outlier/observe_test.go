@@ -34,7 +34,7 @@ func TestUsualLevelOfAKey(t *testing.T) {
 		"slow after that":               {[]response{{0, 10, 0}, {0, 10, 0}, {1, 10, 0}, {1, 10, 0}}, 10, 0, 1},
 		"cold here and warm elsewhere":  {[]response{{0, 10, 0}, {1, 10, 0}, {1, 6, 0}}, 6, 0, 0},
 	} {
-		all := []Node{{}, {}, {Evidence: "slow"}}
+		all := []Node{{}, {}, {state: reduced}}
 		var key keyFacts
 		for _, r := range c.responses {
 			all[r.node].bit = 1 << r.node
@@ -126,7 +126,7 @@ func TestOnlyErrorsOfKeysThatAlsoSucceedAreRelapses(t *testing.T) {
 }
 
 func TestNodesAreNotComparedWithSuspectsOrEjectedNodes(t *testing.T) {
-	for name, n := range map[string]Node{"suspect": {Evidence: "slow"}, "ejected": {Out: true}} {
+	for name, n := range map[string]Node{"suspect": {state: reduced}, "ejected": {Out: true}} {
 		if n.taken[failed].bad = 9; n.asModel(failed) != (tally{}) {
 			t.Errorf("the errors of the %s node excuse those of others", name)
 		}
@@ -169,7 +169,6 @@ func TestShareOfASuspectFollowsItsLag(t *testing.T) {
 	for lag, want := range map[mean]uint32{{1.5, 1}: 125, {0.8, 1}: 250, {0.5, 1}: 500, {}: 250} {
 		f := newFarm(1, 0)
 		n := f.nodes[0]
-		n.Evidence = "slow"
 		n.setShare(250, f.now)
 		n.lag = lag
 		if f.tick(); n.Share() != want {

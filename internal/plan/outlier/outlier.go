@@ -7,7 +7,8 @@
 // other nodes (trial.go).
 //
 // A failing node rests, and then returns gradually. A slow node may only have a queue, so it loses keys
-// only while the other nodes respond clearly faster. budget.go limits how many nodes are taken out.
+// only while the other nodes respond clearly faster. state.go lists the states, and budget.go limits how
+// many nodes are taken out.
 //
 // The constants were chosen with sim/scenes.
 package outlier
@@ -84,7 +85,7 @@ const (
 
 // Node holds the evidence about one node. The zero value has its full share.
 type Node struct {
-	// Evidence is the reason why the node is suspect, or empty if it is not.
+	// Evidence explains to operators why the node is suspect. It is only for display; see Suspect.
 	Evidence string
 	// Out is set by the caller while the node takes no new keys anyway.
 	Out bool
@@ -96,7 +97,8 @@ type Node struct {
 	cut       uint32    // fullShare minus the share
 	changedAt mono.Time // time of the share's last change
 	restUntil mono.Time
-	rests     int32            // recent ones, at most maxDoublings
+	state     state
+	rests     uint8            // recent ones, at most maxDoublings
 	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
 
 	observed
@@ -115,7 +117,9 @@ func (n *Node) Avoids() core.AvoidedKeys { return n.avoids }
 func (n *Node) Paced() bool { return n.errorRun.paced }
 
 // Steady reports whether time alone changes none of Share, Avoids and Paced.
-func (n *Node) Steady() bool { return n.cut == 0 && n.avoids == core.AvoidedKeys{} && !n.Paced() }
+func (n *Node) Steady() bool {
+	return n.state == trusted && n.avoids == core.AvoidedKeys{} && !n.Paced()
+}
 
 // FailsAlone reports whether the node's errors stand out from those of the other nodes.
 func (n *Node) FailsAlone() bool { return n.failing }
@@ -151,7 +155,7 @@ func (p *Pool) Judge(nodes []*Node, now mono.Time) {
 }
 
 // isModel reports whether other nodes are compared with n.
-func (n *Node) isModel() bool { return !n.Out && n.Evidence == "" }
+func (n *Node) isModel() bool { return !n.Out && !n.Suspect() }
 
 // asModel returns the responses with which other nodes are compared. Relapses show how common errors are.
 func (n *Node) asModel(kind int) tally {
@@ -194,21 +198,19 @@ func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	n.failing = p.standsOut(n, failed, p.minErrors(), minFailedSurprise)
 	n.errorRun.paced = p.crowding.crowded && (n.Paced() || p.seemsBroken(n))
 	needsRest := n.failing && !p.Needs(n, now)
-	switch resting := n.restUntil != 0; {
-	case !maySuspect || resting && !needsRest:
-		if n.Evidence != "" {
+	switch {
+	case !maySuspect || n.state == resting && !needsRest:
+		if n.Suspect() {
 			n.setShare(fullShare, now)
 		}
-	case resting:
+	case n.state == resting:
 	case needsRest:
 		p.beginRest(n, now)
-	case n.Evidence == "":
-		n.Evidence = p.evidenceOfSlowness(n)
-		if n.Evidence != "" {
-			n.setShare(fullShare/2, now)
-		}
+	case !n.Suspect() && p.isSlow(n):
+		n.Evidence = n.evidenceOfSlowness()
+		n.setShare(fullShare/2, now)
 	}
-	if n.restUntil != 0 && now >= n.restUntil { // last, so that a rest of 0 s is never seen
+	if n.state == resting && now >= n.restUntil { // last, so that a rest of 0 s is never seen
 		n.rests = min(n.rests+1, maxDoublings) // only a whole rest doubles the next
 		p.endRest(n, now)
 	}
@@ -232,17 +234,19 @@ func (p *Pool) beginRest(n *Node, now mono.Time) {
 	}
 	n.Evidence = n.describe(failed, "failed")
 	n.setShare(0, now)
+	n.state = resting
 	n.restUntil = now.Add(p.Rest << n.rests)
 }
 
-// evidenceOfSlowness returns the reason why a node counts as slow, or "" if it does not.
-func (p *Pool) evidenceOfSlowness(n *Node) string {
-	if n.slowTrial.evidence != "" {
-		return n.slowTrial.evidence
-	}
+// isSlow reports whether a node's trial or its score shows that it is slow.
+func (p *Pool) isSlow(n *Node) bool {
 	lasts := n.slowAt.Sub(n.scores[slow].began) >= slowFor
-	if !lasts || !p.standsOut(n, slow, minBad, minSlowSurprise) {
-		return ""
+	return n.slowTrial.provedSlow || lasts && p.standsOut(n, slow, minBad, minSlowSurprise)
+}
+
+func (n *Node) evidenceOfSlowness() string {
+	if n.slowTrial.provedSlow {
+		return n.slowTrial.evidence
 	}
 	what := [...]string{core.Succeeded: "were much slower than usual", core.Abandoned: "were abandoned by their clients", core.Pending: "got no response"}
 	return n.describe(slow, what[n.slowResult])
@@ -262,19 +266,21 @@ func (p *Pool) endRest(n *Node, now mono.Time) {
 	n.scores[slow] = score{}
 	n.failedKeys = 0
 	n.sources = 0
-	if n.restUntil != 0 {
+	if n.state == resting {
 		n.setShare(leastShare, now)
 	}
 }
 
+// setShare makes a node trusted if the share is full, and otherwise reduced.
 func (n *Node) setShare(share uint32, now mono.Time) {
 	n.cut = fullShare - min(share, fullShare)
 	n.changedAt = now
-	n.restUntil = 0
+	n.state = reduced
 	if n.cut == 0 {
+		n.state = trusted
 		n.Evidence = ""
 		n.scores[slow] = score{}
-		n.slowTrial.evidence = ""
+		n.slowTrial.provedSlow = false
 	}
 }
 
@@ -299,9 +305,9 @@ func (p *Pool) step(nodes []*Node, now mono.Time) {
 		n.served.expire(now)
 		n.expireKeyTrials(now)
 		switch excess := n.lag.value() - max(others.value(), 0); {
-		case n.Evidence == "":
+		case !n.Suspect():
 			n.advanceSlowTrial(now)
-		case n.restUntil != 0:
+		case n.state == resting:
 		case others.value() > risesBelow && n.inFlight < 2*inFlight.value():
 			n.setShare(n.Share()*2, now) // the queue is moving to the others, and the node's late responses hide that
 		case excess > fallsAbove:

@@ -105,7 +105,8 @@ type slowTrial struct {
 
 	began       mono.Time
 	quick, slow int    // keys, by their time at another node
-	evidence    string // set from the verdict until the node has its full share again
+	provedSlow  bool   // set from the verdict until the node has its full share again
+	evidence    string // describes that verdict
 }
 
 func (t *slowTrial) noteUnexplained(key keyload.Tag, warm bool) {
@@ -136,19 +137,26 @@ func (t *slowTrial) isDue(now mono.Time) bool {
 func (n *Node) advanceSlowTrial(now mono.Time) {
 	t := &n.slowTrial
 	switch {
-	case n.cut == 0 && t.isDue(now):
+	case n.state == trusted && t.isDue(now):
 		*t = slowTrial{began: now}
+		n.state = onTrial
 		n.cut = fullShare - slowTrialShare
-	case n.cut == 0:
+	case n.state == trusted:
 		if now.Sub(t.countedFrom) >= slowTrialTime {
 			*t = slowTrial{began: t.began, countedFrom: now}
 		}
 	case t.quick >= t.slow+slowTrialMargin:
-		n.cut = 0
+		n.endSlowTrial()
+		t.provedSlow = true
 		t.evidence = fmt.Sprintf("%d of %d keys that were tried elsewhere had been much slower at this node", t.quick, t.quick+t.slow)
 	case t.slow >= t.quick+slowTrialMargin, now.Sub(t.began) >= slowTrialTime:
-		n.cut = 0
+		n.endSlowTrial()
 	case now.Sub(t.began) >= slowTrialTime/4: // too few keys have moved
 		n.cut = fullShare - slowTrialShare/3
 	}
+}
+
+func (n *Node) endSlowTrial() {
+	n.state = trusted
+	n.cut = 0
 }
