@@ -90,6 +90,7 @@ func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 		n.trouble = trouble
 		if trouble != nil {
 			n.health.State, n.health.Reason = trouble.Health, trouble.Reason
+			n.health.OnProbation = trouble.Health == core.Checking
 		}
 		if n.health.State == before.State {
 			n.health.Since = before.Since

@@ -245,7 +245,7 @@ func (w *World) updateRecentlyUp(now mono.Time, p *pool) {
 // isWorking reports whether n takes traffic, and has been checked by this balancer, its registry or a peer.
 func (w *World) isWorking(p *pool, n *node) bool {
 	return p.view.Nodes[n.ref].EffectiveWeight > 0 &&
-		(n.health.State != core.Checking || n.health.Reason == "" && (p.conf.Exact || !w.shouldProbe(p, n)))
+		(n.health.State != core.Checking || !n.health.OnProbation && (p.conf.Exact || !w.shouldProbe(p, n)))
 }
 
 // isPublished reports whether the last snapshot matches the current views.

@@ -20,9 +20,10 @@ import (
 // Node is the health state of one node. The zero value is a node that has not been probed yet. Its
 // share is full, so that startup need not wait for probes.
 type Node struct {
-	State  core.Health
-	Reason string    // why the node is unhealthy, degraded or on probation; empty if healthy
-	Since  mono.Time // time of the last verdict change; 0 if none
+	State       core.Health
+	OnProbation bool      // it is Checking after a failure, not because it is new or restarted
+	Reason      string    // why the node is unhealthy, degraded or on probation; empty if healthy
+	Since       mono.Time // time of the last verdict change; 0 if none
 
 	passes, failures int    // consecutive probe results
 	errorsInRow      uint64 // consecutive bad responses
@@ -162,6 +163,7 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now mono.Time) {
 		n.setState(core.Healthy, "", now)
 	case cfg.Kind == core.HealthNone:
 		n.setState(core.Checking, "on probation after: "+n.Reason, now)
+		n.OnProbation = true
 	default:
 		return
 	}
@@ -199,6 +201,7 @@ func (n *Node) setState(v core.Health, reason string, now mono.Time) {
 	if n.State != v {
 		n.State, n.Since = v, now
 	}
+	n.OnProbation = false
 	n.Reason = reason
 }
 
