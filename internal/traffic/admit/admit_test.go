@@ -16,7 +16,7 @@ import (
 const (
 	now = mono.Time(time.Hour)
 	ms  = time.Millisecond
-	key = core.KeyHash(7)
+	key = core.KeyHash(1 << 31) // a warming node admits it from half of its weight
 )
 
 // pool returns three nodes with two slots each. Every key has them in the same order.
@@ -47,7 +47,20 @@ func TestPatienceFollowsTheCostOfAMiss(t *testing.T) {
 				respond(p, 2, core.WhySpill, 200, 50*ms)
 			}
 		}, 0, 0},
-		"slow errors": {func(p *core.PoolView) { respond(p, 200, core.WhySpill, 504, time.Second) }, 0, 0},
+		"slow errors":              {func(p *core.PoolView) { respond(p, 200, core.WhySpill, 504, time.Second) }, 0, 0},
+		"slow failures to connect": {func(p *core.PoolView) { respond(p, 200, core.WhySpill, 0, time.Second) }, 0, 0},
+		"a miss costs 2 ms": {func(p *core.PoolView) {
+			respond(p, 200, core.WhyHome, 200, ms)
+			respond(p, 200, core.WhySpill, 200, 3*ms)
+		}, 0, 0},
+		"a hot key is as slow at home": {func(p *core.PoolView) {
+			respond(p, 200, core.WhyHot, 200, time.Second)
+			respond(p, 200, core.WhySpill, 200, time.Second)
+		}, 0, 0},
+		"a reload has removed the limit": {func(p *core.PoolView) {
+			respond(p, 200, core.WhySpill, 200, time.Second)
+			p.Settings.MaxInFlight = 0
+		}, 0, 0},
 		"the queue is nearly full": {func(p *core.PoolView) {
 			respond(p, 200, core.WhySpill, 200, time.Second)
 			p.Live.Waiting.Store(6)
@@ -76,6 +89,15 @@ func TestHomesOmitNodesThatTheKeyCannotUse(t *testing.T) {
 		"the home is out":        {func(p *core.PoolView) { p.Nodes[0].EffectiveWeight = 0 }, []core.NodeRef{1}},
 		"the home is in backoff": {func(p *core.PoolView) { p.Nodes[0].Live.BackoffUntil.Store(now + 1) }, []core.NodeRef{1}},
 		"keys are remembered":    {func(p *core.PoolView) { p.Settings.Remember = time.Minute }, nil},
+		"the home is warming up": {func(p *core.PoolView) { p.Nodes[0].EffectiveWeight = core.WeightOne / 10 }, []core.NodeRef{1}},
+		"all nodes are out": {func(p *core.PoolView) {
+			for i := range p.Nodes {
+				p.Nodes[i].EffectiveWeight = 0
+			}
+		}, nil},
+		"the key is pinned": {func(p *core.PoolView) {
+			p.Table.Pages[0].SetExceptions([]core.Exception{{Key: key, Cause: core.Pin, Homes: []core.NodeRef{2}}})
+		}, nil},
 		"a burst": {func(p *core.PoolView) {
 			for range core.DefaultWalkFloor {
 				p.Live.Keys.Add(keyload.Tag(key))
@@ -125,5 +147,88 @@ func TestOrderReversesOnlyWhileQueuedRequestsAreWasted(t *testing.T) {
 	}
 	if respond(p, 8, core.WhyHome, 200, ms); admit.NewestFirst(p) {
 		t.Error("NewestFirst = true after eight responses")
+	}
+}
+
+func TestOnlyAbandonedRequestsCountAsWasted(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, then core.Outcome
+		reversed    bool
+	}{
+		"clients leave during responses":      {then: core.Outcome{Status: 200, Fault: core.FaultClientGone}},
+		"attempts fail":                       {},
+		"clients give up, then attempts fail": {first: core.Outcome{Fault: core.FaultClientGone}, reversed: true},
+	} {
+		p := pool()
+		for _, o := range []core.Outcome{c.first, c.then} {
+			for range 100 {
+				admit.Observe(p, core.WhyHome, &pick.Request{QueuedAt: now}, &o)
+			}
+		}
+		if got := admit.NewestFirst(p); got != c.reversed {
+			t.Errorf("%s: NewestFirst = %v, want %v", name, got, c.reversed)
+		}
+	}
+}
+
+func TestRequestWithoutAKeyHasNoHomes(t *testing.T) {
+	if got := admit.HomesOf(pool(), 0, now); len(got.All()) > 0 {
+		t.Errorf("homes = %v, want none", got.All())
+	}
+}
+
+func TestRememberedKeyWaitsForNoHome(t *testing.T) {
+	p := pool()
+	p.Settings.Remember = time.Minute
+	p.Live.AwayTime.Store(int64(100 * ms))
+	p.Nodes[0].Live.InFlight.Store(2)
+	if got := admit.AwaitedHome(p, &core.Key{Hash: key}, &pick.Request{}, now); got != core.NoNode {
+		t.Errorf("AwaitedHome = %d beside idle nodes, want none", got)
+	}
+}
+
+func TestQueuedRequestIsOfferedNoFullOrUnreachableNode(t *testing.T) {
+	p := pool()
+	p.Nodes[0].Live.InFlight.Store(1) // its other slot is promised
+	p.Nodes[1].Live.BackoffUntil.Store(now + 1)
+	for ref, want := range []bool{false, false, true} {
+		if got := admit.HasOpenSlot(p, core.NodeRef(ref), 1, now); got != want {
+			t.Errorf("HasOpenSlot(node %d) = %v, want %v", ref, got, want)
+		}
+	}
+}
+
+func TestFullQueueRefusesADominantKeyFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		key      core.KeyHash
+		own, all int64
+		want     bool
+	}{
+		"most of the requests":   {key, 4, 6, true},
+		"half of them":           {key, 3, 6, false},
+		"the only request":       {key, 1, 1, false},
+		"requests without a key": {0, 4, 6, false},
+	} {
+		p := pool()
+		p.Live.InFlight.Store(c.all)
+		for range c.own {
+			p.Live.Keys.Add(keyload.Tag(c.key))
+		}
+		if got := admit.RefusedFirst(p, c.key, now); got != c.want {
+			t.Errorf("%s: RefusedFirst = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestKeyThatGaveWayIsRefusedFirstForASecond(t *testing.T) {
+	p := pool()
+	admit.GaveWay(p, key, now)
+	for after, want := range map[time.Duration]bool{999 * ms: true, time.Second: false} {
+		if got := admit.RefusedFirst(p, key, now.Add(after)); got != want {
+			t.Errorf("RefusedFirst after %v = %v, want %v", after, got, want)
+		}
+	}
+	if admit.RefusedFirst(p, key+1, now) {
+		t.Error("RefusedFirst = true for another key")
 	}
 }
