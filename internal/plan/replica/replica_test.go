@@ -351,6 +351,7 @@ func TestInvalidEditsAreRejectedAsAWhole(t *testing.T) {
 	for _, c := range []struct{ plain, want string }{
 		{"", "invalid version"},
 		{"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "invalid version"},
+		{fine + text("weight", "p"), "record 1 is truncated"},
 		{fine + "\x09", "record 1 is truncated"},
 		{fine + text("ban", "p", "a", `{}`), "a newer version of roost"},
 		{fine + text("weight", "p", "b", `{"weight":1,"until":2}`), "a newer version of roost"},
@@ -365,6 +366,25 @@ func TestInvalidEditsAreRejectedAsAWhole(t *testing.T) {
 		if err == nil || c.want == "" || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("decodePlain(%q) = %v, want an error with %q (none if empty)", c.plain, err, c.want)
 		}
+	}
+}
+
+func TestMergeOfConcurrentChangesGetsANewRevision(t *testing.T) {
+	common := merge(t, &core.Edits{}, &core.Edits{}, noon)
+	a := mark(t, common, weight(common, "a", 1), noon, "lb1")
+	b := mark(t, common, weight(weight(common, "b", 1), "b", 2), noon, "lb2")
+	if ab, ba := merge(t, a, b, noon), merge(t, b, a, noon); ab.Rev != ba.Rev || ab.Rev <= b.Rev {
+		t.Errorf("Merge gives the revisions %d and %d, want the same one, above %d", ab.Rev, ba.Rev, b.Rev)
+	}
+}
+
+func TestStampWithAnOverlongMemberIsRejected(t *testing.T) {
+	b, err := Encode(mark(t, nil, weight(&core.Edits{}, "a", 1), noon, core.MemberID(strings.Repeat("b", store.MaxName+1))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Decode(b); err == nil || !strings.Contains(err.Error(), "invalid timestamp") {
+		t.Errorf("Decode = %v, want an error about the timestamp", err)
 	}
 }
 
