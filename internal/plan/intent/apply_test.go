@@ -491,3 +491,63 @@ func TestEditsHaveLimits(t *testing.T) {
 		t.Errorf("Apply(SetHomes) at the edit limit = %v, want nil", err)
 	}
 }
+
+func TestStartingNodeDoesNotReplaceTheLastHealthyOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg      *core.Config
+		starting []core.NodeID
+		want     string
+	}{
+		"the other node is starting": {onePool("a=a:80", "b=b:80"), []core.NodeID{"b"}, core.CodeLastNode},
+		"both are starting":          {onePool("a=a:80", "b=b:80"), []core.NodeID{"a", "b"}, ""},
+		"the only node is starting":  {onePool("a=a:80"), []core.NodeID{"a"}, core.CodeLastNode},
+	} {
+		_, err := Apply(c.cfg, nil, nil, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining}}, c.starting...)
+		if codeOf(err) != c.want {
+			t.Errorf("%s: draining a = %v, want the code %q", name, err, c.want)
+		}
+	}
+}
+
+func TestDrainOfTheConfigurationCannotBeLifted(t *testing.T) {
+	cfg := onePool("a=a:80")
+	cfg.Pools[0].Intent.Nodes[0].Holds = []core.Hold{{Kind: core.Draining, Cause: core.CauseConfiguration}}
+	if _, err := Apply(cfg, nil, nil, core.LiftHold{Pool: "fn", Node: "a"}); codeOf(err) != core.CodeListedElsewhere {
+		t.Errorf("Apply = %v, want the code %s", err, core.CodeListedElsewhere)
+	}
+}
+
+func TestAddingANodeAgainWithOtherPropertiesIsRefused(t *testing.T) {
+	for _, n := range []core.Node{
+		{ID: "a", Addr: "a:80", Weight: core.WeightOne, Host: "other"},
+		{ID: "a", Addr: "a:80", Weight: core.WeightOne, Sleeps: true},
+	} {
+		if _, err := Apply(onePool("a=a:80"), nil, nil, core.AddNode{Pool: "fn", Node: n}); codeOf(err) != core.CodeNodeExists {
+			t.Errorf("adding %+v = %v, want the code %s", n, err, core.CodeNodeExists)
+		}
+	}
+}
+
+func TestEditsWithoutEffectCanBeUndone(t *testing.T) {
+	for _, c := range []struct {
+		before core.PoolEdits
+		undo   core.Change
+	}{
+		{core.PoolEdits{Nodes: []core.Node{{ID: "invalid"}}}, core.RemoveNode{Pool: "fn", Node: "invalid"}},
+		{core.PoolEdits{Weights: map[core.NodeID]uint32{"gone": 1}}, core.SetWeight{Pool: "fn", Node: "gone"}},
+		{core.PoolEdits{Holds: map[core.NodeID]core.Hold{"gone": {Kind: core.Down}}}, core.LiftHold{Pool: "fn", Node: "gone"}},
+	} {
+		if e, err := Apply(onePool(), edits(c.before), nil, c.undo); err != nil || len(e.Pools) > 0 {
+			t.Errorf("Apply(%#v) = %+v, %v; want no edits", c.undo, e, err)
+		}
+	}
+}
+
+func TestUnixSocketGetsNoPortFromItsPool(t *testing.T) {
+	cfg := onePool()
+	cfg.Pools[0].Ports = ports{"web": 80}
+	e, err := Apply(cfg, nil, nil, core.AddNode{Pool: "fn", Node: core.Node{ID: "a", Addr: "unix:/a", Weight: core.WeightOne}})
+	if got, want := mergedPorts(cfg, e, nil), "a unix:/a map[]"; got != want {
+		t.Errorf("Apply gives %q, %v; want %q", got, err, want)
+	}
+}

@@ -361,3 +361,43 @@ func overdueAt(now int64) Overdue {
 		return now >= at
 	}
 }
+
+func TestOnlyEditsThatChangeAValueAreReportedAsOverrides(t *testing.T) {
+	cfg := onePool("a=a:80")
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "k", Homes: 1}}
+	for name, c := range map[string]struct {
+		edits core.PoolEdits
+		want  bool
+	}{
+		"other homes":               {core.PoolEdits{Homes: 3}, true},
+		"the same homes":            {core.PoolEdits{Homes: 2}, false},
+		"invalid homes":             {core.PoolEdits{Homes: core.MaxHomes + 1}, false},
+		"another pin":               {core.PoolEdits{Pins: []core.PinIntent{{Key: "k", Homes: 2}}}, true},
+		"the same pin":              {core.PoolEdits{Pins: []core.PinIntent{{Key: "k", Homes: 1}}}, false},
+		"added with another weight": {core.PoolEdits{Nodes: []core.Node{{ID: "a", Addr: "a:80", Weight: 1}}}, true},
+	} {
+		if got, ok := FindOverridden(cfg, edits(c.edits), nil)["fn"]; ok != c.want {
+			t.Errorf("%s: FindOverridden = %+v; want an override: %v", name, got, c.want)
+		}
+	}
+}
+
+func TestNodeOfTwoBalancersKeepsItsLabelAndHasEachHoldOnce(t *testing.T) {
+	older := listing("file", "a=a:80")
+	older.Nodes[0].Holds = []core.Hold{{Kind: core.Draining, Cause: core.CauseConfiguration}}
+	newer := listing("file", "a=a:80")
+	newer.Source.From = "lb2"
+	newer.Nodes[0].Holds = older.Nodes[0].Holds
+	newer.Nodes[0].Label = "web-1"
+	pools, _ := Merge(onePool(), nil, []core.Listing{older, newer}, nil)
+	if n := pools[0].Intent.Nodes[0]; n.Label != "web-1" || len(n.Holds) != 1 {
+		t.Errorf("Merge gives %+v, want the label web-1 and one hold", n)
+	}
+}
+
+func TestSecondPinOfAKeyIsLeftOutWithANote(t *testing.T) {
+	pools, notes := Merge(onePool(), edits(core.PoolEdits{Pins: []core.PinIntent{{Key: "k", Homes: 1}, {Key: "k", Homes: 2}}}), nil, nil)
+	if pins := pools[0].Intent.Pins; len(pins) != 1 || !strings.Contains(fmt.Sprint(notes), `a second pin of key "k"`) {
+		t.Errorf("Merge gives the pins %v and the notes %q, want one of each", pins, notes)
+	}
+}
