@@ -63,3 +63,34 @@ func TestBacklogTellsAQueueFromParallelWork(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogCountsOnlyAnUnbrokenRunOfSlowResponses(t *testing.T) {
+	type figures = []core.RequestFigures
+	const page = 100 * time.Millisecond
+	alone := core.RequestFigures{Fastest: page}
+	prompt := core.RequestFigures{Fastest: page, Ahead: 3, Pending: 20}
+	slow := core.RequestFigures{Fastest: 5 * page, Ahead: 19, Pending: 20}
+	noResponse := core.RequestFigures{Pending: 20}
+	for name, c := range map[string]struct {
+		history figures
+		want    int
+	}{
+		"one thread":                           {figures{alone, slow, slow, slow}, 19},
+		"four threads":                         {figures{prompt, slow, slow, slow}, 16},
+		"four threads after a slow first page": {figures{slow, prompt, slow, slow, slow}, 16},
+		"a short run":                          {figures{alone, slow, slow}, 0},
+		"a prompt response in between":         {figures{alone, slow, prompt, slow}, 0},
+		"the queue has emptied":                {figures{alone, slow, slow, slow, {Pending: 2}}, 0},
+		"only long polls remain":               {figures{alone, slow, slow, slow, noResponse, noResponse, noResponse}, 0},
+		"pages have become slow by themselves": {figures{alone, {Fastest: 5 * page}, slow, slow, slow}, 0},
+	} {
+		var b Backlog
+		got := 0
+		for i, r := range c.history {
+			got = b.Step(int64(time.Hour)+int64(i)*int64(scaleCheckInterval), time.Hour, r)
+		}
+		if got != c.want {
+			t.Errorf("%s: Step() = %d, want %d", name, got, c.want)
+		}
+	}
+}

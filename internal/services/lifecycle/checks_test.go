@@ -180,3 +180,62 @@ func TestSpareThatNeverGetsReadyStopsWhenItIsNotNeeded(t *testing.T) {
 		}
 	}
 }
+
+var (
+	withCheck   = asShop(core.Service{Min: 1, Ready: core.Readiness{HTTP: "/up"}})
+	visit       = Observed{LastArrival: justNow}
+	checkPasses = Checked{}
+	checkFails  = Checked{Error: "status 503"}
+
+	// beginsCheck takes 5 s.
+	beginsCheck = steps{seconds(5), visit}
+	// failsChecks takes 15 s, and ends with the report of the failure.
+	failsChecks = repeat(3, beginsCheck, checkFails)
+	// ignoresChecks ends after the report of the failure, with no client waiting.
+	ignoresChecks = steps{beginsCheck, idleFor(70 * time.Second)}
+)
+
+func failing(want string) expectation {
+	return func(p *player) (string, any, any) { return "Failing()", p.Failing(), want }
+}
+
+func TestChecksAreNotRepeatedWithoutNeed(t *testing.T) {
+	check, passed := Check{Instance: 1}, running(withCheck, beginsCheck, checkPasses)
+	checkScenarios(t, map[string]scenario{
+		"client right after a pass":  {passed, steps{seconds(1), visit}, does(0, check)},
+		"recheck without a response": {passed, steps{Recheck{}, idleFor(30 * time.Second)}, does(1, check)},
+		"recheck begins at once":     {passed, Recheck{}, does(1, Observe{})},
+		"no response after an error": {running(withCheck, beginsCheck, checkFails), idleFor(30 * time.Second), does(1, check)},
+		"clients are queued":         {running(withCheck, beginsCheck), during{30 * time.Second, Observed{Unanswered: 1, Waiting: 1}}, does(0, check)},
+	})
+}
+
+func TestStatusShowsHowAProgramFailsItsChecks(t *testing.T) {
+	up, failed := running(withCheck), running(withCheck, failsChecks)
+	byError, bySilence := failing("fails its check: status 503"), failing("does not respond to GET /up")
+	computed := Observed{CheckQueued: true, CPU: time.Second}
+	checkScenarios(t, map[string]scenario{
+		"errors":                               {up, failsChecks, byError},
+		"errors while it computes":             {up, steps{repeat(2, beginsCheck, checkFails), seconds(5), Observed{CPU: time.Second}}, byError},
+		"error of a check that has just begun": {up, steps{beginsCheck, checkFails, seconds(9), visit, checkFails, seconds(1), visit}, byError},
+		"next check is in progress":            {failed, steps{beginsCheck, seconds(1), visit}, byError},
+		"no response":                          {up, ignoresChecks, bySilence},
+		"computed before the check":            {up, steps{seconds(5), Observed{CPU: time.Second, LastArrival: justNow}, during{10 * time.Second, computed}}, bySilence},
+		"computed a minute ago":                {up, steps{beginsCheck, idleFor(5 * time.Second), during{time.Minute, computed}}, bySilence},
+		"late pass beside a queued check":      {failed, steps{checkPasses, seconds(5), Observed{CheckQueued: true}}, failing("")},
+		"check is removed":                     {failed, steps{Wanted{permanent}, visit}, failing("")},
+		"pass of an earlier program":           {running(withCheck, crashes, listens, failsChecks), Checked{Instance: 1}, byError},
+		"pass after SIGTERM":                   {failed, steps{Stop, Observed{}, checkPasses}, byError},
+		"next program is stopped early":        {failed, steps{crashes, Stop}, failing("")},
+	})
+}
+
+func TestOnlyChangesOfACheckAreLogged(t *testing.T) {
+	failed := running(withCheck, failsChecks)
+	checkScenarios(t, map[string]scenario{
+		"failure":     {running(withCheck), repeat(2, failsChecks), logs(1, "fails its check")},
+		"recovery":    {failed, repeat(3, beginsCheck, checkPasses), logs(1, "passes its check again")},
+		"shunned":     {failed, repeat(3, Shun{On: true}), logs(1, "gets no new clients")},
+		"not shunned": {failed, Shun{}, logsNothing},
+	})
+}

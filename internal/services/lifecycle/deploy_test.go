@@ -124,6 +124,11 @@ func TestOrderOfDeployments(t *testing.T) {
 		"both stop first":           {[]Member{single, restarts}, []Phase{Replacing, Deployed}},
 		"dependency is being tried": {[]Member{shop, service("db", Member{Phase: Replacing, Setback: later})}, []Phase{Replacing, Replacing}},
 		"indirect dependency":       {[]Member{shop, service("db", Member{}, "disk"), service("disk", serving)}, []Phase{Queued, Deployed, Replacing}},
+		"the restart is over":       {[]Member{shopIn(Queued, Setback{Excused: true, RetryAt: now + 1}), service("db", Member{})}, []Phase{Replacing, Deployed}},
+		"a retry is not excused":    {[]Member{shopIn(Failing, Setback{Attempts: 2}), restarts}, []Phase{RolledBack, Deployed}},
+		"dependency is removed":     {[]Member{shop}, []Phase{Replacing}},
+		"one member is overdue":     {[]Member{shop, {Group: "db", Phase: Replacing, Overdue: true}, service("db", serving)}, []Phase{Replacing, Replacing, Queued}},
+		"shared dependency":         {[]Member{shop, service("blog", serving, "db"), service("db", serving)}, []Phase{Queued, Queued, Replacing}},
 		"cycle":                     {[]Member{shop, service("db", serving, "shop")}, []Phase{Queued, Replacing}},
 	} {
 		var got []Phase

@@ -206,6 +206,8 @@ func TestQueueOfAShunnedInstanceGetsNoConnections(t *testing.T) {
 	}{
 		"first":                        {[]Load{shunned, own}, []bool{false, true}},
 		"second":                       {[]Load{own, shunned, shared}, []bool{true, false, true}},
+		"shared with a starting one":   {[]Load{shunned, own, {Shares: true}}, []bool{false, true, false}},
+		"shared with a shunned one":    {[]Load{shunned, own, {Ready: true, Shares: true, Shunned: true}}, []bool{false, true, true}},
 		"first, whose queue is shared": {[]Load{shunned, own, shared}, []bool{true, true, true}},
 	} {
 		if got := Takes(c.all); !slices.Equal(got, c.want) {
@@ -250,5 +252,98 @@ func TestScaleFindsTheInstancesThatLongRequestsNeed(t *testing.T) {
 		if wrong > 35*time.Second || scaleUps > c.mostScaleUps {
 			t.Errorf("%s: the number of instances was not %d for %v, and rose %d times; want at most 35 s and %d times", name, c.want, wrong, scaleUps, c.mostScaleUps)
 		}
+	}
+}
+
+// untilChange repeats a load until Step gives a reason to scale, and returns how long that took. It returns a
+// minute if there is none by then.
+func untilChange(s *Scale, of core.Service, all ...Load) time.Duration {
+	s.Next = max(s.Next, 1)
+	for began := s.Next; s.Next-began < int64(time.Minute); {
+		if now := s.Next; s.Step(now, of, 0, all) != "" {
+			return time.Duration(now - began)
+		}
+	}
+	return time.Minute
+}
+
+var (
+	idleLoad     = Load{Ready: true}
+	queuedLoad   = Load{Ready: true, Waiting: 5}
+	longPollLoad = Load{Ready: true, Requests: 5}
+)
+
+func TestTimeUntilASteadyLoadChangesTheInstances(t *testing.T) {
+	const never = time.Minute
+	for name, c := range map[string]struct {
+		of   core.Service
+		all  []Load
+		want time.Duration
+	}{
+		"queue":                        {core.Service{Max: 2}, []Load{queuedLoad}, 100 * time.Millisecond},
+		"queue at max":                 {core.Service{Max: 1}, []Load{queuedLoad}, never},
+		"one client for two instances": {core.Service{Max: 3}, []Load{{Ready: true, Waiting: 1}, idleLoad}, never},
+		"busy CPU at max":              {core.Service{Max: 1}, []Load{{Ready: true, CPU: time.Second}}, never},
+		"idle at min":                  {core.Service{Min: 2, Max: 3}, []Load{idleLoad, idleLoad}, never},
+		"long polls":                   {core.Service{Max: 2}, []Load{longPollLoad, idleLoad}, 10 * time.Second},
+		"long polls at min":            {core.Service{Min: 2, Max: 3}, []Load{longPollLoad, idleLoad}, never},
+		"long polls and a queue":       {core.Service{Max: 2}, []Load{longPollLoad, queuedLoad}, never},
+	} {
+		if got := untilChange(&Scale{}, c.of, c.all...); got != c.want {
+			t.Errorf("%s: scaled after %v, want %v (%v is never)", name, got, c.want, never)
+		}
+	}
+}
+
+func TestEarlierLoadDoesNotDistortTheNextDecision(t *testing.T) {
+	type phases = [][]Load // each lasts until a change, or for a minute
+	queue, idle, polls := []Load{queuedLoad}, []Load{idleLoad, idleLoad}, []Load{longPollLoad, idleLoad}
+	pages, one := []Load{longPollLoad, {Ready: true, Work: time.Second}}, []Load{idleLoad}
+	for name, c := range map[string]struct {
+		phases      phases
+		least, most time.Duration // for the last phase
+	}{
+		"a new instance gets time for the queue": {phases{{queuedLoad, {}}, {queuedLoad, idleLoad}}, 100 * time.Millisecond, time.Second},
+		"flapping is forgotten":                  {phases{idle, queue, idle, one, queue, idle}, 0, time.Second},
+		"long polls after pages":                 {phases{pages, polls}, 0, 20 * time.Second},
+		"long polls after pages and a queue":     {phases{pages, queue, polls}, 0, 10 * time.Second},
+		"a queue long after a trial":             {phases{polls, one, one, queue, polls}, 0, 10 * time.Second},
+	} {
+		var s Scale
+		var got time.Duration
+		for _, all := range c.phases {
+			got = untilChange(&s, core.Service{Max: 3}, all...)
+		}
+		if got < c.least || got > c.most {
+			t.Errorf("%s: scaled after %v, want %v to %v", name, got, c.least, c.most)
+		}
+	}
+}
+
+func TestInstancesArePolledQuicklyOnlyIfAQueueCanAddOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		of   core.Service
+		all  []Load
+		want time.Duration
+	}{
+		"queue":           {core.Service{Max: 2}, []Load{queuedLoad}, quickCheckInterval},
+		"no queue":        {core.Service{Max: 2}, []Load{idleLoad}, scaleCheckInterval},
+		"at max":          {core.Service{Max: 2}, []Load{queuedLoad, queuedLoad}, scaleCheckInterval},
+		"one is starting": {core.Service{Max: 3}, []Load{queuedLoad, {}}, scaleCheckInterval},
+		"below min":       {core.Service{Min: 2, Max: 3}, []Load{queuedLoad}, scaleCheckInterval},
+		"fixed number":    {core.Service{Max: 1}, []Load{queuedLoad}, time.Second},
+	} {
+		var s Scale
+		s.Step(1, c.of, 0, c.all)
+		if got := time.Duration(s.Next - 1); got != c.want {
+			t.Errorf("%s: the next step is after %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestQueuesAreComparedWithTheShortestRealOne(t *testing.T) {
+	got := Takes([]Load{{Ready: true, Waiting: 100}, {Ready: true, Waiting: 20}, {Ready: true, Shares: true}})
+	if want := []bool{false, true, true}; !slices.Equal(got, want) {
+		t.Errorf("Takes() = %v, want %v", got, want)
 	}
 }

@@ -52,3 +52,11 @@ func TestTimeUntilSIGTERMAndSIGKILL(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainWaitsForClientsThatAreNotAcceptedYet(t *testing.T) {
+	checkScenarios(t, map[string]scenario{
+		"queued at a shutdown":            {running(onDemand, Unwanted{Last: true}, seconds(2)), Observed{Waiting: 1}, is(Draining)},
+		"handshake":                       {running(onDemand, Stop), Observed{Handshakes: 1}, is(Draining)},
+		"handshake for the next instance": {running(onDemand, Stop, seconds(1)), Observed{Handshakes: 1}, is(Ending)},
+	})
+}

@@ -218,3 +218,46 @@ func TestBrokenExclusiveServiceTakesATurnOnlyForAClient(t *testing.T) {
 		t.Errorf("after the backoff the service is %v, refusing: %v, with the problem %q; want stopped, not refusing, with a problem", m.State, m.Refusing, m.Problem)
 	}
 }
+
+func TestYieldWaitsOnlyForRequestsInProgress(t *testing.T) {
+	yield, slowRequest := Yield{To: "chat"}, Observed{Open: 1, Unanswered: 1}
+	yielding := running(onDemand, yield, seconds(60))
+	checkScenarios(t, map[string]scenario{
+		"the reason is logged": {running(onDemand), yield, logs(1, "make room for chat")},
+		"slow request":         {yielding, slowRequest, is(Draining)},
+		"stream":               {yielding, Observed{Open: 1, LastByte: justNow}, is(Draining)},
+		"silent connection":    {yielding, Observed{Open: 1}, is(Ending)},
+		"endless request":      {steps{yielding, seconds(240)}, slowRequest, is(Ending)},
+		"service is removed":   {steps{yielding, Unwanted{}}, slowRequest, is(Ending)},
+		"own listener":         {running(ownListener, yield, seconds(60)), slowRequest, is(Ending)},
+		"already stopped":      {Wanted{onDemand}, yield, is(Stopped)},
+		"already ending":       {starting(onDemand, Stop), yield, is(Ending)},
+	})
+}
+
+func TestTurnBeginsOnceConflictingProgramsHaveExited(t *testing.T) {
+	inGroup := asShop(core.Service{Min: 1, Group: "shop", Deploy: core.StopFirst})
+	exclusive := asShop(core.Service{Min: 1, Exclusive: []string{"gpu"}})
+	for name, c := range map[string]struct {
+		waits core.Service
+		other Event
+		want  [2]Event
+	}{
+		"member of its group runs":      {inGroup, running(inGroup), [2]Event{Granted{}, nil}},
+		"member of its group drains":    {inGroup, running(inGroup, Stop), [2]Event{}},
+		"member of its group is ending": {inGroup, starting(inGroup, Stop), [2]Event{}},
+		"unrelated service drains":      {exclusive, running(onDemand, Stop), [2]Event{Granted{}, nil}},
+		"rival is frozen":               {exclusive, running(exclusive, Sleep), [2]Event{nil, Yield{To: "shop"}}},
+	} {
+		p := play(Wanted{c.waits})
+		if got := Turns(p.clock, []*Machine{p.Machine, play(c.other).Machine}); p.State != Paused || !slices.Equal(got, c.want[:]) {
+			t.Errorf("%s: the service is %v, and Turns() = %#v; want paused, and %#v", name, p.State, got, c.want)
+		}
+	}
+}
+
+func TestSingleServiceThatStopsFirstAwaitsNoTurn(t *testing.T) {
+	if p := play(Wanted{asShop(core.Service{Deploy: core.StopFirst})}, Waiting{}); p.State != Starting {
+		t.Errorf("after a connection the service is %v, want starting", p.State)
+	}
+}
