@@ -171,6 +171,29 @@ func TestRoundTripWithTooManyNodesToRank(t *testing.T) {
 	t.Logf("1,100 nodes, %d slots, not ranked: %d bytes", tb.Slots(), len(Encode(tb)))
 }
 
+// The rows are made up, because building a table of this size is slow.
+func TestUnrankedRowsSurviveARoundTrip(t *testing.T) {
+	table := rosterOf(1025, equalWeights)
+	table.SlotBits = 16
+	table.Stride = strides(len(table.Roster))
+	var page core.Page
+	for slot := range page.Rows {
+		page.Rows[slot] = core.Row{1024, 1, 2, 3, 4, 5, 6, core.NodeRef(7 + slot/16)}
+	}
+	table.Pages = slices.Repeat([]*core.Page{&page}, table.Slots()/core.PageSlots)
+	table.Digest = digest(table)
+	roundTrip(t, table)
+}
+
+func TestEncodingDoesNotDependOnEarlierTablesOfAWorkspace(t *testing.T) {
+	small := buildNext(t, buildNext(t, nil, nodeRange(0, 2)), nodeRange(1, 4))
+	var ws Workspace
+	ws.Encode(Divide(small, fastSlotBits))
+	if got, want := ws.Encode(small), Encode(small); !bytes.Equal(got, want) {
+		t.Errorf("after a large table, Encode gives other output: %d bytes, want %d", len(got), len(want))
+	}
+}
+
 // Tables written by earlier versions must stay readable, however Build changes.
 func TestTablesOfEarlierVersionsDecode(t *testing.T) {
 	for name, want := range map[string]struct{ digest, epoch, pins string }{

@@ -47,6 +47,27 @@ func TestDeltaRoundTripBetweenAnyTwoTables(t *testing.T) {
 	})
 }
 
+func TestDeltaCarriesAnyChangeOfAnException(t *testing.T) {
+	plain := buildNext(t, nil, nodeRange(0, 3))
+	with := func(ex core.Exception) *core.Table {
+		table := Paged(plain)
+		table.Pages[0].SetExceptions([]core.Exception{ex, {Key: 9, Cause: core.Pin}})
+		table.Digest = digest(table)
+		return table
+	}
+	old := with(core.Exception{Key: 5, Cause: core.Pin})
+	for _, ex := range []core.Exception{
+		{Key: 4, Cause: core.Pin},
+		{Key: 10, Cause: core.Pin},
+		{Key: 6, Cause: core.Pin},
+		{Key: 5, Cause: core.MovedGroup},
+		{Key: 5, Cause: core.Pin, Name: "k"},
+		{Key: 5, Cause: core.Pin, Homes: []core.NodeRef{1}},
+	} {
+		patched(t, old, with(ex))
+	}
+}
+
 // Deltas must be small, because a change among 1,000 nodes has to reach 50 balancers within 200 ms.
 func TestAChangeAmongThousandNodesTakesFewBytes(t *testing.T) {
 	if testing.Short() {
@@ -120,6 +141,7 @@ func TestPatchRejectsInvalidDeltas(t *testing.T) {
 		{"slot 0: entry 2 is invalid", old, func(t *core.Table) { t.Roster = t.Roster[:3] }},
 		{"slot 9: entry 1 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][1] = t.Pages[0].Rows[9][0] }},
 		{"slot 9: entry 2 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][2] = 77 }},
+		{"slot 9: entry 4 is invalid", old, func(t *core.Table) { t.Pages[0].Rows[9][4] = 77 }},
 		{"no cause", old, func(t *core.Table) { t.Pages[0].SetExceptions([]core.Exception{{Key: 5}}) }},
 		{"refers to node 3, but there are only 3 nodes", &pinned, func(t *core.Table) {
 			t.Roster = t.Roster[:3]

@@ -150,3 +150,161 @@ func TestRandomHandoversEndWithFairShares(t *testing.T) {
 		}
 	}
 }
+
+// buildWith builds a table from the nodes and options in in.
+func buildWith(t *testing.T, prev *core.Table, in Input) *core.Table {
+	t.Helper()
+	in.Pool = "p"
+	in.Hash = HashFor("test")
+	in.Policy.Homes = 3
+	next, err := Build(prev, in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return next
+}
+
+func draining(n core.Node) core.Node {
+	n.Holds = []core.Hold{{Kind: core.Draining}}
+	return n
+}
+
+func TestNewNodeStaysEmptyOnlyWhileItAwaitsAnInheritance(t *testing.T) {
+	n := nodeRange(0, 3)
+	type nodes = []core.Node
+	reserves, lists := &Handover{ReservesNew: true}, &Handover{Reserved: []core.NodeID{n[2].ID}}
+	drained := nodes{draining(n[0]), draining(n[1]), n[2]}
+	for name, c := range map[string]struct {
+		before nodes
+		in     Input
+		empty  bool
+	}{
+		"joins during a rollout":              {n[:2], Input{Nodes: n, Handover: reserves}, true},
+		"joins to add capacity":               {n[:2], Input{Nodes: n, Handover: &Handover{}}, false},
+		"joins a pool with owners":            {n[:2], Input{Nodes: n, Handover: reserves, Policy: core.Policy{Owner: core.Strict}}, false},
+		"joins a drained pool":                {drained[:2], Input{Nodes: drained, Handover: reserves}, false},
+		"joins draining while another leaves": {n[:2], Input{Nodes: nodes{n[1], draining(n[2])}, Handover: reserves}, true},
+		"ends its drain during a rollout":     {nodes{n[0], n[1], draining(n[2])}, Input{Nodes: n, Handover: reserves}, true},
+		"is still reserved":                   {n, Input{Nodes: n, Handover: lists}, true},
+		"is no longer reserved":               {n, Input{Nodes: n, Handover: reserves}, false},
+		"is in a table that must stay":        {n, Input{Nodes: n, KeepSlots: true}, true},
+	} {
+		table := buildWith(t, nil, Input{Nodes: n[:2]})
+		table = buildWith(t, table, Input{Nodes: c.before, Handover: reserves})
+		if got := len(slotsOf(buildWith(t, table, c.in), n[2].ID)); (got == 0) != c.empty {
+			t.Errorf("a node that %s has %d slots; want none: %v", name, got, c.empty)
+		}
+	}
+}
+
+func TestReservedNodesInheritInOrderWithTheLeaverAsSecondHome(t *testing.T) {
+	n := nodeRange(0, 6)
+	h := handovers{t: t}
+	h.build(n[:3]...)
+	before := h.build(n...)
+	n[0], n[1] = draining(n[0]), draining(n[1])
+	after := buildWith(t, before, Input{Nodes: n, Handover: &Handover{Reserved: []core.NodeID{"gone", n[5].ID, n[4].ID, n[3].ID}}})
+	for leaver, heir := range map[core.NodeRef]core.NodeRef{0: 5, 1: 4} {
+		for _, slot := range slotsOf(before, n[leaver].ID) {
+			if row := after.Row(slot); row[0] != heir || row[1] != leaver {
+				t.Fatalf("slot %d has the row %v, want it to begin with %d and %d", slot, row, heir, leaver)
+			}
+		}
+	}
+}
+
+func TestRemovalAfterADrainMovesNoKeyAgain(t *testing.T) {
+	n := nodeRange(0, 12)
+	h := handovers{t: t}
+	h.build(n...)
+	n[0], n[1] = draining(n[0]), draining(n[1])
+	before := h.build(n...)
+	after := h.build(n[1:]...)
+	serving := func(table *core.Table, slot uint32) core.NodeRef {
+		row := table.Row(slot)
+		return row[slices.IndexFunc(row[:], func(ref core.NodeRef) bool { return table.Roster[ref].IsOpen() })]
+	}
+	for slot := range uint32(after.Slots()) {
+		if got, want := serving(after, slot), serving(before, slot); got != want {
+			t.Fatalf("slot %d is served by node %d, want %d as during the drain", slot, got, want)
+		}
+	}
+	if got, want := len(slotsOf(after, n[1].ID)), len(slotsOf(before, n[1].ID)); got != want {
+		t.Errorf("the other draining node has %d slots, want still %d", got, want)
+	}
+}
+
+// Node 1 has 15 % more than its share, as it may after borrowing slots.
+func TestOpenVacancyPostponesEveningOutUnlessAWeightShrinks(t *testing.T) {
+	n := nodeRange(0, 4)
+	h := handovers{t: t}
+	h.build(n...)
+	even := h.build(n[1:]...)
+	borrowed := map[uint32]core.NodeRef{}
+	for _, slot := range slotsOf(even, n[2].ID)[:200] {
+		borrowed[slot] = 1
+	}
+	uneven := Move(even, borrowed, nil)
+	lighter, heir := slices.Clone(n[1:]), nodeRange(4, 5)[0]
+	lighter[0].Weight--
+	lighterHeir := heir
+	lighterHeir.Weight--
+	for name, c := range map[string]struct {
+		nodes     []core.Node
+		vacancies []Vacancy
+		keeps     bool
+	}{
+		"a vacancy is open":        {n[1:], h.vacancies, true},
+		"another node is replaced": {[]core.Node{n[1], n[2], heir}, h.vacancies, true},
+		"another node drains now":  {[]core.Node{n[1], n[2], draining(n[3])}, nil, true},
+		"no vacancy is open":       {n[1:], nil, false},
+		"its weight shrinks":       {lighter, h.vacancies, false},
+		"an heir is lighter":       {[]core.Node{n[1], n[2], lighterHeir}, h.vacancies, false},
+	} {
+		next := buildWith(t, uneven, Input{Nodes: c.nodes, Handover: &Handover{Vacancies: c.vacancies}})
+		if got, had := len(slotsOf(next, n[1].ID)), len(slotsOf(uneven, n[1].ID)); (got == had) != c.keeps {
+			t.Errorf("%s: the node has %d of its %d slots; want all: %v", name, got, had, c.keeps)
+		}
+	}
+}
+
+func TestReservedNodeBorrowsNoSlots(t *testing.T) {
+	n := nodeRange(0, 4)
+	h := handovers{t: t}
+	h.build(n[:3]...)
+	n[0] = draining(n[0])
+	h.build(n[:3]...)
+	before := h.build(n...)
+	after := buildWith(t, before, Input{Nodes: n[1:], Handover: &Handover{Vacancies: h.vacancies, Reserved: []core.NodeID{n[3].ID}}})
+	if got := len(slotsOf(after, n[3].ID)); got > 0 {
+		t.Errorf("the reserved node has %d slots, want none, so that it can still inherit", got)
+	}
+}
+
+func TestNodeWithSlotsIsNeitherReservedNorAnHeir(t *testing.T) {
+	n := nodeRange(0, 4)
+	h := handovers{t: t}
+	first := h.build(n[:3]...)
+	before := h.build(draining(n[0]), n[1], n[2])
+	if got, want := slotsOf(h.build(n[0], n[2], n[3]), n[3].ID), slotsOf(before, n[1].ID); !slices.Equal(got, want) {
+		t.Errorf("beside a node whose drain ends, the newcomer has %d slots, want exactly the leaver's %d", len(got), len(want))
+	}
+	n[0].Weight *= 2
+	for prev, handover := range map[*core.Table]*Handover{before: {ReservesNew: true}, first: {Reserved: []core.NodeID{n[0].ID}}} {
+		after := buildWith(t, prev, Input{Nodes: n[:3], Handover: handover})
+		if got := len(slotsOf(after, n[0].ID)); got < after.Slots()/2 {
+			t.Errorf("with %+v, a node with half of the weight has %d of %d slots", handover, got, after.Slots())
+		}
+	}
+}
+
+func TestLastOpenNodeCanBeDrainedAndRemoved(t *testing.T) {
+	n := nodeRange(0, 2)
+	h := handovers{t: t}
+	h.build(n...)
+	h.build(draining(n[0]), draining(n[1]))
+	last := h.build(draining(n[1]))
+	if got := len(slotsOf(last, n[1].ID)); got != last.Slots() {
+		t.Errorf("the remaining node has %d slots, want all %d", got, last.Slots())
+	}
+}

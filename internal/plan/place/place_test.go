@@ -488,6 +488,30 @@ func TestEpochIsCopiedAndNotPartOfTheDigest(t *testing.T) {
 	}
 }
 
+func TestChangeThatMovesNoSlotStillGivesANewTable(t *testing.T) {
+	prev := build(t, nil, input(many(1)))
+	for name, change := range map[string]func(*place.Input){
+		"hash":  func(in *place.Input) { in.Hash = place.HashFor("other") },
+		"homes": func(in *place.Input) { in.Policy.Homes++ },
+		"peak":  func(in *place.Input) { in.PeakNodes = 100 },
+	} {
+		in := input(many(1))
+		change(&in)
+		if build(t, prev, in).Digest == prev.Digest {
+			t.Errorf("Build ignores a change of the %s", name)
+		}
+	}
+}
+
+func TestPinGetsNoRemovedNodeAsAHome(t *testing.T) {
+	in := input(many(2))
+	in.Pins = []core.PinIntent{{Key: "k", Homes: 3}}
+	table := build(t, build(t, nil, input(many(3))), in)
+	if got := table.Exception(table.Hash.Sum([]byte("k"))).Homes; len(got) != 2 {
+		t.Errorf("the pin has the homes %v, want the two remaining nodes", got)
+	}
+}
+
 func TestDigestCoversEveryInput(t *testing.T) {
 	base := build(t, nil, input(many(3)))
 	for name, change := range map[string]func(in *place.Input){

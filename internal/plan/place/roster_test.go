@@ -49,13 +49,23 @@ func TestNewNodeReplacesTheOldestUnusedEntry(t *testing.T) {
 	}
 }
 
+func TestNewNodeDoesNotInheritTheGroupsOfARemovedOne(t *testing.T) {
+	prev := place.Move(build(t, nil, input(many(3))), nil, map[core.KeyHash]core.NodeRef{9: 2})
+	prev = withRemoved(build(t, prev, input(many(2))), 3+core.MinRemovedNodes)
+	next := build(t, prev, input(nodes("node-0", "node-1", "new")))
+	if ex := next.Exception(9); ex == nil || next.Roster[ex.Homes[0]].ID != "node-2" {
+		t.Errorf("the group has the exception %+v in the roster %v, want it still on node-2", ex, next.Roster[:4])
+	}
+}
+
 func TestOversizedRosterShrinks(t *testing.T) {
 	prev := withRemoved(build(t, nil, input(many(3))), 5000)
 	in := input(many(4))
 	in.RemovedAt = map[core.NodeID]mono.Time{}
 	for _, n := range prev.Roster[4:][:core.MinRemovedNodes] {
-		in.RemovedAt[n.ID] = 1
+		in.RemovedAt[n.ID] = 2
 	}
+	in.RemovedAt["old-3"] = 1 // the lowest free entry is not the oldest
 	next, err := place.Patch(prev, place.Delta(prev, build(t, prev, in)))
 	if err != nil {
 		t.Fatal(err)
