@@ -26,8 +26,9 @@ func (p *Planner) growTo(scope Scope) uint8 {
 	if has >= p.slotBitsLimit() || len(p.used) <= len(p.slots)/crowdedPart {
 		return 0
 	}
-	avoided := func(n *node) bool { return n.serves && (n.full() || n.Draining && p.pool.Settings.WhenIdle) }
-	if !slices.ContainsFunc(p.nodes, avoided) && p.newcomer() == nil && !(scope.Even && p.mixesSleepers()) {
+	needsSlots := slices.ContainsFunc(p.nodes, p.avoids) || p.newcomer() != nil
+	takesSleepersAlong := scope.Even && p.mixesSleepers()
+	if !needsSlots && !takesSleepersAlong {
 		return 0
 	}
 	want := uint8(min(bits.Len(uint(len(p.seen)*slotsPerGroup)), core.CoarseRangeBits))
@@ -38,6 +39,12 @@ func (p *Planner) growTo(scope Scope) uint8 {
 		return 0
 	}
 	return want
+}
+
+// avoids reports whether a node keeps its groups, but should get no new ones.
+func (p *Planner) avoids(n *node) bool {
+	drainsWhenIdle := n.Draining && p.pool.Settings.WhenIdle
+	return n.serves && (n.full() || drainsWhenIdle)
 }
 
 // mixesSleepers reports whether so many connected groups share a slot with a sleeping one that a

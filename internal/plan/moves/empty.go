@@ -7,6 +7,15 @@ import (
 	"roost/internal/core"
 )
 
+// Moving an empty slot disconnects no client, and decides where new groups go:
+//
+//  1. A node that has just become unhealthy keeps its slots for censusLag, because a group may have connected just
+//     before the failure.
+//  2. A lent slot returns once its lender receives groups again.
+//  3. A slot whose owner is not open goes to the first node of its row that receives groups, or else to the least
+//     loaded such node. It is only lent, unless its first home is draining.
+//  4. If the step moves no other slot, a node with too few empty slots gets more.
+
 // minRefill is the minimum deficit of empty slots at which a node is given more. It avoids churn in
 // a nearly full table, where the few empty slots keep changing.
 const minRefill = 16
@@ -15,12 +24,9 @@ const minRefill = 16
 // counts, and sending them to the leader each happen twice a second.
 const censusLag = 1500 * time.Millisecond
 
-// moveEmptySlots steers new groups by reassigning empty slots. It takes them from nodes that are
-// full, unhealthy or draining, and returns them when those nodes recover.
 func (p *Planner) moveEmptySlots() {
 	t := p.pool.Table
-	takes := func(n *node) bool { return n.open() && !n.Doubted }
-	fallback := p.leastLoaded(takes)
+	fallback := p.leastLoaded((*node).receives)
 	if fallback == nil {
 		return
 	}
@@ -28,16 +34,15 @@ func (p *Planner) moveEmptySlots() {
 	reallyEmpty := p.hasUnits() || p.pool.Raw || p.pool.Settings.WhenIdle
 	empty := make([]int, len(p.nodes))
 	for i, u := range p.slots {
-		slot := uint32(i)
 		if u.occupied() {
 			continue
 		}
-		row := t.Row(slot)
-		first := p.nodes[row[0]]
-		if first.Unhealthy != "" && p.now.Sub(first.failedAt) < censusLag {
-			continue // a group may have connected just before the failure
+		slot := uint32(i)
+		first := p.nodes[t.Row(slot)[0]]
+		if first.Unhealthy != "" && p.justFailed(first) {
+			continue
 		}
-		if u != nil && u.lender != nil && takes(u.lender) && p.inRoster(u.lender) {
+		if u != nil && p.lenderHasRecovered(u) {
 			if first != u.lender {
 				p.step.Slots[slot] = u.lender.ref
 				continue
@@ -45,20 +50,34 @@ func (p *Planner) moveEmptySlots() {
 			u.lender = nil
 		}
 		if first.open() || !reallyEmpty || p.nodes[t.SlotOwner(p.pool.Dead, slot)].open() {
-			empty[row[0]]++
-			continue
-		}
-		if !first.Draining && p.unitAt(slot).lender == nil {
-			p.slots[slot].lender = first
-		}
-		p.step.Slots[slot] = fallback.ref
-		if at := slices.IndexFunc(row[:], func(r core.NodeRef) bool { return r != core.NoNode && takes(p.nodes[r]) }); at >= 0 {
-			p.step.Slots[slot] = row[at]
+			empty[first.ref]++
+		} else {
+			p.divert(slot, first, fallback)
 		}
 	}
 	if len(p.step.Slots) == 0 {
 		p.refill(empty)
 	}
+}
+
+func (p *Planner) justFailed(n *node) bool { return p.now.Sub(n.failedAt) < censusLag }
+
+func (p *Planner) lenderHasRecovered(u *unit) bool {
+	return u.lender != nil && u.lender.receives() && p.inRoster(u.lender)
+}
+
+// divert applies rule 3.
+func (p *Planner) divert(slot uint32, from, fallback *node) {
+	if !from.Draining && p.unitAt(slot).lender == nil {
+		p.slots[slot].lender = from
+	}
+	for _, ref := range p.pool.Table.Row(slot) {
+		if ref != core.NoNode && p.nodes[ref].receives() {
+			p.step.Slots[slot] = ref
+			return
+		}
+	}
+	p.step.Slots[slot] = fallback.ref
 }
 
 // keepEmptySlots reverts the slots that a newly built table gives to full or draining nodes because
@@ -68,10 +87,12 @@ func (p *Planner) keepEmptySlots(next *core.Table, step Step) {
 	for slot := range uint32(next.Slots()) {
 		old := slot >> (next.SlotBits - t.SlotBits)
 		from, to := t.Row(old)[0], next.Row(slot)[0]
-		if from == to || int(max(from, to)) >= len(p.nodes) || p.slots[old].occupied() || next.Roster[from].Weight == 0 {
+		bothKnown := int(max(from, to)) < len(p.nodes)
+		if from == to || !bothKnown {
 			continue
 		}
-		if n := p.nodes[to]; n.serves && !n.open() {
+		canStay := !p.slots[old].occupied() && next.Roster[from].Weight > 0
+		if n := p.nodes[to]; canStay && n.serves && !n.open() {
 			step.Slots[slot] = from
 		}
 	}
@@ -87,7 +108,9 @@ func (p *Planner) refill(empty []int) {
 		}
 	}
 	deficit := func(n *node) int { return int(slots*int64(n.weight)/weight) - empty[n.ref] }
-	at := slices.IndexFunc(p.nodes, func(n *node) bool { return n.open() && p.steady(n) && deficit(n) > max(minRefill, empty[n.ref]) })
+	hasSpare := func(n *node) bool { return n.open() && deficit(n) < 0 }
+	needsMore := func(n *node) bool { return n.open() && p.steady(n) && deficit(n) > max(minRefill, empty[n.ref]) }
+	at := slices.IndexFunc(p.nodes, needsMore)
 	if at < 0 {
 		return
 	}
@@ -97,7 +120,9 @@ func (p *Planner) refill(empty []int) {
 			row := p.pool.Table.Row(uint32(i))
 			from := p.nodes[row[0]]
 			_, taken := p.step.Slots[uint32(i)]
-			if !taken && !p.slots[i].occupied() && from.open() && deficit(from) < 0 && (place == core.RowLen || row[place] == to.ref) {
+			free := !taken && !p.slots[i].occupied()
+			ranksHere := place == core.RowLen || row[place] == to.ref
+			if free && ranksHere && hasSpare(from) {
 				p.step.Slots[uint32(i)] = to.ref
 				empty[from.ref]--
 				empty[to.ref]++

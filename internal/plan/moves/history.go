@@ -186,20 +186,7 @@ func (p *Planner) Restore(h History) {
 	}
 	p.Observe(p.now, p.pool)
 	for _, d := range h.Displaced {
-		at, home := p.byID[d.At], p.byID[d.Home]
-		restore := func(u *unit) {
-			if u != nil && at != nil && home != nil && u.home == nil && (u.owner == at || u.occupied() && p.listedOwner(u) == at) {
-				u.home, home.displacedAt, p.displacedAt = home, p.now, p.now
-			}
-		}
-		for _, theirs := range d.Slots {
-			for slot, end := rescale(theirs, h.SlotBits, t.SlotBits); slot < min(end, uint32(len(p.slots))); slot++ {
-				restore(p.slots[slot])
-			}
-		}
-		for _, k := range d.Keys {
-			restore(p.keys[k])
-		}
+		p.restoreHomes(d, h.SlotBits)
 	}
 	// A node may have failed after the history was saved, and before this planner saw its groups.
 	p.eachOccupied(p.pool.Dead, func(u *unit, owner *node) {
@@ -208,6 +195,31 @@ func (p *Planner) Restore(h History) {
 		}
 	})
 	p.Observe(p.now, p.pool)
+}
+
+// restoreHomes gives the groups of d their home, unless they have one. slotBits is that of d's table.
+func (p *Planner) restoreHomes(d Displaced, slotBits uint8) {
+	at, home := p.byID[d.At], p.byID[d.Home]
+	if at == nil || home == nil {
+		return
+	}
+	restore := func(u *unit) {
+		if u == nil || u.home != nil {
+			return
+		}
+		stillThere := u.owner == at || u.occupied() && p.listedOwner(u) == at
+		if stillThere {
+			u.home, home.displacedAt, p.displacedAt = home, p.now, p.now
+		}
+	}
+	for _, theirs := range d.Slots {
+		for slot, end := rescale(theirs, slotBits, p.pool.Table.SlotBits); slot < min(end, uint32(len(p.slots))); slot++ {
+			restore(p.slots[slot])
+		}
+	}
+	for _, k := range d.Keys {
+		restore(p.keys[k])
+	}
 }
 
 // listedOwner returns the node that would own a unit if no node were dead, or nil if there is none.

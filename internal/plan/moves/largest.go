@@ -15,7 +15,10 @@ const maxGroupKeys = 3
 func (p *Planner) Largest(n int) (groups []core.GroupLoad) {
 	var top []*unit
 	p.eachOccupied(p.pool.Dead, func(u *unit, _ *node) {
-		if u.size == 0 || u.owner == nil || len(top) == n && u.size < top[n-1].size {
+		if u.size == 0 || u.owner == nil {
+			return
+		}
+		if tooSmall := len(top) == n && u.size < top[n-1].size; tooSmall {
 			return
 		}
 		at, _ := slices.BinarySearchFunc(top, u, func(a, b *unit) int {

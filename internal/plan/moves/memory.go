@@ -3,9 +3,18 @@ package moves
 import (
 	"math"
 	"time"
-
-	"roost/internal/core"
 )
+
+// A node that is short of memory sheds groups:
+//
+//  1. Above relieveAbove, it owes the part of its connections that would bring it down to relieveTo. That assumes
+//     that connections account for all of the memory, which errs toward moving too few. It owes more only once its
+//     reports can show the effect.
+//  2. The debt ends at relieveTo, or when the node fails.
+//  3. The smallest groups go first, within the per-minute limit. A group stays if another node has just shed it, or
+//     if it would take a sleeping group along and enough others can move.
+//  4. Each goes to the least loaded node that is open and steady, and has the memory for it.
+//  5. Above urgentAbove, the restrictions of rule 3 end. If rule 4 finds no node, any healthy one with the memory will do.
 
 // Thresholds as fractions of a node's memory.
 const (
@@ -23,34 +32,31 @@ func (p *Planner) observeMemory(n *node) {
 	if p.now.Sub(n.sentAt) >= memoryLag {
 		n.expected = 0
 	}
-	if cost := (n.Memory + n.expected) / float64(max(1, n.load)); n.Memory > 0 && cost < n.cost || n.Memory >= fullFrom && !n.short && n.load > 0 {
+	cost := (n.Memory + n.expected) / float64(max(1, n.load))
+	cheaper := n.Memory > 0 && cost < n.cost
+	becomesFull := n.Memory >= fullFrom && !n.short
+	if cheaper || becomesFull && n.load > 0 {
 		n.cost = cost
 	}
 	n.short = n.Memory >= fullFrom || n.short && n.Memory >= fullUntil
 }
 
-// relieve moves the smallest groups off a node that is short of memory. It assumes that connections
-// account for all of the memory, which errs toward moving too few, and then waits for the next
-// report.
 func (p *Planner) relieve(from *node) {
-	switch {
-	case from.Memory <= relieveTo || !from.serves || from.Unhealthy == core.UnhealthyInGrace:
-		from.owed = 0
-	case from.Memory > relieveAbove && from.owed <= 0 && p.now.Sub(from.relieved) >= memoryLag:
-		from.owed = int(math.Ceil(float64(from.load) * (1 - relieveTo/from.Memory)))
-	}
+	p.updateDebt(from)
 	urgent := from.Memory > urgentAbove
-	spareSleepers := from.mixed < len(from.units)*3/4 // enough other units can move
-	for i := 0; i < len(from.units) && from.owed > 0 && (urgent || !p.capped()); {
+	spareSleepers := from.mixed < len(from.units)*3/4
+	for i := 0; i < len(from.units) && from.owed > 0; {
+		if !urgent && p.capped() {
+			return
+		}
 		u := from.units[i]
-		if !urgent && (u.shed && p.now < u.cooldownUntil || u.hasSleeper && spareSleepers) {
+		justShed := u.shed && p.inCooldown(u)
+		spared := justShed || u.hasSleeper && spareSleepers
+		if spared && !urgent {
 			i++
 			continue
 		}
-		to := p.leastLoaded(func(n *node) bool { return n.open() && p.steady(n) && p.fits(u, from, n) })
-		if to == nil && urgent {
-			to = p.leastLoaded(func(n *node) bool { return !n.Doubted && p.fits(u, from, n) })
-		}
+		to := p.reliefTarget(u, from, urgent)
 		if to == nil || !p.hasCredit(to, u) {
 			return
 		}
@@ -58,6 +64,26 @@ func (p *Planner) relieve(from *node) {
 		from.owed -= u.size
 		from.relieved = p.now
 	}
+}
+
+// updateDebt applies rules 1 and 2.
+func (p *Planner) updateDebt(from *node) {
+	reportIsCurrent := p.now.Sub(from.relieved) >= memoryLag
+	switch {
+	case from.Memory <= relieveTo || from.failed():
+		from.owed = 0
+	case from.Memory > relieveAbove && from.owed <= 0 && reportIsCurrent:
+		from.owed = int(math.Ceil(float64(from.load) * (1 - relieveTo/from.Memory)))
+	}
+}
+
+// reliefTarget returns the node for a unit that is shed, or nil.
+func (p *Planner) reliefTarget(u *unit, from *node, urgent bool) *node {
+	to := p.leastLoaded(func(n *node) bool { return n.open() && p.steady(n) && p.fits(u, from, n) })
+	if to == nil && urgent {
+		return p.leastLoaded(func(n *node) bool { return !n.Doubted && p.fits(u, from, n) })
+	}
+	return to
 }
 
 // fits reports whether a node can take a unit without having to shed groups itself.

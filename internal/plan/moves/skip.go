@@ -61,17 +61,30 @@ func (p *Planner) unchangedUntil(now mono.Time) mono.Time {
 
 // isSettled reports whether no short timeout is pending.
 func (p *Planner) isSettled() bool {
-	return !p.reconnecting && p.now >= p.nextAt && !slices.ContainsFunc(p.nodes, p.inTransition)
+	unsettled := func(n *node) bool { return p.inTransition(n) || n.awaitsMoves() }
+	return !p.reconnecting && p.now >= p.nextAt && !slices.ContainsFunc(p.nodes, unsettled)
 }
 
-// inTransition reports whether time alone may change the state of a node or allow a move.
+// inTransition reports whether time alone may change the state of a node.
 func (p *Planner) inTransition(n *node) bool {
-	recovering := !p.steady(n) && n.serves && !n.Doubted && !n.Draining || n.outage != "" && n.outageAt != p.now
+	becomingSteady := n.healthy() && !p.steady(n)
+	outageEnding := n.outage != "" && n.outageAt != p.now
+	reportsLag := n.expected != 0 || p.justFailed(n)
+	return becomingSteady || outageEnding || reportsLag
+}
+
+// awaitsMoves reports whether groups may leave or reach the node as soon as the limits allow.
+func (n *node) awaitsMoves() bool {
 	shedding := len(n.units) > 0 && (n.Draining || n.short)
-	return recovering || shedding || n.arrived && n.open() || n.returning > 0 || n.expected != 0 || p.now.Sub(n.failedAt) < censusLag
+	awaitsShare := n.arrived && n.open()
+	return shedding || awaitsShare || n.returning > 0
 }
 
 func (p *Pool) equal(o *Pool) bool {
-	return p.Table == o.Table && p.Settings == o.Settings && p.Raw == o.Raw && p.OlderPeers == o.OlderPeers && slices.Equal(p.Nodes, o.Nodes) &&
-		slices.Equal(p.Dead.Dead, o.Dead.Dead) && p.Census.Equal(o.Census) && maps.Equal(p.Census.Names, o.Census.Names)
+	sameSettings := p.Settings == o.Settings && p.Raw == o.Raw && p.OlderPeers == o.OlderPeers
+	sameNodes := p.Table == o.Table && slices.Equal(p.Nodes, o.Nodes) && slices.Equal(p.Dead.Dead, o.Dead.Dead)
+	if !sameSettings || !sameNodes {
+		return false
+	}
+	return p.Census.Equal(o.Census) && maps.Equal(p.Census.Names, o.Census.Names)
 }

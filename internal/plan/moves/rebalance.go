@@ -7,6 +7,16 @@ import (
 	"sort"
 )
 
+// A rebalance moves groups between open nodes until each is near its share (shares.go). The caller starts one after
+// an arrival (arrival.go), periodically if the nodes are uneven, or for an operator. In each step:
+//
+//  1. If the table has no empty slots for a new node, that node takes sleeping groups (crowded.go).
+//  2. The nodes below their shares receive groups, beginning with the one that lacks the most.
+//  3. Each group comes from the node with the largest excess that has a suitable one; see bestUnit. One of the two
+//     nodes must be more than endDeviation from its share.
+//  4. The move waits until the receiver is steady and has credit, and the per-minute limit allows it.
+//  5. The rebalance ends when no move is made or waiting.
+
 const (
 	// A rebalance starts when a node deviates from its share by startDeviation, and ends when all
 	// nodes are within endDeviation.
@@ -16,58 +26,10 @@ const (
 	minDeviation = 100
 )
 
-// setShares divides the connections among the open nodes by weight. If a node's largest group or
-// its pinned groups exceed its share, it keeps that load, and the other nodes divide the rest.
-func (p *Planner) setShares() {
-	var open []*node
-	var conns, weight float64
-	for _, n := range p.nodes {
-		n.share = 0
-		switch {
-		case n.open():
-			open = append(open, n)
-			conns, weight = conns+float64(n.load), weight+float64(n.weight)
-		case n.Draining:
-			conns += float64(n.load)
-		default:
-			n.share = float64(n.load)
-		}
-	}
-	slices.SortStableFunc(open, func(a, b *node) int { return cmp.Compare(b.least()/float64(b.weight), a.least()/float64(a.weight)) })
-	for _, n := range open {
-		n.share = max(n.least(), conns*float64(n.weight)/weight)
-		conns, weight = conns-n.share, weight-float64(n.weight)
-	}
-}
-
-// least returns the lowest load worth reducing a node to: its pinned connections or its largest
-// unit.
-func (n *node) least() float64 {
-	if len(n.units) == 0 {
-		return float64(n.pinned)
-	}
-	return float64(max(n.pinned, n.units[len(n.units)-1].size))
-}
-
-func (n *node) excess() float64 { return float64(n.load) - n.share }
-
-// Arrived reports, once per event, that a node has joined or changed its weight, has been healthy
-// since, and deviates from its share. A returning node counts as joining if it has no groups to get
-// back.
-func (p *Planner) Arrived() (some bool) {
-	displaced := slices.ContainsFunc(p.nodes, func(n *node) bool { return n.displaced > 0 })
-	for _, n := range p.nodes {
-		if n.arrived && n.open() && p.steady(n) && !p.rollout.reserves(n, p.now) {
-			n.arrived, n.recheck = false, displaced
-			some = some || math.Abs(n.excess()) > startDeviation*n.share || p.needsSleepers() == n
-		}
-	}
-	return some && p.pool.Settings.Rebalances()
-}
-
 // Uneven reports whether the nodes are uneven enough for a routine rebalance.
 func (p *Planner) Uneven() bool {
-	if !p.pool.Settings.Rebalances() || p.displacedAt != 0 && p.now.Sub(p.displacedAt) < outageCooldown {
+	recentOutage := p.displacedAt != 0 && p.now.Sub(p.displacedAt) < outageCooldown
+	if !p.pool.Settings.Rebalances() || recentOutage {
 		return false
 	}
 	return slices.ContainsFunc(p.nodes, func(n *node) bool {
@@ -86,12 +48,13 @@ func (p *Planner) evenOut() (even bool) {
 		}
 	}
 	for _, to := range slices.SortedStableFunc(slices.Values(p.nodes), func(a, b *node) int { return cmp.Compare(a.excess(), b.excess()) }) {
-		for to.open() && !to.Doubted && to.excess() < 0 {
+		for to.receives() && to.excess() < 0 {
 			from, i := p.donor(to)
 			if from == nil {
 				break
 			}
-			if even = false; !p.hasCredit(to, from.units[i]) || !p.steady(to) || p.capped() {
+			even = false
+			if !p.hasCredit(to, from.units[i]) || !p.steady(to) || p.capped() {
 				break
 			}
 			p.charge(p.move(from, i, to))
@@ -104,8 +67,10 @@ func (p *Planner) evenOut() (even bool) {
 // index. It returns nil if there is none.
 func (p *Planner) donor(to *node) (best *node, unit int) {
 	for _, n := range p.nodes {
-		off := n.excess() > endDeviation*n.share || -to.excess() > endDeviation*to.share
-		if !n.open() || n.excess() <= 0 || !off || best != nil && n.excess() <= best.excess() {
+		hasSpare := n.open() && n.excess() > 0
+		uneven := n.excess() > endDeviation*n.share || -to.excess() > endDeviation*to.share
+		outranked := best != nil && n.excess() <= best.excess()
+		if !hasSpare || !uneven || outranked {
 			continue
 		}
 		if i := p.bestUnit(n, to); i >= 0 {
@@ -130,11 +95,12 @@ func (p *Planner) bestUnit(from, to *node) int {
 	}
 	within := upTo(room)
 	end := upTo(max(room, 0.9*(from.excess()-to.excess())))
+	// Ignore the cooldown for a node far below its share, as after a second join within a minute.
+	starved := float64(to.load) < to.share/2
 	for _, withSleeper := range [...]bool{false, true} {
-		// Ignore the cooldown for a node far below its share, as after a second join within a
-		// minute.
 		movable := func(u *unit) bool {
-			return u.hasSleeper == withSleeper && (p.now >= u.cooldownUntil || !u.shed && float64(to.load) < to.share/2)
+			mayMoveAgain := !p.inCooldown(u) || starved && !u.shed
+			return u.hasSleeper == withSleeper && mayMoveAgain
 		}
 		for i := within - 1; i >= 0; i-- {
 			if movable(from.units[i]) {

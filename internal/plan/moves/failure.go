@@ -1,0 +1,51 @@
+package moves
+
+import (
+	"slices"
+
+	"roost/internal/core"
+)
+
+// The groups of a node that is dead, closed or removed go to their successors at once, without a step. The planner
+// only keeps a later change of the nodes from moving groups in the same way, without limits:
+//
+//  1. Each occupied slot and each moved group gets its current owner as its first home, if that node is open in the
+//     next table. A node that recovers or joins thus gets groups only in steps.
+//  2. If no node serves, the failures are ignored.
+//  3. If the hash function changes, no group can be kept.
+
+// Keep returns the step that keeps groups on their current nodes in next, a table built from the
+// observed one. Only empty slots therefore go to a new node immediately. If next is the observed
+// table itself, the step records the successors of dead and closed nodes as owners, so that the
+// groups later return in steps.
+func (p *Planner) Keep(next *core.Table) Step {
+	step, t := Step{Slots: map[uint32]core.NodeRef{}, Keys: map[core.KeyHash]core.NodeRef{}}, p.pool.Table
+	if next.Hash != t.Hash {
+		return step
+	}
+	if next != t {
+		p.keepEmptySlots(next, step)
+	}
+	dead := p.pool.Dead
+	if !slices.ContainsFunc(p.nodes, func(n *node) bool { return n.serves }) {
+		dead = nil // clients are then sent to their first homes anyway
+	}
+	halvings := next.SlotBits - t.SlotBits
+	p.eachOccupied(dead, func(u *unit, n *node) {
+		if !next.Roster[n.ref].IsOpen() {
+			return
+		}
+		if u.key != 0 {
+			if ex := next.Exception(u.key); isMove(ex) && !slices.Contains(ex.Homes, n.ref) {
+				step.Keys[u.key] = n.ref
+			}
+			return
+		}
+		for slot := u.slot << halvings; slot < (u.slot+1)<<halvings; slot++ {
+			if next.Row(slot)[0] != n.ref {
+				step.Slots[slot] = n.ref
+			}
+		}
+	})
+	return step
+}
