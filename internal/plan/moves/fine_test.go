@@ -10,17 +10,6 @@ import (
 	"roost/internal/core"
 )
 
-// sleepAtOnce is like sleep, but skips the steps in between.
-func (f *fleet) sleepAtOnce(n core.KeyHash) {
-	for k := range f.groups {
-		if k%n == 0 {
-			f.groups[k] = 0
-		}
-	}
-	f.now = f.now.Add(reconnectTime)
-	f.count()
-}
-
 func TestSleepersBeyondTheCoarseRangesStayAfterARestart(t *testing.T) {
 	f := newFleet(t, 1, 3, times(80_000, 1)...)
 	f.sleepAtOnce(1)
@@ -36,25 +25,6 @@ func TestSleepersBeyondTheCoarseRangesStayAfterARestart(t *testing.T) {
 	f.count()
 	if soon, later := f.Pauses(f.now, f.now.Add(StepEvery), f.Table), f.Pauses(f.now, f.now.Add(time.Second), f.Table); !soon || later {
 		t.Errorf("with %d slots, Rests = %t after 0.5 s and %t after 1 s; want true and false", f.Table.Slots(), soon, later)
-	}
-}
-
-func TestConnectedGroupsMoveWithoutSleepers(t *testing.T) {
-	for name, change := range map[string]func(*fleet){
-		"join":   func(f *fleet) { f.join(1) },
-		"memory": func(f *fleet) { f.Nodes[0].Memory = 0.9 },
-	} {
-		f := newFleet(t, 1, 3, times(10_000, 1)...)
-		f.sleepAtOnce(2)
-		change(f)
-		f.run(10 * time.Second)
-		var bySize [2]int
-		for k := range f.moves {
-			bySize[f.groups[k]]++
-		}
-		if bySize[0] > 2 || bySize[1] < 150 {
-			t.Errorf("%s: %d sleeping and %d connected groups moved, want at most 2 and at least 150", name, bySize[0], bySize[1])
-		}
 	}
 }
 
@@ -93,40 +63,29 @@ func TestSortsMatchAStableSort(t *testing.T) {
 	}
 }
 
-func TestSkipEndsWithAChangeOrATimeout(t *testing.T) {
-	f := newFleet(t, 1, 3, times(2000, 1)...)
-	check := func(when string, after time.Duration, want bool) {
-		t.Helper()
-		f.now = f.now.Add(after)
-		if got := f.Skip(f.now, f.Pool); got != want {
-			t.Fatalf("%s: Skip = %t, want %t", when, got, want)
-		}
-	}
-	check("before the nodes are steady", 0, false)
-	f.count()
-	check("unchanged", 2*reconnectTime, true)
-	check("much later", maxSkip, false)
-	f.count()
-	clear(f.groups)
-	f.Census = core.Census{}
-	check("after the clients left", StepEvery, false)
-	f.count()
-	check("while clients may reconnect", reconnectTime, false)
-	f.count()
-	check("asleep", StepEvery, true)
-	check("when the groups expire", f.Settings.Remember, false)
-	f.count()
-	f.Nodes = []Node{{Draining: true}, {}, {}}
-	check("after a drain began", StepEvery, false)
+func TestOnlyAnUnchangedLargeTablePausesObservations(t *testing.T) {
+	f := fleetWith(t, layout{{}})
+	small := f.Table
+	want(t, "Pauses with a small table", f.Pauses(f.now, f.now, small), false)
+	f.divide(18)
+	want(t, "Pauses with a large table", f.Pauses(f.now, f.now, f.Table), true)
+	want(t, "Pauses with another table", f.Pauses(f.now, f.now, small), false)
 }
 
-func TestGrownTableHasUnitsOnlyForOccupiedSlots(t *testing.T) {
-	f := newFleet(t, 1, 3, times(5000, 1)...)
-	f.sleepAtOnce(1)
-	f.join(1)
-	f.run(time.Second)
-	units := slices.DeleteFunc(slices.Clone(f.slots), func(u *unit) bool { return u == nil })
-	if len(f.slots) != 1<<16 || len(units) > 5000 {
-		t.Errorf("%d slots have %d units, want 65536 and at most 5000", len(f.slots), len(units))
+func TestFewGroupsInALargeTableAreLocatedExactly(t *testing.T) {
+	f := fleetWith(t, layout{{}})
+	f.divide(17)
+	f.add(0, 10)
+	f.count()
+	want(t, "groups", f.Loads()[0].Groups, 1)
+}
+
+func TestGroupsThatShareFewSlotsDoNotSaturateThePool(t *testing.T) {
+	f := fleetWith(t, layout{{}})
+	f.OlderPeers = true
+	for r := range core.KeyRange(40_000) {
+		f.Census.Ranges = append(f.Census.Ranges, r)
 	}
+	f.Observe(f.now, f.Pool)
+	want(t, "Saturated", f.Saturated(), false)
 }

@@ -30,3 +30,9 @@ func TestLargestListsGroupsWithTheirKeysAndOwners(t *testing.T) {
 		t.Errorf("Largest(3) as keys, connections, split and correct owner:\n%swant\n%s", got, want)
 	}
 }
+
+func TestLargestOmitsSleepingGroups(t *testing.T) {
+	f := fleetWith(t, layout{{10, 20}})
+	f.disconnect(f.added[0])
+	want(t, "groups listed", len(f.Largest(5)), 1)
+}
