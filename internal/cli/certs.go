@@ -34,7 +34,7 @@ func certsCommand() *cobra.Command {
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), all)
 		}
-		return showCertificates(cmd.OutOrStdout(), all, time.Now())
+		return showCertificates(cmd.OutOrStdout(), all, reportTime(cmd.Context()))
 	})
 	cmd.AddCommand(&cobra.Command{
 		Use:   "renew NAME",

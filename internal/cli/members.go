@@ -45,7 +45,7 @@ func (o *online) listMembers(cmd *cobra.Command, c *client.Client, _ []string) e
 	if o.output == "json" {
 		return asJSON(cmd.OutOrStdout(), s)
 	}
-	return showMembers(cmd.OutOrStdout(), s, time.Now())
+	return showMembers(cmd.OutOrStdout(), s, reportTime(cmd.Context()))
 }
 
 func showMembers(w io.Writer, s *core.MembersStatus, now time.Time) error {

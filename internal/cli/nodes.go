@@ -65,7 +65,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 	} else if err := showNodes(cmd.OutOrStdout(), nodes); err != nil {
 		return err
 	}
-	for _, p := range problems.Find(&core.Status{Pools: ps}, &problems.Traffic{}, time.Now()) {
+	for _, p := range problems.Find(&core.Status{Pools: ps}, &problems.Traffic{}, reportTime(cmd.Context())) {
 		if strings.HasPrefix(p.Code, "source_") || p.Code == "node_suspect" {
 			fmt.Fprintln(cmd.OutOrStdout(), clean(p.Text+" "+p.Fix))
 		}

@@ -83,9 +83,12 @@ type result struct {
 	out, err string
 }
 
+// testTime is the present for recorded responses and for the commands that print their ages.
+var testTime = time.Now()
+
 func call(ctx context.Context, args ...string) result {
 	var out, err bytes.Buffer
-	code := run(ctx, args, &out, &err)
+	code := run(context.WithValue(ctx, reportTimeKey{}, testTime), args, &out, &err)
 	return result{code, out.String(), err.String()}
 }
 
@@ -137,7 +140,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-func hours(n int) time.Time { return time.Now().Add(-time.Duration(n) * time.Hour) }
+func hours(n int) time.Time { return testTime.Add(-time.Duration(n) * time.Hour) }
 
 // healthy returns a status without problems. As in older releases, it has verdict and duty, but not health or admin_state.
 func healthy() *core.Status {
@@ -192,7 +195,7 @@ func forgotten() *core.Status {
 	web := healthy().Pools[0]
 	web.ID = "web"
 	web.Nodes[0].Duty, web.Nodes[0].Held = "draining", &core.Held{Cause: "operator", Since: hours(23)} // still has open connections
-	web.Nodes[1].Duty, web.Nodes[1].Held = "down", &core.Held{Cause: "operator", Since: time.Now()}    // just now
+	web.Nodes[1].Duty, web.Nodes[1].Held = "down", &core.Held{Cause: "operator", Since: testTime}      // just now
 	web.Nodes[2].Duty, web.Nodes[2].Held, web.Nodes[2].Effective = "down", &core.Held{Cause: "agent", Since: past}, 0
 	s.Pools = append(s.Pools, web)
 	s.Store, s.Members = core.StoreStatus{Kind: "memory"}, core.MembersStatus{}

@@ -61,7 +61,7 @@ func (o *online) listServices(cmd *cobra.Command, c *client.Client, _ []string) 
 	}
 	var local strings.Builder
 	if len(all) > 0 {
-		showServices(&local, all, time.Now())
+		showServices(&local, all, reportTime(cmd.Context()))
 	}
 	if lines := slices.Concat(serviceProblems(all, ""), relayedServices(all, ""), awakeServices(all)); lines != nil {
 		fmt.Fprintf(&local, "\n%s\n", strings.Join(lines, "\n"))

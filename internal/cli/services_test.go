@@ -14,7 +14,7 @@ import (
 
 // shop returns the status of a running service, with the given changes applied.
 func shop(changes ...func(*core.ServiceStatus)) core.ServiceStatus {
-	woken := time.Now().Add(-200 * time.Second)
+	woken := testTime.Add(-200 * time.Second)
 	s := core.ServiceStatus{ID: "shop", State: "running", Since: woken, Starts: 1, Wakes: 3, Started: &woken, Woken: &woken, WakeSeconds: 0.0712,
 		Address: "0.0.0.0:80", Port: 3000, Connections: 1204, Instances: 1, Processes: 3, CPUSeconds: 2.5, Memory: 54 << 20}
 	for _, change := range changes {

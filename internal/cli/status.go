@@ -41,12 +41,12 @@ func statusCommand() *cobra.Command {
 			return err
 		}
 		if s.Problems == nil { // an earlier release
-			s.Problems = problems.Find(s, &problems.Traffic{}, time.Now())
+			s.Problems = problems.Find(s, &problems.Traffic{}, reportTime(cmd.Context()))
 		}
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), s)
 		}
-		return showStatus(cmd.OutOrStdout(), s, time.Now())
+		return showStatus(cmd.OutOrStdout(), s, reportTime(cmd.Context()))
 	})
 	return cmd
 }

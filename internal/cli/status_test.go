@@ -15,7 +15,7 @@ func statusOf(t *testing.T, s *core.Status, args ...string) string {
 
 func TestStatusFindsTheProblemsOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
-	since := time.Now().Add(-3 * time.Hour)
+	since := testTime.Add(-3 * time.Hour)
 	s := healthy()
 	s.Members = split()
 	s.Pools[0].Sources = []core.SourceStatus{{Source: "consul:api", Nodes: 3, Answered: &since, SilentSince: &since, Problem: "evil\x1b[2J"}}
@@ -46,8 +46,8 @@ func TestStatusPointsOutADrainFromBeforeTheLastReload(t *testing.T) {
 	t.Parallel()
 	s := healthy()
 	n := &s.Pools[0].Nodes[2]
-	n.Duty, n.InFlight, n.Connections, n.Held = "draining", 0, 0, &core.Held{Cause: "operator", Since: time.Now().Add(-time.Minute)}
-	s.Reload.At = time.Now()
+	n.Duty, n.InFlight, n.Connections, n.Held = "draining", 0, 0, &core.Held{Cause: "operator", Since: testTime.Add(-time.Minute)}
+	s.Reload.At = testTime
 	if out := statusOf(t, s); !strings.HasPrefix(out, "No problems, but 1 node is drained or down") || !strings.Contains(out, "'roost nodes undrain c'") {
 		t.Errorf("roost status: want a headline on 1 drained node and a hint to undrain c, got:\n%s", out)
 	}
