@@ -542,13 +542,14 @@ func (d generator) corrupt(s string) []byte {
 func TestRandomMessagesAgreeWithTheModels(t *testing.T) {
 	d := generator{rand.New(rand.NewPCG(1, 2))}
 	l := Limits{Head: 200, Fields: 5}
-	accepted := map[string]int{}
+	heads := map[Kind]string{Request: "request heads", Response: "response heads"}
+	accepted := map[string]int{heads[Request]: 0, heads[Response]: 0, "bodies": 0}
 	for range 8000 {
 		for _, k := range []Kind{Request, Response} {
 			in := d.head(k)
 			whole := parse(k, l, in)
 			if whole.Done {
-				accepted[fmt.Sprint("heads of kind ", k)]++
+				accepted[heads[k]]++
 			}
 			if err := errors.Join(compare(k, l, in), rewritten(k, l, in)); err != nil {
 				t.Fatalf("kind %d: head %q: %v", k, in, err)
