@@ -27,7 +27,7 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 	wait, tries := firstTimeout, maxTries
 	var why error // the most informative error: etcd's own, then any other, then a timeout
 	for try := 1; ; try++ {
-		once, cancel := context.WithTimeout(ctx, wait)
+		once, cancel := context.WithTimeout(ctx, max(wait, d.minTimeout))
 		err := request(once)
 		cancel()
 		if err == nil {

@@ -26,6 +26,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/store"
@@ -61,6 +62,8 @@ type database struct {
 	name   string // for errors
 	prefix string // of all keys; ends with a slash
 	client *client
+	// minTimeout raises the timeout of each attempt. Only tests set it, because their etcd shares a busy machine.
+	minTimeout time.Duration
 
 	identity string // stored form of the identity
 	id       core.StoreID
@@ -84,19 +87,19 @@ func Open(ctx context.Context, address string) (store.Store, error) {
 
 // OpenAs is like Open, but a store that it creates has the given identity.
 func OpenAs(ctx context.Context, address string, as store.Identity) (store.Store, error) {
-	d, err := open(ctx, address, as)
+	d, err := open(ctx, address, as, 0)
 	if err != nil {
 		return nil, err
 	}
 	return d, nil
 }
 
-func open(ctx context.Context, address string, as store.Identity) (*database, error) {
+func open(ctx context.Context, address string, as store.Identity, minTimeout time.Duration) (*database, error) {
 	a, err := parse(address)
 	if err != nil {
 		return nil, &store.Error{Kind: store.Unavailable, Store: "etcd store", Err: err}
 	}
-	d := &database{name: "store " + a.String(), prefix: a.prefix, client: newClient(a), id: as.ID, secret: as.Secret}
+	d := &database{name: "store " + a.String(), prefix: a.prefix, client: newClient(a), minTimeout: minTimeout, id: as.ID, secret: as.Secret}
 	if err := d.track(ctx, d.identify); err != nil {
 		d.Close()
 		return nil, err

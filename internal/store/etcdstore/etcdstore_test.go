@@ -14,14 +14,20 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 	"roost/internal/store/storetest"
 )
 
+// tryOpen is like Open, with timeouts that only guard against a hang.
+func tryOpen(t *testing.T, address string) (*database, error) {
+	return open(t.Context(), address, store.NewIdentity(), waittest.HangTimeout)
+}
+
 func openAt(t *testing.T, address string) *database {
 	t.Helper()
-	d, err := open(t.Context(), address, store.NewIdentity())
+	d, err := tryOpen(t, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +183,7 @@ func TestIdleStoreWritesNothing(t *testing.T) {
 	d := openAt(t, etcdtest.Start(t).URL())
 	rest := func() int64 {
 		t.Helper()
-		l, errLease := d.AcquireLease(t.Context(), store.LeaseRequest{By: core.Incarnation{1}, TTL: 10 * time.Second})
+		l, errLease := d.AcquireLease(t.Context(), store.LeaseRequest{By: core.Incarnation{1}, TTL: time.Hour})
 		all, errRegister := d.RegisterMember(t.Context(), core.Member{ID: "lb1", Addr: "10.0.0.1:7946"})
 		p, errPeek := d.Peek(t.Context())
 		if err := errors.Join(errLease, errRegister, errPeek); err != nil || l.Term != 1 || len(all) != 1 || p.Leader != l.Holder {
@@ -250,11 +256,11 @@ func TestReplacedStoreIsDetected(t *testing.T) {
 		t.Errorf("Load of a replaced store = %v, want an error about a different store", err)
 	}
 	address := strings.TrimPrefix(d.name, "store ")
-	if _, err := Open(t.Context(), address); store.KindOf(err) != store.Corrupt {
+	if _, err := tryOpen(t, address); store.KindOf(err) != store.Corrupt {
 		t.Errorf("Open of a store without an ID = %v, want Corrupt", err)
 	}
 	rawRequest(t, d, "kv/put", keyPut{Key: []byte(d.prefix + keyStore), Value: []byte(`{"version":2}`)}, &struct{}{})
-	if _, err := Open(t.Context(), address); store.KindOf(err) != store.Newer {
+	if _, err := tryOpen(t, address); store.KindOf(err) != store.Newer {
 		t.Errorf("Open of a newer version's store = %v, want Newer", err)
 	}
 }

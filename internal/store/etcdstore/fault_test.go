@@ -81,6 +81,7 @@ func TestCallsTimeOutWhileEtcdHangs(t *testing.T) {
 	d := openAt(t, e.URL())
 	save(t, d, nil, pins(1, 1))
 	e.Pause()
+	d.minTimeout = 0
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := d.Save(ctx, pins(1, 1), pins(2, 1)); !errors.Is(err, context.DeadlineExceeded) {
@@ -89,6 +90,7 @@ func TestCallsTimeOutWhileEtcdHangs(t *testing.T) {
 	_, err := d.Peek(t.Context())
 	wantError(t, err, store.Unavailable, "responding")
 	e.Resume()
+	d.minTimeout = waittest.HangTimeout
 	if e := awaitLoad(t, d); e.Rev != 1 {
 		t.Errorf("revision after etcd resumed = %d, want 1", e.Rev)
 	}
@@ -116,8 +118,12 @@ func TestStoreWorksOnlyWithQuorum(t *testing.T) {
 	d := openAt(t, all[0].URL(all[1:]...))
 	edits := pins(1, 1)
 	save(t, d, nil, edits)
+	others := openAt(t, all[1].URL(all[2]))
+	others.minTimeout = 0
 	all[0].Pause()
-	for range 4 { // the client tries the members in turn
+	awaitLoad(t, others)      // a real election can take any time; see TestCallRetriesDuringElection
+	d.minTimeout = maxTimeout // the attempt at the hung member has to end
+	for range 4 {             // the client tries the members in turn
 		next := pins(edits.Rev+1, 1)
 		begin := time.Now()
 		save(t, d, edits, next)
@@ -137,6 +143,7 @@ func TestStoreWorksOnlyWithQuorum(t *testing.T) {
 		return ""
 	})
 	all[1].Restart()
+	d.minTimeout = waittest.HangTimeout
 	if e := awaitLoad(t, d); e.Rev != edits.Rev {
 		t.Errorf("revision after the quorum returned = %d, want %d", e.Rev, edits.Rev)
 	}
@@ -209,7 +216,7 @@ func TestPasswords(t *testing.T) {
 		"root:pass%word%40@":    "%25",
 		"root@":                 "without a password",
 	} {
-		_, err := Open(t.Context(), with(user))
+		_, err := tryOpen(t, with(user))
 		wantError(t, err, store.Unavailable, wantText)
 		if strings.Contains(err.Error(), "word@") || strings.Contains(err.Error(), "wrongword") {
 			t.Errorf("the error reveals the password: %v", err)
@@ -232,7 +239,7 @@ func TestTLS(t *testing.T) {
 	e := etcdtest.Start(t, "--cert-file="+cert, "--key-file="+key, "--trusted-ca-file="+caFile, "--client-cert-auth")
 	d := openAt(t, e.URL()+"?ca="+caFile+"&cert="+cert+"&key="+key)
 	save(t, d, nil, pins(1, 1))
-	_, err := Open(t.Context(), strings.Replace(e.URL(), "etcd", "etcds", 1))
+	_, err := tryOpen(t, strings.Replace(e.URL(), "etcd", "etcds", 1))
 	wantError(t, err, store.Unavailable, "certificate")
 
 	// etcd's gateway does not take users from certificates, and rejects certificates with a common name.
@@ -247,7 +254,7 @@ func TestTLS(t *testing.T) {
 
 func TestMissingGatewayIsReported(t *testing.T) {
 	t.Parallel()
-	_, err := Open(t.Context(), etcdtest.Start(t, "--enable-grpc-gateway=false").URL())
+	_, err := tryOpen(t, etcdtest.Start(t, "--enable-grpc-gateway=false").URL())
 	wantError(t, err, store.Unavailable, "--enable-grpc-gateway")
 }
 
