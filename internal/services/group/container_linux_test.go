@@ -23,6 +23,7 @@ func TestOfControlsExistingProcessTree(t *testing.T) {
 	if g.Kind() != Signals {
 		t.Errorf("Kind() = %v, want %v: freezing the cgroup would also freeze this test", g.Kind(), Signals)
 	}
+	g.freezeTime = waittest.HangTimeout
 	if err := g.Freeze(); err != nil {
 		t.Fatal(err)
 	}

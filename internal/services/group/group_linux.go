@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,6 +26,8 @@ type Group struct {
 	dir  *os.File
 
 	container bool // see Of
+
+	freezeTime time.Duration // replaces the default in tests
 
 	mu     sync.Mutex            // guards the fields below
 	leader int                   // first process; reaped by its starter, never by this package
@@ -246,12 +249,13 @@ func (g *Group) Freeze() error {
 }
 
 func (g *Group) freeze() error {
+	limit := cmp.Or(g.freezeTime, freezeTime)
 	switch g.kind {
 	case Unified:
 		if err := g.write("cgroup.freeze", "1"); err != nil {
 			return err
 		}
-		if !g.await(freezeTime, func(events string) bool {
+		if !g.await(limit, func(events string) bool {
 			return strings.Contains(events, "frozen 1") || strings.Contains(events, "populated 0")
 		}) {
 			return errFreezeTimeout
@@ -261,21 +265,21 @@ func (g *Group) freeze() error {
 		if err := g.write("freezer.state", "FROZEN"); err != nil {
 			return err
 		}
-		return pollUntil(func() bool {
+		return pollUntil(limit, func() bool {
 			state, _ := os.ReadFile(filepath.Join(g.path, "freezer.state"))
 			return strings.TrimSpace(string(state)) == "FROZEN"
 		})
 	}
-	return pollUntil(g.stopAll())
+	return pollUntil(limit, g.stopAll())
 }
 
 var errFreezeTimeout = fmt.Errorf("a process is still running after %v; it may be blocked on disk I/O", freezeTime)
 
-// pollUntil polls done with backoff for up to freezeTime. It is for state changes that have no
+// pollUntil polls done with backoff for up to limit. It is for state changes that have no
 // kernel notification.
-func pollUntil(done func() bool) error {
+func pollUntil(limit time.Duration, done func() bool) error {
 	pause := 50 * time.Microsecond
-	for end := time.Now().Add(freezeTime); !done(); pause = min(2*pause, 10*time.Millisecond) {
+	for end := time.Now().Add(limit); !done(); pause = min(2*pause, 10*time.Millisecond) {
 		if time.Now().After(end) {
 			return errFreezeTimeout
 		}

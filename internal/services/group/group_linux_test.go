@@ -48,6 +48,7 @@ func start(t *testing.T, kind Kind, script string) (*Group, *exec.Cmd, *bufio.Re
 	if err != nil {
 		t.Fatal(err)
 	}
+	g.freezeTime = waittest.HangTimeout // a process stops only when it is scheduled
 	c := exec.Command("sh", "-c", script)
 	c.Env = append(os.Environ(), g.Environment())
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
