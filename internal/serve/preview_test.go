@@ -3,6 +3,7 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,14 +21,20 @@ type previewRig struct {
 	raw   *operator
 }
 
-func newPreviewRig(t *testing.T) *previewRig {
+// newPreviewRig starts a rig without health checks, whose results would change previews at any time.
+func newPreviewRig(t *testing.T) *previewRig { return newCheckedPreviewRig(t, "probe: none") }
+
+// newCheckedPreviewRig starts a rig with the given settings of the block "health".
+func newCheckedPreviewRig(t *testing.T, health string) *previewRig {
 	var nodes []string
 	for _, name := range []string{"a", "b", "c"} {
-		addr, _ := echo(t, name)
+		addr, release := echo(t, name)
+		release()
 		nodes = append(nodes, name+"="+addr)
 	}
 	dir := state(t)
 	r := &previewRig{store: newFaultyStore(), conf: fmt.Sprintf(onePool+"state: %s\nadmin: { listen: off, socket: %[2]s/a.sock }\n", strings.Join(nodes, ", "), dir)}
+	r.conf = strings.Replace(r.conf, "nodes:", "health: { "+health+" }, nodes:", 1)
 	r.testBalancer, r.raw = start(t, r.conf, testOptions{store: r.store}), overSocket(t, dir+"/a.sock")
 	var err error
 	r.api, err = apiclient.New(apiclient.Options{Sockets: []string{dir + "/a.sock"}})
@@ -156,4 +163,27 @@ func TestTheETagOfADryRunFailsOnceTheOutcomeDiffers(t *testing.T) {
 	r.drainGets(400, r.api.IfMatch(`"1-"`))
 	r.drainGets(412, r.api.IfMatch(`"0"`).DryRun())
 	r.drainGets(200, r.api.IfMatch(`"1"`))
+}
+
+// A new node gets no keys before its first check, so an earlier preview names the wrong destinations afterwards.
+func TestTheETagOfADryRunFailsOnceANewNodePassesItsFirstCheck(t *testing.T) {
+	t.Parallel()
+	r := newCheckedPreviewRig(t, "probe: /slow, interval: 1m, timeout: 1m")
+	allHealthy := func(s core.Status) bool {
+		return !slices.ContainsFunc(s.Pools[0].Nodes, func(n core.NodeStatus) bool { return n.Health != "healthy" })
+	}
+	r.await("all nodes are healthy", allHealthy)
+	spare, passCheck := echo(t, "d")
+	r.change(core.AddNode{Pool: "fn", Node: nodeAt("d", spare)})
+	before := r.previewDrain()
+	r.drainGets(200, r.api.IfMatch(before.ETag).DryRun())
+
+	passCheck()
+	r.await("the new node is healthy", allHealthy)
+	r.drainGets(412, r.api.IfMatch(before.ETag))
+	after := r.previewDrain()
+	if len(before.To) != 2 || len(after.To) != 3 {
+		t.Errorf("previews before and after the check = %q and %q, want 2 and 3 destinations", before.Lines, after.Lines)
+	}
+	r.drainGets(200, r.api.IfMatch(after.ETag))
 }
