@@ -372,7 +372,7 @@ func TestProposalOfLostLeaseDoesNotBlock(t *testing.T) {
 // A later version has written a table that this version cannot decode.
 func TestBalancerThatCannotReadTablesDoesNotLead(t *testing.T) {
 	f := &faulty{Store: store.NewMemory(), shared: true}
-	l, err := f.AcquireLease(t.Context(), store.LeaseRequest{By: core.Incarnation{9}, TTL: 100 * time.Millisecond})
+	l, err := f.AcquireLease(t.Context(), store.LeaseRequest{By: core.Incarnation{9}, TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,8 +23,8 @@ import (
 	"time"
 )
 
-// ioTimeout is the timeout for operations that normally take milliseconds.
-const ioTimeout = 5 * time.Second
+// ioTimeout only guards against a hang. The operations normally take milliseconds.
+const ioTimeout = 30 * time.Second
 
 // Transcript holds the messages that the two sides of a proxy parsed for one client connection.
 type Transcript struct {
