@@ -107,7 +107,7 @@ func (d *decoder) commandWords(v value) (command []string) {
 		switch {
 		case why != "":
 			fix := fmt.Sprintf("write [ sh, -c, %q ]", clip(text))
-			if strings.HasPrefix(why, "this quote") {
+			if why == unclosedQuote {
 				fix = ""
 			}
 			d.fail(v.atOffset(off), CodeValue, fix, "%s", why)
@@ -144,6 +144,8 @@ func (d *decoder) commandWords(v value) (command []string) {
 	}
 	return command
 }
+
+const unclosedQuote = "this quote is never closed"
 
 // splitWords splits a command as Docker Compose does: at spaces, honoring shell quotes and
 // backslashes. It rejects operators that need a shell, and returns their offset and the reason.
@@ -183,7 +185,7 @@ func splitWords(text string) (words []string, off int, why string) {
 		}
 	}
 	if quote != 0 {
-		return nil, opened, "this quote is never closed"
+		return nil, opened, unclosedQuote
 	}
 	if !end() {
 		return nil, off, why
