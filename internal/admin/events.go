@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"roost/internal/admin/api"
+	"roost/internal/admin/logtag"
 )
 
 const (
@@ -51,7 +52,7 @@ func (e *Events) Enabled(ctx context.Context, level slog.Level) bool {
 // wrapped handler's error.
 func (e *Events) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
-		e.ring.add(r.Time.UTC(), r.Level, truncate(r.Message), e.attrs(r))
+		e.ring.add(api.Event{Time: r.Time.UTC(), Level: levelName(r.Level), Message: truncate(r.Message), Attrs: e.attrs(r), Tag: logtag.Of(ctx, r.Message)})
 	}
 	if !e.next.Enabled(ctx, r.Level) {
 		return nil
@@ -207,13 +208,13 @@ func newRing(start time.Time) *ring {
 	return &ring{first: id, next: id, added: make(chan struct{}), counts: map[string]uint64{}}
 }
 
-func (r *ring) add(at time.Time, level slog.Level, message string, attrs json.RawMessage) {
+func (r *ring) add(e api.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	name := levelName(level)
-	r.events[r.next%maxKept] = api.Event{ID: r.next, Time: at, Level: name, Message: message, Attrs: attrs}
+	e.ID = r.next
+	r.events[r.next%maxKept] = e
 	r.next++
-	r.counts[name]++
+	r.counts[e.Level]++
 	close(r.added)
 	r.added = make(chan struct{})
 }

@@ -98,7 +98,7 @@ func TestEventRingReportsGaps(t *testing.T) {
 	const first = 1000_000_000
 	add := func(n int) {
 		for range n {
-			r.add(time.Unix(2000, 0), slog.LevelInfo, "x", json.RawMessage("{}"))
+			r.add(api.Event{Time: time.Unix(2000, 0), Level: api.LevelInfo, Message: "x"})
 		}
 	}
 	check := func(after uint64, n int, from uint64, count int, lost uint64) {

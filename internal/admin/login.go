@@ -13,6 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"roost/internal/admin/api"
+	"roost/internal/admin/logtag"
 	"roost/internal/core"
 )
 
@@ -101,6 +102,6 @@ func (s *Server) login(_ context.Context, in *loginInput) (*answer[api.Login], e
 		return nil, huma.ErrorWithHeaders(refuse(http.StatusUnauthorized, api.CodeLinkInvalid,
 			"this link was used already or has expired; 'roost web' prints a new one"), http.Header{"Www-Authenticate": {challenge}})
 	}
-	s.log.Info("web page login", "client", in.client, "read_only", begins.readOnly, "expires", begins.expires)
+	s.log.InfoContext(logtag.Kind(api.EventRoutine), "web page login", "client", in.client, "read_only", begins.readOnly, "expires", begins.expires)
 	return &answer[api.Login]{api.Login{Token: token, Session: begins.show()}}, nil
 }

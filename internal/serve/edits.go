@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost/internal/admin/api"
+	"roost/internal/admin/logtag"
 	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/intent"
@@ -131,7 +132,7 @@ func (b *Balancer) change(ctx context.Context, c core.Change, check func() error
 	})
 	if changed {
 		b.storage.Settle(b.support.ctx)
-		b.log.Info("changed by an operator", "pool", string(c.On()), "what", describe(c), "revision", rev)
+		b.log.InfoContext(logtag.Kind(api.EventRequested), "changed by an operator", "pool", string(c.On()), "what", describe(c), "revision", rev)
 	}
 	return rev, err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"roost/internal/admin/api"
+	"roost/internal/admin/logtag"
 	"roost/internal/config"
 	"roost/internal/config/changes"
 	"roost/internal/core"
@@ -264,7 +265,7 @@ func (b *Balancer) logReload(by string, r api.Reload) {
 	for _, c := range r.Changes {
 		b.log.Info("reload: " + c)
 	}
-	b.log.Info("reloaded", "by", by, "changes", len(r.Changes), "digest", r.Digest)
+	b.log.InfoContext(logtag.Kind(api.EventRequested), "reloaded", "by", by, "changes", len(r.Changes), "digest", r.Digest)
 }
 
 func mistakeAttrs(m core.Mistake) []any {

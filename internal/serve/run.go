@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"roost/internal/admin/api"
+	"roost/internal/admin/logtag"
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/machine/systemd"
@@ -106,7 +108,7 @@ func (b *Balancer) start() error {
 	}
 	b.features.run(b.support)
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup
-	b.log.Info("proxy started; its event loops carry all client connections", "loops", b.engine.loops)
+	b.log.InfoContext(logtag.Kind(api.EventServing), "proxy started; its event loops carry all client connections", "loops", b.engine.loops)
 	if b.watchesFiles {
 		b.support.start("configuration files", b.watch)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"roost/internal/admin/logtag"
 	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 )
@@ -151,7 +152,7 @@ func (s *Services) rescale(ctx context.Context, c *scaler, now int64) {
 		why := c.scale.Step(now, usable, first.Took, loads)
 		c.scale.Next = max(c.scale.Next, now+measureCostRatio*int64(time.Since(began)))
 		if why != "" {
-			s.o.Log.Info(fmt.Sprintf("%s: %s; instances: %d", c.service.ID, why, c.scale.Want))
+			s.o.Log.InfoContext(logtag.Service(c.service.ID), fmt.Sprintf("%s: %s; instances: %d", c.service.ID, why, c.scale.Want))
 		}
 		for n := active; why != "" && n < c.scale.Want; n++ {
 			s.Client().Demand(ctx, ids[n]) // on failure, the next check finds the same load

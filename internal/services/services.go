@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"roost/internal/admin/logtag"
 	"roost/internal/core"
 	"roost/internal/machine/listen"
 	"roost/internal/services/supervisor"
@@ -419,16 +420,19 @@ func (s *Services) reconnect(ctx context.Context) error {
 }
 
 // logSupervisorMessage logs a message from the supervisor, replacing an instance's ID with its node
-// name.
+// name. In every version of the protocol, a message about a service begins with that ID and a colon.
 func (s *Services) logSupervisorMessage(l *protocol.Log) {
 	text := l.Text
-	if id, rest, _ := strings.Cut(text, ": "); strings.Contains(id, instanceMark) {
-		text = strings.Replace(id, instanceMark, "-", 1) + ": " + rest
+	id, rest, _ := strings.Cut(text, ": ")
+	service, number, isInstance := strings.Cut(id, instanceMark)
+	if isInstance {
+		text = service + "-" + number + ": " + rest
 	}
+	tag := logtag.Service(core.ServiceID(service))
 	if l.Warn {
-		s.o.Log.Warn(text)
+		s.o.Log.WarnContext(tag, text)
 	} else {
-		s.o.Log.Info(text)
+		s.o.Log.InfoContext(tag, text)
 	}
 }
 

@@ -323,7 +323,24 @@ type Event struct {
 	Level   string          `json:"level"`
 	Message string          `json:"message"`
 	Attrs   json.RawMessage `json:"attrs" doc:"the log attributes, as an object"`
+	Tag     EventTag        `json:"-"`
 }
+
+// EventTag determines where the view shows an event. It does not leave the process; see package logtag.
+type EventTag struct {
+	Kind    EventKind
+	Service core.ServiceID
+}
+
+// EventKind classifies an event.
+type EventKind uint8
+
+const (
+	EventOrdinary  EventKind = iota
+	EventServing             // the proxy has started
+	EventRoutine             // any client or viewer can cause it
+	EventRequested           // an operator's edit, or a reload
+)
 
 // Problem is an error (RFC 9457).
 type Problem struct {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +43,7 @@ func (s *scene) recentEvents() []api.EventLine {
 // servingSince returns when the proxy started. Joining a cluster can delay that by several seconds.
 func (s *scene) servingSince() time.Time {
 	for i := range s.events {
-		if e := &s.events[i]; strings.HasPrefix(e.Message, "proxy started") {
+		if e := &s.events[i]; e.Tag.Kind == api.EventServing {
 			return e.Time
 		}
 	}
@@ -54,31 +53,20 @@ func (s *scene) servingSince() time.Time {
 // isRoutine reports whether an event belongs to the start, or is one that any client or viewer
 // causes.
 func isRoutine(e *api.Event, serving time.Time) bool {
-	switch e.Message {
-	case "web page login", "TLS handshake failed":
+	switch e.Tag.Kind {
+	case api.EventRoutine:
 		return true
-	case "changed by an operator", "reloaded":
+	case api.EventRequested:
 		return false
 	}
 	return e.Level == api.LevelInfo && e.Time.Sub(serving) < startUp
 }
 
-var instanceSuffix = regexp.MustCompile(`-\d+$`)
-
 // concerns reports whether an event belongs on this screen. That of a service has only the
 // service's own events.
 func (s *scene) concerns(e *api.Event) bool {
-	if s.screen.Service == "" {
+	if s.screen.Service == "" || e.Tag.Service == s.screen.Service {
 		return true
-	}
-	// The supervisor's messages have no attributes. They begin with "shop: ", or "shop-2: " for an instance.
-	if name, _, ok := strings.Cut(e.Message, ": "); ok {
-		if findService(s.status.Services, core.ServiceID(name)) == nil {
-			name = instanceSuffix.ReplaceAllString(name, "")
-		}
-		if name == string(s.screen.Service) {
-			return true
-		}
 	}
 	var attrs struct{ Service core.ServiceID }
 	return json.Unmarshal(e.Attrs, &attrs) == nil && attrs.Service == s.screen.Service

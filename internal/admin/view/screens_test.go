@@ -132,7 +132,8 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 		w.status.Services = []core.ServiceStatus{{ID: "shop", State: "frozen", Instances: 1, Woken: new(time.Now()), WokenBy: "10.0.0.7", WakeSeconds: 0.24}}
 		w.output = strings.Repeat("old\n", 200) + "\x1b[32mready\x1b[0m\r\n10 %\r100 %\n\xff"
 		w.events = []api.Event{{Message: "woke", Attrs: []byte(`{"service":"shop"}`)}, {Message: "woke", Attrs: []byte(`{"service":"other"}`)},
-			{Message: "shop: exited"}, {Message: "shop-2: exited"}, {Message: "shopping: exited"}}
+			{Message: "shop: exited", Tag: api.EventTag{Service: "shop"}}, {Message: "shop-2: exited", Tag: api.EventTag{Service: "shop"}},
+			{Message: "shopping: exited", Tag: api.EventTag{Service: "shopping"}}}
 		w.pass(12)
 		v := w.show(api.Screen{Service: "shop"})
 		if s := v.Service; len(s.Output) != maxOutputLines || !slices.Equal(s.Output[97:], []string{"ready", "100 %", "\ufffd"}) ||
@@ -179,17 +180,17 @@ func TestDevicePoolShowsGroups(t *testing.T) {
 func TestEventsOmitTheStartAndLogins(t *testing.T) {
 	inWorld(t, 1, 1, func(t *testing.T, w *world) {
 		w.status.Started, w.status.Version = time.Now(), "v1"
-		add := func(level, message string) {
-			w.events = slices.Insert(w.events, 0, api.Event{Time: time.Now(), Level: level, Message: message})
+		add := func(level, message string, kind api.EventKind) {
+			w.events = slices.Insert(w.events, 0, api.Event{Time: time.Now(), Level: level, Message: message, Tag: api.EventTag{Kind: kind}})
 		}
 		w.pass(3) // joining a cluster
-		add("info", "listening")
-		add("info", "proxy started; its event loops carry all client connections")
-		add("warn", "the key file is readable")
+		add("info", "listening", api.EventOrdinary)
+		add("info", "proxy started; its event loops carry all client connections", api.EventServing)
+		add("warn", "the key file is readable", api.EventOrdinary)
+		add("info", "reloaded", api.EventRequested)
 		w.pass(5)
-		add("info", "reloaded")
 		for range 100 {
-			add("info", "web page login")
+			add("info", "web page login", api.EventRoutine)
 		}
 		var got []string
 		for _, e := range w.look("").Events {
