@@ -68,6 +68,11 @@ func TestDeltaCarriesAnyChangeOfAnException(t *testing.T) {
 	}
 }
 
+func TestDeltaAddsAnExceptionAfterThoseOfEarlierPages(t *testing.T) {
+	old := Move(buildNext(t, nil, nodeRange(0, 3)), nil, map[core.KeyHash]core.NodeRef{1: 1})
+	roundTrip(t, patched(t, old, Move(old, nil, map[core.KeyHash]core.NodeRef{1 << 63: 2})))
+}
+
 // Deltas must be small, because a change among 1,000 nodes has to reach 50 balancers within 200 ms.
 func TestAChangeAmongThousandNodesTakesFewBytes(t *testing.T) {
 	if testing.Short() {

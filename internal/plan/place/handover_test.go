@@ -308,3 +308,24 @@ func TestLastOpenNodeCanBeDrainedAndRemoved(t *testing.T) {
 		t.Errorf("the remaining node has %d slots, want all %d", got, last.Slots())
 	}
 }
+
+func TestRemovalWithoutADrainOverfillsNoNode(t *testing.T) {
+	n := nodeRange(0, 30)
+	h := handovers{t: t}
+	h.build(n...)
+	table := h.build(n[10:]...)
+	for _, node := range n[10:] {
+		if got, most := len(slotsOf(table, node.ID)), table.Slots()/20*102/100+1; got > most {
+			t.Errorf("node %s has %d slots, want at most %d", node.ID, got, most)
+		}
+	}
+}
+
+func TestReservationOfARemovedNodePassesToNoOther(t *testing.T) {
+	n := nodeRange(0, 4)
+	before := buildWith(t, nil, Input{Nodes: n[:3]})
+	after := buildWith(t, before, Input{Nodes: n[1:], Handover: &Handover{Reserved: []core.NodeID{"gone"}}})
+	if got, want := slotsOf(after, n[3].ID), slotsOf(before, n[0].ID); !slices.Equal(got, want) {
+		t.Errorf("the heir has %d slots, want exactly the leaver's %d", len(got), len(want))
+	}
+}
