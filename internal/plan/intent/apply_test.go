@@ -551,3 +551,10 @@ func TestUnixSocketGetsNoPortFromItsPool(t *testing.T) {
 		t.Errorf("Apply gives %q, %v; want %q", got, err, want)
 	}
 }
+
+func TestLastNodeCanBeRemovedAfterAForcedDrain(t *testing.T) {
+	e := edits(core.PoolEdits{Nodes: listing("api", "a=a:80").Nodes, Holds: map[core.NodeID]core.Hold{"a": {Kind: core.Draining}}})
+	if _, err := Apply(onePool(), e, nil, core.RemoveNode{Pool: "fn", Node: "a"}); err != nil {
+		t.Errorf("Apply = %v, want no error", err)
+	}
+}
