@@ -13,13 +13,14 @@ import (
 // Any stall makes popular functions spread to more nodes, so only the benchmark checks the demo's figures.
 // The tests of internal/cli/demo check the exact counts, with spreading turned off.
 func TestDemoPrintsItsSummary(t *testing.T) {
-	runDemo(t, "8s")
+	// At this rate the whole run fits into the demo's queue, so a busy machine delays calls but drops none.
+	runDemo(t, "--for", "8s", "--rate", "60")
 }
 
-func BenchmarkDemo(b *testing.B) { benchmark(b, func(t testing.TB) { runDemo(t, "20s") }) }
+func BenchmarkDemo(b *testing.B) { benchmark(b, func(t testing.TB) { runDemo(t, "--for", "20s") }) }
 
-func runDemo(t testing.TB, duration string) {
-	out, errs, code := command(t, time.Minute, "", roostBinary(t), "demo", "--for", duration, "--plain")
+func runDemo(t testing.TB, flags ...string) {
+	out, errs, code := command(t, time.Minute, "", roostBinary(t), append([]string{"demo", "--plain"}, flags...)...)
 	if code != 0 {
 		t.Fatalf("roost demo: exit code %d, want 0\n%s%s", code, out, errs)
 	}
