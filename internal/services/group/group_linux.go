@@ -275,15 +275,21 @@ func (g *Group) freeze() error {
 
 var errFreezeTimeout = fmt.Errorf("a process is still running after %v; it may be blocked on disk I/O", freezeTime)
 
-// pollUntil polls done with backoff for up to limit. It is for state changes that have no
-// kernel notification.
+// minChecks keeps a stall of this process from counting against the program. Freezing with signals
+// takes two or three checks, each of which reads all of /proc.
+const minChecks = 5
+
+// pollUntil polls done with backoff until limit has passed and minChecks have failed. It is for
+// state changes that have no kernel notification.
 func pollUntil(limit time.Duration, done func() bool) error {
 	pause := 50 * time.Microsecond
-	for end := time.Now().Add(limit); !done(); pause = min(2*pause, 10*time.Millisecond) {
-		if time.Now().After(end) {
+	end := time.Now().Add(limit)
+	for checks := 1; !done(); checks++ {
+		if checks >= minChecks && time.Now().After(end) {
 			return errFreezeTimeout
 		}
 		time.Sleep(pause)
+		pause = min(2*pause, 10*time.Millisecond)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost/internal/machine/budgettest"
+	"roost/internal/machine/clocktest"
 	"roost/internal/machine/waittest"
 
 	"golang.org/x/sys/unix"
@@ -140,6 +141,26 @@ func TestProcessForkedDuringFreezeIsFrozen(t *testing.T) {
 			if err := g.Thaw(); err != nil {
 				t.Fatal(err)
 			}
+		}
+	})
+}
+
+// After one timeout, a service is not frozen again until it restarts.
+func TestFreezeTimesOutForAStuckProgramButNotForSlowChecks(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		checks := 0
+		err := pollUntil(freezeTime, func() bool {
+			time.Sleep(freezeTime)
+			checks++
+			return checks == 3
+		})
+		if err != nil {
+			t.Errorf("pollUntil with three slow checks = %v, want nil", err)
+		}
+		began := time.Now()
+		err = pollUntil(freezeTime, func() bool { return false })
+		if took := time.Since(began); err != errFreezeTimeout || took.Round(freezeTime/10) != freezeTime {
+			t.Errorf("pollUntil for a stuck program = %v after %v, want a timeout after %v", err, took, freezeTime)
 		}
 	})
 }
