@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/plan/catchup"
@@ -85,4 +86,98 @@ func TestLastBalancerThatTakesClientsStaysReady(t *testing.T) {
 	if early || !late || b.facts.outOfSync {
 		t.Errorf("outOfSync is %t after 2 s, %t after 4 s and %t while the peer drains; want true only after 4 s", early, late, b.facts.outOfSync)
 	}
+}
+
+// awaitingAddress returns a follower that has received the next table, which adds the unknown node c.
+func awaitingAddress(t *testing.T) *stage {
+	s := ledBy(t, "p", cacheConfig("ab"))
+	s.report("p", "next-table")
+	s.do(s.laterManifest(1, cacheConfig("abc")))
+	return s
+}
+
+func (s *stage) lend(from core.MemberID, nodes []core.Node) {
+	s.t.Helper()
+	if len(s.wants[catchup.Addresses]) == 0 {
+		s.t.Fatal("no addresses are wanted, want a fetch")
+	}
+	s.do(AddressesReceived{from, s.wants[catchup.Addresses][0].Version, Addresses{"fn": nodes}})
+}
+
+func TestAddressesAreFetchedOnlyFromPeersThatUseTheTable(t *testing.T) {
+	s := awaitingAddress(t)
+	s.want("sources of the table that is already held", s.fetchesFrom(catchup.Tables), "[]")
+	for traits, want := range map[string]string{"": "[p]", "next-table": "[p q]", "next-table unconfigured": "[p]", "next-table other-store": "[p]"} {
+		s.report("q", traits)
+		s.want("sources with q "+traits, s.fetchesFrom(catchup.Addresses), want)
+	}
+}
+
+func TestTableStopsWaitingOnceNoPeerHasTheAddress(t *testing.T) {
+	s := awaitingAddress(t)
+	s.report("q", "next-table")
+	s.lend("p", nil)
+	s.want("table after the first response", s.tableNodes(), "a b")
+	s.lend("q", []core.Node{{ID: "c", Addr: "not an address", Weight: core.WeightOne}})
+	s.want("table after the last response", s.tableNodes(), "a b c")
+	s.want("weight of the node without an address", s.node("c").EffectiveWeight, 0)
+	s.want("Lend of unknown nodes", s.World().Lend(NodeNames{"fn": {"c", "z"}, "other": {"a"}}), Addresses{})
+
+	s.do(s.laterManifest(1, cacheConfig("ac")))
+	s.want("next table, which adds no node", s.tableNodes(), "a c")
+	s.do(s.laterManifest(1, cacheConfig("acd")))
+	s.want("unknown nodes of both tables", s.World().UnknownNodes(), "map[fn:[d c]]")
+	s.do(s.laterManifest(2, cacheConfig("ab")))
+	s.want("table without the unknown nodes", s.tableNodes(), "a b")
+	s.want("unknown nodes at the end", s.World().UnknownNodes(), "map[]")
+}
+
+func TestTableWithoutAddressesWaitsForItsSuccessor(t *testing.T) {
+	s := awaitingAddress(t)
+	s.report("p", "next-table next-table")
+	s.lend("p", nil)
+	s.want("table", s.tableNodes(), "a b")
+	s.want("sources of the next table", s.fetchesFrom(catchup.Tables), "[p]")
+}
+
+func TestNewestHeldTableTakesEffectFiveSecondsAfterTheFirstArrived(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab"))
+	first := s.laterManifest(1, cacheConfig("abc"))
+	s.do(first)
+	s.run(4 * time.Second)
+	s.want("table after 4 s", s.tableNodes(), "a b")
+	s.want("OutOfSync", s.OutOfSync(), true)
+	s.do(s.laterManifest(2, cacheConfig("abd")), first)
+	s.run(time.Second)
+	s.want("table after 5 s", s.tableNodes(), "a b d")
+	s.wantLogged("addresses have not arrived", 1)
+}
+
+func TestTableDoesNotWaitForAddressesThatNoPeerCouldLend(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab", asAnnounced))
+	s.do(s.laterManifest(1, cacheConfig("abc")))
+	s.want("table of an announced pool", s.tableNodes(), "a b c")
+	s.want("unknown nodes of an announced pool", s.World().UnknownNodes(), "map[]")
+
+	s = ledBy(t, "me", cacheConfig("ab"))
+	own := s.laterManifest(1, cacheConfig("abc"))
+	s.do(own)
+	s.want("the balancer's own manifest is installed", s.disk.manifest.Epoch.Compare(own.Epoch) >= 0, true)
+}
+
+func TestBorrowedAddressServesOnlyUntilTheNodeIsListed(t *testing.T) {
+	s := awaitingAddress(t)
+	s.report("q", "next-table")
+	s.lend("p", nodesOf("cd"))
+	s.want("borrowed address", s.node("c").Addr, "c:80")
+	s.do(s.laterManifest(1, cacheConfig("abcd")))
+	s.do(Configured{cacheConfig("abc", func(p *core.Pool) { p.Intent.Nodes[2].Addr = "c:81" })})
+	s.want("listed address", s.node("c").Addr, "c:81")
+	s.do(Configured{cacheConfig("ab")})
+	s.want("state once it is no longer listed", s.node("c").AdminState, core.AdminDown)
+}
+
+func TestLentNodeCarriesNoSourcesOrHolds(t *testing.T) {
+	s := standalone(t, cacheConfig("Ab"))
+	s.want("Lend", s.World().Lend(NodeNames{"fn": {"a"}}), Addresses{"fn": {{ID: "a", Addr: "a:80", Weight: core.WeightOne}}})
 }

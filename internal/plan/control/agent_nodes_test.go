@@ -1,6 +1,7 @@
 package control
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -25,5 +26,35 @@ func TestNodesOfACrashedAgentStayForTenMinutesUnderALeaderWithAnEmptyDisk(t *tes
 	c.runFor(voterSilence)
 	if got := names(c.pool("a").Table); got != "a b" {
 		t.Errorf("after ten minutes, the table has %s; want a b", got)
+	}
+}
+
+func TestBalancerPassesOnOnlyTheNodesThatItReceivedFromAgents(t *testing.T) {
+	o := savedBy("me", "me p")
+	o.SavedPeers = []SavedPeer{{Member: member("agent0"), Lists: listsWith("e")}}
+	s := joined(t, o, cacheConfig("a"), "p, agent1 silent")
+	s.from("p", listsWith("b"))
+	s.want("Lists messages before an agent has sent nodes", len(allSent[Lists](s)), 1)
+	lists := listsWith("c")
+	lists.Listings = []core.Listing{listingOf("agent", "d")}
+	s.from("agent1", lists)
+	s.from("agent1", lists)
+	s.want("agents' nodes", lastSent[Lists](s).AgentNodes, "map[fn:map[agent1:[c d]]]")
+	s.want("Lists messages", len(allSent[Lists](s)), 2)
+	s.from("agent1", State{Leaving: true})
+	s.reach("p")
+	s.want("agents' nodes after the agent left", lastSent[Lists](s).AgentNodes, "map[]")
+}
+
+func TestLeaderKeepsTheNodesOfAnAgentUntilItHasNewsOfIt(t *testing.T) {
+	for peers, want := range map[string]string{"p": "a c", "p, agent silent": "a c", "p, agent": "a", "p, agent silent gone": "a"} {
+		s := newStage(t, withTable(t, savedBy("me", "me p"), cacheConfig("abc")))
+		s.meet(peers)
+		s.from("p", Lists{AgentNodes: AgentNodes{"fn": {"agent": {"c"}}}})
+		if strings.HasSuffix(peers, "gone") {
+			s.do(MemberForgotten{"agent"})
+		}
+		s.do(Configured{cacheConfig("a")})
+		s.want("table with "+peers, s.tableNodes(), want)
 	}
 }
