@@ -90,3 +90,53 @@ func TestUnannouncedNodeIsNotUsedAsALastResort(t *testing.T) {
 		}
 	}
 }
+
+func announcing(service core.ServiceID) Announcements {
+	return Announcements{[]core.Announcement{{Service: service}}}
+}
+
+func TestAnnouncersAreReportedOncePerChange(t *testing.T) {
+	s := joined(t, savedBy("me", "me"), noPools(), "agent, agent@2")
+	want := func(when string, reports int) {
+		t.Helper()
+		s.want("reports after "+when, len(s.announced), reports)
+		s.announced = nil
+	}
+	s.from("agent@2", announcing("copy"))
+	want("an announcement under a duplicate name", 1)
+	s.reach("agent")
+	s.want("announcers after the duplicate has gone", s.announced, "[[]]")
+	s.announced = nil
+	s.from("agent", announcing("shop"))
+	s.from("agent", announcing("blog"))
+	want("two announcements", 2)
+	s.run(2 * announceTimeout)
+	s.reach("agent")
+	want("no change", 0)
+	s.do(MembersChanged{[]core.Member{s.self, nextProcess("agent")}})
+	want("a restart", 1)
+	s.reach("")
+	s.run(2 * announceTimeout)
+	want("a crash", 1)
+	s.do(PeerMessage{nextProcess("agent"), State{Leaving: true}})
+	want("a late leave message", 1)
+}
+
+func TestExpiredAnnouncementDoesNotReturnWhenItsAgentCrashes(t *testing.T) {
+	s := joined(t, savedBy("me", "me"), noPools(), "agent")
+	s.from("agent", announcing("shop"))
+	s.do(MembersChanged{[]core.Member{s.self, nextProcess("agent")}})
+	s.run(announceTimeout)
+	s.reach("")
+	s.want("announcers", s.announced[len(s.announced)-1], "[]")
+}
+
+func TestOnlyAgentsAreShownWithUnknownPools(t *testing.T) {
+	s := joined(t, savedBy("me", "me p"), cacheConfig("a"), "agent, p")
+	lists := Lists{Listings: []core.Listing{{Pool: "fn"}, {Pool: "typo"}}}
+	s.from("agent", lists)
+	s.from("p", lists)
+	members := s.Status().Members.Members
+	s.want("unknown pools of the agent", members[0].UnknownPools, "[typo]")
+	s.want("unknown pools of the peer", members[2].UnknownPools, "[]")
+}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -64,5 +65,28 @@ func TestUpgradedBalancerWaitsForItsPeersBeforeItDeclaresADeath(t *testing.T) {
 	c.runFor(rejoinTimeout)
 	if !c.pool("a").Liveness.IsDead(0) {
 		t.Error("the refusing node is still alive after the rejoin timeout, want it dead")
+	}
+}
+
+func TestNewProcessDelaysAFailoverOnlyWhileItExpectsPeers(t *testing.T) {
+	cfg := cacheConfig("ab", withStrictOwners)
+	for _, c := range []struct {
+		voters, peers, dead string
+		inDoubt             bool
+	}{{"me p q", "", "[]", true}, {"me p q", "p", "[a]", false}, {"me", "", "[a]", false}} {
+		o := withTable(t, savedBy("me", c.voters), cfg)
+		o.Replacing = true
+		s := joined(t, o, cfg, c.peers)
+		s.run(2 * core.MajorityWait)
+		s.check("a", checkIsRefused)
+		s.run(reportTimeout)
+		s.want(fmt.Sprintf("%+v: dead", c), s.dead(), c.dead)
+		s.want(fmt.Sprintf("%+v: MajorityInDoubt", c), s.pool().MajorityInDoubt, c.inDoubt)
+		s.check("a", checkPasses)
+		s.run(time.Second)
+		s.want(fmt.Sprintf("%+v: idle", c), s.isIdle(), true)
+		s.do(TookOver{})
+		s.run(core.MajorityWait)
+		s.want(fmt.Sprintf("%+v: MajorityInDoubt after the takeover", c), s.pool().MajorityInDoubt, false)
 	}
 }

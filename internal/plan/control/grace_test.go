@@ -340,3 +340,72 @@ func TestJoinMovesNoGroupWhileNoNodePassesItsChecks(t *testing.T) {
 		}
 	}
 }
+
+func withGrace(p *core.Pool) {
+	p.Settings.Moves.Grace, p.Settings.Moves.Remember = testGrace, time.Hour
+}
+
+func TestEachFailureGetsItsOwnGraceTimeAndLogLines(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", withGrace))
+	s.openRooms()
+	for range 2 {
+		s.check("a", checkPasses)
+		s.check("a", checkIsRefused)
+		s.run(testGrace - time.Second)
+		s.want("dead within the grace time", s.dead(), "[]")
+	}
+	s.run(2 * time.Second)
+	s.want("dead after the grace time", s.dead(), "[a]")
+	s.wantLogged("its groups wait for it", 2)
+	s.wantLogged("did not return within moves.grace", 1)
+}
+
+func TestUncheckedNodeGetsNoSecondGraceTimeUntilItHasServed(t *testing.T) {
+	for result, want := range map[core.Result]string{core.Succeeded: "[]", core.Failed: "[a]"} {
+		s := standalone(t, roomsConfig("ab", withGrace, withoutChecks))
+		s.openRooms()
+		s.refuseRequest("a")
+		s.run(testGrace)
+		s.respond("a", result)
+		s.respond("b", core.Succeeded)
+		s.refuseRequest("a")
+		s.want("dead after the second failure", s.dead(), want)
+	}
+}
+
+func TestConnectionsOfAReplacedProcessKeepAFullNodeAlive(t *testing.T) {
+	for pool, want := range map[core.PoolID]string{"fn": "[]", "other": "[a]"} {
+		s := standalone(t, roomsConfig("ab"))
+		s.do(Counted{[]core.Census{{Pool: pool, Nodes: map[core.NodeID]int{"a": 1}}}})
+		s.check("a", checkGets404)
+		s.wantLogged("its groups", 0)
+		s.run(fullAfter)
+		s.want("dead with a connection in pool "+string(pool), s.dead(), want)
+	}
+}
+
+func TestGraceTimeBeginsWhenTheLastPeerLosesItsConnections(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("ab", withGrace))
+	s.openRooms()
+	s.from("p", []NodeReport{{Pool: "fn", Node: "a", Reach: Refused, Serving: true}})
+	s.check("a", checkGets404)
+	s.run(2 * testGrace)
+	s.wantLogged("but serves its connections", 1)
+	s.from("p", reportOnA(Refused))
+	s.run(testGrace - time.Second)
+	s.want("dead within the grace time", s.dead(), "[]")
+}
+
+func TestTrafficKeepsASilentNodeAliveForTwoMinutes(t *testing.T) {
+	s := standalone(t, roomsConfig("ab"))
+	live := s.node("a").Live
+	live.Conns.Store(1)
+	s.openRooms()
+	s.silence("a", time.Second)
+	live.LastData.Store(s.now)
+	s.silence("a", servingFor-time.Second)
+	s.want("dead before two minutes", s.dead(), "[]")
+	s.want("its connections are closed", live.Lost.Load() != 0, false)
+	s.silence("a", 10*time.Second)
+	s.want("dead after two minutes", s.dead(), "[a]")
+}

@@ -174,3 +174,43 @@ func TestStartingBalancerFetchesLeadersEditsFirst(t *testing.T) {
 		t.Errorf("%d slots moved, want 0: the starting balancer must not lead with stale edits", me.moved+leader.moved)
 	}
 }
+
+func TestPublishedNodesNameTheirBalancerAndLeaveTheConfigurationAlone(t *testing.T) {
+	cfg := cacheConfig("a")
+	s := joined(t, savedBy("me", "me"), cfg, "")
+	all, _ := s.World().ClusterConfig()
+	s.want("source in the message", lastSent[Lists](s).Pools[0].Intent.Nodes[0].Sources[0].From, "me")
+	s.want("source in ClusterConfig", all.Pools[0].Intent.Nodes[0].Sources[0].From, "me")
+	s.want("configured nodes", cfg.Pools[0].Intent.Nodes, nodesOf("a"))
+}
+
+func TestLeaderBuildsThePoolsThatOnlyItsPeersHave(t *testing.T) {
+	s := joined(t, savedBy("me", "me p q"), noPools(), "p, q")
+	s.from("p", listsWith("a"))
+	lists := listsWith("b")
+	lists.Pools = append(lists.Pools, PoolList{ID: "invalid"})
+	s.from("q", lists)
+	s.want("table", names(s.disk.table("fn")), "a b")
+	s.wantLogged("configured on other balancers", 1)
+}
+
+func TestSavedListsSupplyOnlyAddressesAndExpire(t *testing.T) {
+	lists := listsWith("bc")
+	lists.Listings = []core.Listing{{Pool: "fn", Unready: []core.UnreadyNode{{Node: nodesOf("d")[0]}}}}
+	o := withTable(t, savedBy("me", "me"), cacheConfig("ab"))
+	o.SavedPeers = []SavedPeer{{Member: member("agent"), Lists: lists}}
+	s := joined(t, o, cacheConfig("a"), "")
+	s.want("table", s.tableNodes(), "a b")
+	s.want("nodes that are not ready", s.poolStatus().NotReady, "[]")
+	s.run(voterSilence)
+	s.want("table after ten minutes", s.tableNodes(), "a")
+}
+
+func TestSavedListingDoesNotSupersedeTheRegistry(t *testing.T) {
+	o := withTable(t, savedBy("me", "me"), cacheConfig("a"))
+	o.SavedPeers = []SavedPeer{{Member: member("p"), Lists: Lists{Listings: []core.Listing{listingFrom(podListing("prod", 9, 1, "a"), "p")}}}}
+	s := joined(t, o, cacheConfig(""), "p silent")
+	s.do(Listed{podListing("prod", 2, 2, "b")})
+	s.run(syncTimeout)
+	s.want("table", s.tableNodes(), "b")
+}

@@ -16,6 +16,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
+	"roost/internal/plan/loads"
 )
 
 // twoNodes returns a configuration with the nodes a and b, and the given digest.
@@ -350,4 +351,29 @@ func TestConcurrentConfigureProbeAndStatus(t *testing.T) {
 	if seq := r.snapshot.Load().Seq; seq < 40 {
 		t.Errorf("40 configurations published %d snapshots, want at least 40", seq)
 	}
+}
+
+func TestLoopCountsConnectionsTwiceASecondAndAnnouncesSnapshots(t *testing.T) {
+	var counts, snapshots int
+	l := New(Options{Snapshot: new(atomic.Pointer[core.Snapshot]), Published: func() { snapshots++ }, Census: func() []core.Census {
+		counts++
+		return nil
+	}})
+	err := l.Step(Configured{noPools()})
+	for range time.Second / tickEvery {
+		l.Tick()
+	}
+	if err != nil || counts != 2 || snapshots != 1 {
+		t.Errorf("Step = %v, then %d censuses and %d snapshots; want nil, 2 and 1", err, counts, snapshots)
+	}
+}
+
+func TestRequestsInFlightReachTheOtherBalancers(t *testing.T) {
+	s, peer := ledBy(t, "p", cacheConfig("ab")), ledBy(t, "p", cacheConfig("ab"))
+	s.opts.ReportLoad = func(r loads.Report) { peer.do(LoadReported{member("q").Incarnation, r}) }
+	s.pool().Live.InFlight.Store(5)
+	s.node("a").Live.InFlight.Store(5)
+	s.run(2 * time.Second)
+	peer.run(tickEvery)
+	s.want("the peer counts the requests", peer.node("a").Live.PeerInFlight.Load() > 0, true)
 }

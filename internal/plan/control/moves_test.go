@@ -2,6 +2,7 @@ package control
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -268,5 +269,42 @@ func TestWhenRequiredOnlyAnOperatorStartsARebalance(t *testing.T) {
 	c.run(100)
 	if s := c.moves("lb1"); s.Nodes[2].Connections < 600 {
 		t.Errorf("after the operator's command: %+v; want a third of 2,048 connections on the new node", s)
+	}
+}
+
+func TestRestartKeepsAUsableTableOfRoomsUntilTheCensusArrives(t *testing.T) {
+	o := withTable(t, savedBy("me", "me"), roomsConfig("abC"))
+	for name, c := range map[string]struct {
+		cfg   *core.Config
+		waits bool
+	}{
+		"a drain":        {roomsConfig("Ab"), true},
+		"a removed node": {roomsConfig("b"), false},
+		"a downed node":  {roomsConfig("Ab", func(p *core.Pool) { p.Intent.Nodes[0].Holds[0].Kind = core.Down }), false},
+		"another policy": {roomsConfig("Ab", withStrictOwners), false},
+		"no moves":       {cacheConfig("Ab", withOwners), false},
+		"a new node":     {roomsConfig("abd"), true},
+	} {
+		s := joined(t, o, c.cfg, "")
+		s.run(time.Second)
+		s.want("the table is kept with "+name, s.pool().Table == o.Tables[0], c.waits)
+		_, err := s.World().fork(s.now, core.SetWeight{Pool: "fn", Node: "b", Weight: 5}).try()
+		if c.waits && err == nil {
+			t.Errorf("with %s, a preview succeeds before the census, want an error", name)
+		}
+		s.run(time.Second)
+		s.want("the table is kept for 2 s with "+name, s.pool().Table == o.Tables[0], false)
+	}
+}
+
+// HTTP requests leave no trace in the census, so their slots only seem empty.
+func TestFullNodeLosesUnusedSlotsOnlyInAPoolOfRawConnections(t *testing.T) {
+	for protocol, want := range map[core.ListenProtocol]bool{core.ServesTCP: true, core.ServesHTTP: false} {
+		cfg := roomsConfig("ab", func(p *core.Pool) { p.Health.Kind = core.HealthHTTP })
+		cfg.Listeners = []core.Listener{{Name: "in", Settings: core.ListenerSettings{Protocol: protocol}, Routes: []*core.Route{{PoolID: "fn"}}}}
+		s := standalone(t, cfg)
+		s.check("a", core.ProbeResult{OK: true, Memory: 0.8})
+		s.run(time.Second)
+		s.want(fmt.Sprint("the full node has no slots with protocol ", protocol), s.poolStatus().Nodes[0].Slots == 0, want)
 	}
 }

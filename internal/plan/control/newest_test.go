@@ -115,3 +115,24 @@ func TestRequestsWaitBrieflyAfterTheLastReadyPod(t *testing.T) {
 		t.Errorf("requests still wait after %v", core.NodeWait)
 	}
 }
+
+func TestListingsOfOlderReleasesCountUnlessTheyAreLeftovers(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind, scope string
+		rev         uint64
+		knowsScopes bool
+		want        string
+	}{
+		"the peer keeps all listings": {"kubernetes:app", "prod", 50, false, "a b"},
+		"older, and without a scope":  {"kubernetes:app", "", 50, true, "a"},
+		"newer, and without a scope":  {"kubernetes:app", "", 200, true, "a b"},
+		"older, from the peer's host": {"docker:app", "", 50, true, "a b"},
+	} {
+		s := joined(t, savedBy("me", "me p"), cacheConfig(""), "p")
+		own, other := podListing("prod", 2, 100, "a"), listingFrom(podListing(c.scope, 1, c.rev, "b"), "p")
+		own.Source.Kind, other.Source.Kind = c.kind, c.kind
+		s.do(Listed{own})
+		s.from("p", Lists{KnowsScopes: c.knowsScopes, Listings: []core.Listing{other}})
+		s.want(name+": table", s.tableNodes(), c.want)
+	}
+}

@@ -143,3 +143,25 @@ func TestBrokenNodeOfACrowdedPoolIsPacedUntilItSucceeds(t *testing.T) {
 		t.Errorf("after a good response, TakesKeys = %t and Paced = %t, want only the first", n.TakesKeys, n.Paced)
 	}
 }
+
+func TestSuspicionAndItsEndAreShownAndLogged(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodes     string
+		acquitted int
+	}{"recovers": {"abc", 1}, "drains": {"Abc", 0}, "is removed": {"bc", 0}} {
+		s := standalone(t, cacheConfig("abc"))
+		for range 10 {
+			s.respond("abc", core.Succeeded)
+			s.respond("a", core.Failed)
+		}
+		s.want("the status has evidence", s.poolStatus().Nodes[0].Suspicion != "", true)
+		s.do(Configured{cacheConfig(c.nodes)})
+		for range 60 {
+			s.respond("abc", core.Succeeded)
+			s.run(time.Second)
+		}
+		s.want("evidence after the node "+name, s.poolStatus().Nodes[0].Suspicion, "")
+		s.wantLogged("node is suspect", 1)
+		s.wantLogged("no longer suspect", c.acquitted)
+	}
+}

@@ -57,3 +57,31 @@ func TestConfiguredNodesOfPeersMayBeListeners(t *testing.T) {
 		t.Errorf("the table has %s, want n1 n2", got)
 	}
 }
+
+// listeningOn81 returns a balancer for which every address with port 81 is its own listener.
+func listeningOn81(t *testing.T) *stage {
+	o := savedBy("me", "me p")
+	o.ListenerFinder = func(*core.Config) func(string) string {
+		return func(address string) string { return map[bool]string{true: "web"}[strings.HasSuffix(address, ":81")] }
+	}
+	return joined(t, o, cacheConfig("", withPorts("api")), "p")
+}
+
+func TestNodeIsLeftOutIfItsNamedPortIsAListener(t *testing.T) {
+	s, listing := listeningOn81(t), listingOf("dns", "ab")
+	listing.Nodes[1].Ports = map[string]uint16{"api": 82}
+	listing.Unready = []core.UnreadyNode{{Node: nodesOf("c")[0], Terminating: true, Serving: true}}
+	s.do(Listed{listing})
+	s.from("p", Lists{Listings: []core.Listing{listingFrom(listing, "p"), listingOf("file", "d")}})
+	s.want("table", s.tableNodes(), "b d")
+	s.want("notes", len(s.poolStatus().Notes), 2)
+	s.want("published listeners", lastSent[Lists](s).OwnListeners, "[a:81 c:81]")
+	_, listings := s.World().ClusterConfig()
+	s.want("nodes in ClusterConfig", listings[0].Nodes, listing.Nodes[1:])
+}
+
+func TestNotesAboutListenersAreLimited(t *testing.T) {
+	s := listeningOn81(t)
+	s.do(Listed{listingOf("dns", "abcdefghijkl")})
+	s.want("notes", len(s.poolStatus().Notes), maxListenerNotes)
+}

@@ -213,3 +213,58 @@ func TestSlowStartOfNewcomers(t *testing.T) {
 		})
 	}
 }
+
+func TestNodeNeedsNoFirstCheckIfItMayHaveServedBeforeTheStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		table, peers string
+		used         bool
+		age          time.Duration
+		want         core.Phase
+	}{
+		"in the saved table":     {"ab", "", true, 0, core.PhaseServing},
+		"listed too late":        {"ab", "", true, settledAfter, core.PhaseStarting},
+		"new":                    {"a", "", false, 0, core.PhaseStarting},
+		"found along with peers": {"a", "p", false, 0, core.PhaseServing},
+		"new in a used pool":     {"a", "p", true, 0, core.PhaseStarting},
+	} {
+		s := joined(t, withTable(t, savedBy("me", "me p"), cacheConfig(c.table)), cacheConfig("a"), c.peers)
+		if c.used {
+			s.respond("a", core.Succeeded)
+		}
+		s.run(c.age)
+		s.do(Listed{listingOf("dns", "b")})
+		s.want(name+": phase", s.node("b").Phase, c.want)
+	}
+}
+
+func TestNewOwnerGetsItsKeysBeforeItsFirstCheck(t *testing.T) {
+	s := standalone(t, cacheConfig("a", withOwners))
+	s.do(Configured{cacheConfig("ab", withOwners)})
+	s.want("weight", s.node("b").EffectiveWeight, core.WeightOne)
+	s.do(Configured{cacheConfig("ab", withOwners, withoutChecks)})
+	s.want("phase once checks are turned off", s.node("b").Phase, core.PhaseServing)
+}
+
+func TestPhaseOnAFollowerDoesNotWaitForAgreement(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("Abcd"))
+	s.do(Configured{cacheConfig("abCd", func(p *core.Pool) { p.Intent.Nodes[2].Holds[0].Kind = core.Down })})
+	s.from("p", reportOnA(Reached))
+	s.check("ab", checkTimesOut)
+	s.want("undrained and relayed, but closed in the table", s.node("a").Phase, core.PhaseWaiting)
+	s.want("unhealthy only here", s.node("b").Phase, core.PhaseFailed)
+	s.want("taken down", s.node("c").Phase, core.PhaseGone)
+}
+
+func TestNodeOnProbationDoesNotMakeRequestsWait(t *testing.T) {
+	s := standalone(t, cacheConfig("", withoutChecks))
+	s.do(Listed{podListing("prod", 1, 1, "a")})
+	s.refuseRequest("a")
+	s.run(core.NodeWait)
+	s.want("RecentlyUp", s.pool().RecentlyUp, false)
+}
+
+func TestRequestsWaitForTheFirstPodOfARegistry(t *testing.T) {
+	s := newStage(t, newOrigin(1))
+	s.do(ConfiguredAndListed{Configured{cacheConfig("")}, []core.Listing{podListing("prod", 1, 1)}})
+	s.want("RecentlyUp", s.pool().RecentlyUp, true)
+}

@@ -124,3 +124,44 @@ func TestPoolOfRoomsRestsUntilItIsUsedOrAGroupExpires(t *testing.T) {
 	c.now = c.now.Add(2 * time.Minute)
 	check("after the group has expired", 0)
 }
+
+func TestBalancerTicksOnlyWhileItHasWork(t *testing.T) {
+	s := ledBy(t, "me", roomsConfig("abc"))
+	want := func(when string, idle bool) {
+		t.Helper()
+		s.run(settledAfter)
+		s.want("idle "+when, s.isIdle(), idle)
+	}
+	s.deliverCheck("a", checkPasses)
+	s.want("idle just after a passed check", s.isIdle(), true)
+	s.check("c", checkIsRefused)
+	want("with a failed node", false)
+	s.do(Configured{roomsConfig("ab")})
+	want("after its removal", true)
+	s.do(editsWithDrain("a", int64(s.now), time.Second))
+	want("after a drain", true)
+	s.do(editsWithDrain("b", int64(s.now), time.Minute), Edited{})
+	s.passChecks()
+	s.run(settledAfter)
+	s.want("a lifted drain sets no timer", s.World().QuietUntil() > s.now.Add(time.Minute), true)
+	s.condition.Draining = true
+	want("in a shutdown", false)
+}
+
+func TestIdleLoopWakesForASlowStart(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		r, _, _ := idleRig(t)
+		cfg := twoNodes(2)
+		cfg.Pools[0].Health.SlowStart = time.Second
+		if err := r.Configure(t.Context(), cfg); err != nil {
+			t.Fatal(err)
+		}
+		r.probeFirstNode(false)
+		pass(tickEvery)
+		r.probeFirstNode(true)
+		pass(1500 * time.Millisecond)
+		if got := r.firstNode().EffectiveWeight; got != core.WeightOne {
+			t.Errorf("weight after the slow start = %d, want %d", got, core.WeightOne)
+		}
+	})
+}

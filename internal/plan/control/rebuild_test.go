@@ -227,3 +227,44 @@ func TestAssembleNumbersListenersByPosition(t *testing.T) {
 		t.Errorf("Assemble = %+v, %v; want 2 listeners numbered by position, and the configuration unchanged", snap, err)
 	}
 }
+
+func TestAnnouncedServicesAndUnchangedNodesAreNotLoggedAsChanges(t *testing.T) {
+	s := standalone(t, cacheConfig(""))
+	for _, digest := range []byte{1, 1, 2} {
+		cfg := cacheConfig("")
+		cfg.Digest, cfg.Announced = core.Digest{digest}, []core.AnnounceRule{{}}
+		s.do(Configured{cfg})
+	}
+	s.wantLogged("configuration applied", 2)
+	empty := podListing("prod", 1, 1)
+	empty.Nodes = []core.Node{}
+	s.do(Listed{empty}, Listed{podListing("prod", 2, 2, "a")}, Listed{podListing("prod", 3, 3, "a")})
+	s.wantLogged("listing applied", 1)
+}
+
+func TestRepeatedPollPublishesNothingUnlessListingsAreOrdered(t *testing.T) {
+	for scope, want := range map[string]int{"": 2, "prod": 3} {
+		s := joined(t, savedBy("me", "me"), cacheConfig(""), "")
+		s.do(Listed{podListing(scope, 0, 1, "a")}, Listed{podListing(scope, 0, 2, "a")})
+		s.want("Lists messages with scope "+scope, len(allSent[Lists](s)), want)
+	}
+}
+
+func TestRouteToAMissingPoolIsRefused(t *testing.T) {
+	cfg := noPools()
+	cfg.Listeners = []core.Listener{{Name: "web", Routes: []*core.Route{{PoolID: "fn"}}}}
+	if _, err := Assemble(cfg); err == nil {
+		t.Error("Assemble = nil, want an error")
+	}
+}
+
+func TestChangesAreRefusedWhileNoTableCanBeBuilt(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("a"))
+	s.do(Configured{roomsConfig("a", func(p *core.Pool) { p.Intent.Policy.Homes = 0 })}) // a follower builds no table
+	s.reach("q")
+	s.wantLogged("failed to rebuild tables", 1)
+	for _, e := range []Event{editsOf(core.PoolEdits{Nodes: nodesOf("b")}), Listed{listingOf("dns", "b")}} {
+		s.want(fmt.Sprintf("%T is refused", e), s.Step(e) != nil, true)
+	}
+	s.want("published digest of the edits", lastSent[State](s).Edits, core.Digest{})
+}

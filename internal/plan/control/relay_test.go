@@ -2,6 +2,7 @@ package control
 
 import (
 	"testing"
+	"time"
 
 	"roost/internal/core"
 )
@@ -96,4 +97,40 @@ func TestUnreachableNodeIsRelayedThroughAPeer(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRelayIsPublishedAtOnceAndKeepsItsIdleConnections(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab"))
+	s.from("p", reportOnA(Reached))
+	s.deliverCheck("a", checkTimesOut)
+	s.want("relay", s.poolStatus().Nodes[0].Via, "p")
+	s.want("phase of a relayed node", s.node("a").Phase, core.PhaseLimited)
+	path := s.node("a").Via
+	s.run(time.Second)
+	s.want("the path is the same a second later", s.node("a").Via == path, true)
+	s.report("p", "draining")
+	s.want("relay while p drains", s.poolStatus().Nodes[0].Via, "")
+	s.run(tickEvery)
+	s.from("q", reportOnA(Reached))
+	s.want("relay once q reaches the node", s.poolStatus().Nodes[0].Via, "q")
+}
+
+func TestRelayedNodesAreSpreadOverThePeers(t *testing.T) {
+	const nodes = "abcdefgh"
+	s := ledBy(t, "p", cacheConfig(nodes))
+	var reports []NodeReport
+	for _, id := range nodes {
+		reports = append(reports, NodeReport{Pool: "fn", Node: core.NodeID(id), Reach: Reached})
+	}
+	s.from("p", reports)
+	s.from("q", reports)
+	s.check(nodes, checkTimesOut)
+	s.do(Edited{})
+	relays := map[core.MemberID]bool{}
+	for _, n := range s.poolStatus().Nodes {
+		relays[n.Via] = true
+	}
+	s.want("relays", relays, "map[p:true q:true]")
+	s.want("active nodes", s.pool().ActiveNodes, len(nodes))
+	s.wantLogged("no node of the pool is healthy", 0)
 }

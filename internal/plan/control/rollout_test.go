@@ -1,11 +1,13 @@
 package control
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/choices"
 )
 
 func TestPreviewsDuringARolloutMatchTheResult(t *testing.T) {
@@ -44,4 +46,85 @@ func TestPreviewsDuringARolloutMatchTheResult(t *testing.T) {
 	c.preview("lb2", drainOf("n1"), "They go to n2.")
 	c.checkPreview(r, drainOf("n1"))
 	c.checkPreview(r, core.RemoveNode{Pool: "fn", Node: "n1"})
+}
+
+func withSlowStart(p *core.Pool) { p.Health.SlowStart = 10 * time.Second }
+
+func (s *stage) putSession(k core.KeyHash, ref core.NodeRef) {
+	s.t.Helper()
+	memory, ok := choices.Of(s.pool())
+	if !ok {
+		s.t.Fatal("the pool has no memory of sessions")
+	}
+	memory.Put(k, ref, 0, s.now)
+}
+
+func TestNewNodeWaitsOnlyInAPoolThatMayHoldState(t *testing.T) {
+	for name, c := range map[string]struct {
+		peers    string
+		age      time.Duration
+		peerLoad int64
+		want     core.Phase
+	}{
+		"alone and unused": {"", settledAfter, 0, core.PhaseServing},
+		"a new cluster":    {"p", 0, 0, core.PhaseServing},
+		"an older cluster": {"p", settledAfter, 0, core.PhaseWaiting},
+		"used by a peer":   {"p", 0, 1000, core.PhaseWaiting},
+	} {
+		s := joined(t, savedBy("me", "me"), cacheConfig("a", withSlowStart), c.peers)
+		s.run(c.age)
+		s.node("a").Live.PeerInFlight.Store(c.peerLoad)
+		s.reach(c.peers)
+		s.node("a").Live.PeerInFlight.Store(0)
+		s.do(Configured{cacheConfig("ab", withSlowStart)})
+		s.passChecks()
+		s.want(name+": phase", s.node("b").Phase, c.want)
+	}
+}
+
+func TestNewNodeTakesItsKeysOnlyOnceItIsReadyAndThenSlowly(t *testing.T) {
+	conversations := func(p *core.Pool) { p.Settings.Keeps, p.Settings.Remember = core.KeepsConversations, time.Hour }
+	s := standalone(t, cacheConfig("a", withSlowStart, conversations))
+	s.respond("a", core.Succeeded)
+	s.do(Configured{cacheConfig("ab", withSlowStart, conversations)})
+	s.run(time.Minute)
+	s.check("b", checkIsRefused)
+	s.run(time.Minute)
+	s.want("slots of a node that is not ready", s.poolStatus().Nodes[1].Slots, 0)
+	s.check("b", checkPasses)
+	s.run(11 * time.Second)
+	s.want("phase 8 s after it got its keys", s.node("b").Phase, core.PhaseWarming)
+	s.run(3 * time.Second)
+	s.do(Configured{cacheConfig("ab", withSlowStart, conversations)})
+	s.want("phase after a reload", s.node("b").Phase, core.PhaseServing)
+
+	s.do(Configured{cacheConfig("abc", withSlowStart, withoutChecks)})
+	s.run(4 * time.Second)
+	s.want("phase of a node without checks", s.node("c").Phase, core.PhaseWarming)
+}
+
+func TestNodesThatReplaceAllOthersNeedNoSlowStart(t *testing.T) {
+	written := func(p *core.Pool) { p.SlowStartWritten = true }
+	s := standalone(t, cacheConfig("a"))
+	s.respond("a", core.Succeeded)
+	for _, id := range []string{"b", "a"} {
+		s.do(Configured{cacheConfig(id, withSlowStart, written)})
+		s.want("weight of "+id, s.node(core.NodeID(id)).EffectiveWeight, core.WeightOne)
+	}
+}
+
+func TestNewcomerAdoptsSessionsUnlessItHasItsShare(t *testing.T) {
+	for keeps, want := range map[core.Keeps]bool{core.KeepsSessions: false, core.KeepsConversations: true} {
+		kind := func(p *core.Pool) { p.Settings.Keeps = keeps }
+		s := standalone(t, cacheConfig("ab", withSessions, kind))
+		s.respond("a", core.Succeeded)
+		s.do(Configured{cacheConfig("abc", withSessions, kind)})
+		s.passChecks()
+		s.want("a and c are newcomers", []bool{s.node("a").Newcomer, s.node("c").Newcomer}, "[false true]")
+		s.want("cookies tell a from c", s.node("a").Tag != s.node("c").Tag, keeps == core.KeepsSessions)
+		s.run(15 * time.Minute)
+		s.putSession(1<<60, 2)
+		s.do(editsWithDrain("a", 1, 0))
+		s.want(fmt.Sprint("c adopts ", keeps), s.node("c").Newcomer, want)
+	}
 }

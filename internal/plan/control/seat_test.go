@@ -106,3 +106,11 @@ func TestCopyOfTheOnlyVoterGetsNoVoteIfThatHadPeers(t *testing.T) {
 		s.want("seats with the saved peer "+string(peer), s.seats, []Seat{want})
 	}
 }
+
+func TestStrictKeysFollowTheVoteAtOnce(t *testing.T) {
+	cfg := cacheConfig("a", withStrictOwners)
+	o := withTable(t, savedBy("p", "me p"), cfg)
+	s := joined(t, o, cfg, "p gone")
+	s.do(Stopping{Seat{"me", true, "p"}})
+	s.want("Minority after lending the vote", s.pool().Minority, true)
+}

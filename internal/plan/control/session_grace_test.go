@@ -43,3 +43,34 @@ func TestFaultOfRequestsEndsWithAGoodResponseNotAPassedCheck(t *testing.T) {
 		t.Errorf("fault after a good response = %+v, want none", f)
 	}
 }
+
+func withSessions(p *core.Pool) {
+	p.Settings.Keeps, p.Settings.Remember = core.KeepsSessions, time.Hour
+}
+
+func TestSessionsGetTheWholeGraceTimeInEachOutage(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withSessions))
+	failFor := func(d time.Duration) bool {
+		s.check("a", checkGets404)
+		s.run(d)
+		s.respond("a", core.Succeeded)
+		s.check("b", checkPasses)
+		s.check("a", checkGets404)
+		return s.node("a").InGrace
+	}
+	s.want("InGrace of a healthy node", s.node("a").InGrace, false)
+	s.respond("a", core.Failed)
+	s.run(time.Minute)
+	s.want("InGrace after 20 s, long after some errors", failFor(20*time.Second), true)
+	s.check("a", checkPasses)
+	s.want("InGrace after 20 s of the next outage", failFor(20*time.Second), true)
+	s.check("a", checkPasses)
+	s.want("InGrace after 40 s", failFor(40*time.Second), false)
+	s.do(Configured{cacheConfig("ab", withSessions, func(p *core.Pool) { p.Intent.Nodes[0].Addr = "a:81" })})
+	s.want("InGrace at another address", failFor(0), true)
+	s.refuseRequest("a")
+	s.want("InGrace after a refused request", s.node("a").InGrace, false)
+
+	s = standalone(t, cacheConfig("ab"))
+	s.want("InGrace of a cache", failFor(0), false)
+}

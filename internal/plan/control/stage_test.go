@@ -11,8 +11,11 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
+	"roost/internal/machine/idle"
 	"roost/internal/plan/catchup"
+	"roost/internal/plan/preview"
 )
 
 // stage runs one balancer in virtual time, and records its output. Unlike in a testCluster, the test plays the
@@ -206,4 +209,64 @@ func (s *stage) fetchesFrom(kind catchup.Kind) (from []core.MemberID) {
 		from = append(from, want.From...)
 	}
 	return from
+}
+
+// silence lets the checks of some nodes time out every second, while the others pass theirs.
+func (s *stage) silence(nodes string, d time.Duration) {
+	for range d / time.Second {
+		for _, n := range s.pool().Nodes {
+			if strings.Contains(nodes, string(n.ID)) {
+				s.deliverCheck(n.ID, checkTimesOut)
+			} else {
+				s.deliverCheck(n.ID, checkPasses)
+			}
+		}
+		s.run(time.Second)
+	}
+}
+
+// refuseRequest counts a request whose connection the node has refused.
+func (s *stage) refuseRequest(id core.NodeID) {
+	live := s.node(id).Live
+	live.DialError.Store(&core.DialError{Text: "connection refused", NotListening: true})
+	live.Requests.Add(1)
+	live.ConnectFail.Add(1)
+	s.run(3 * tickEvery)
+}
+
+// respond counts ten responses of the node of each letter, for different keys and clients.
+func (s *stage) respond(nodes string, result core.Result) {
+	for _, id := range nodes {
+		live := s.node(core.NodeID(id)).Live
+		for client := range uint8(10) {
+			live.Samples.Add(core.Sample{Key: keyload.Tag(live.Requests.Add(1)), Client: client, Result: result})
+			if result == core.Failed {
+				live.Errors.Add(1)
+			}
+		}
+	}
+	s.run(tickEvery)
+}
+
+// dead returns the nodes whose keys have failed over.
+func (s *stage) dead() (ids []core.NodeID) {
+	for i, n := range s.pool().Nodes {
+		if s.pool().Liveness.IsDead(core.NodeRef(i)) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// isIdle reports whether the balancer could stop ticking.
+func (s *stage) isIdle() bool { return s.World().QuietUntil() > s.now.Add(idle.Period) }
+
+// try previews a change.
+func (s *stage) try(change core.Change) *preview.Trial {
+	s.t.Helper()
+	trial, err := s.World().fork(s.now, change).try()
+	if err != nil {
+		s.t.Fatalf("preview of %+v = %v, want nil", change, err)
+	}
+	return trial
 }

@@ -52,3 +52,18 @@ func TestMovedKeysWaitUntilAllBalancersHaveTheTable(t *testing.T) {
 		}
 	}
 }
+
+func TestRoomsOfPeersWaitFromTheFirstOfSeveralTables(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("abc"))
+	s.from("p", Groups{Pools: []core.Census{{Pool: "fn", Nodes: map[core.NodeID]int{"a": 1}}}})
+	s.run(time.Second)
+	first := s.pool().Table
+	s.do(s.laterManifest(1, roomsConfig("bc")))
+	s.do(s.laterManifest(1, roomsConfig("c")))
+	if transfer := s.pool().Live.Transfer.Load(); transfer == nil || transfer.Table != first {
+		t.Errorf("Transfer = %v, want one from the first table", transfer)
+	}
+	s.from("p", Groups{})
+	s.run(settledAfter)
+	s.want("idle after the transfers", s.isIdle(), true)
+}

@@ -252,3 +252,60 @@ func BenchmarkPreviewAmong1000Nodes(b *testing.B) {
 		}
 	})
 }
+
+func TestFollowersPreviewWarnsIfItsConfigurationDiffersFromTheTable(t *testing.T) {
+	acme, wide := pinnedTo("acme", "a"), core.PinIntent{Key: "wide", Homes: 1}
+	renamed := cacheConfig("ab", withPins(acme, wide))
+	renamed.Cluster = "renamed"
+	s := ledBy(t, "p", cacheConfig("ab", withPins(acme, wide)))
+	for difference, cfg := range map[string]*core.Config{
+		"nothing":            cacheConfig("ab", withPins(acme, wide)),
+		"a node":             cacheConfig("abc", withPins(acme, wide)),
+		"a missing pin":      cacheConfig("ab", withPins(acme)),
+		"a pin's key":        cacheConfig("ab", withPins(pinnedTo("other", "a"), wide)),
+		"a pin's node":       cacheConfig("ab", withPins(pinnedTo("acme", "b"), wide)),
+		"a pin's homes":      cacheConfig("ab", withPins(acme, core.PinIntent{Key: "wide", Homes: 2})),
+		"the cluster's name": renamed,
+	} {
+		s.do(Configured{cfg})
+		s.want("Differs with "+difference, s.try(core.SetWeight{Pool: "fn", Node: "a", Weight: 5}).Differs, difference != "nothing")
+	}
+}
+
+func TestPreviewUsesTheHealthAndSessionsOfItsPool(t *testing.T) {
+	cfg := cacheConfig("abc", withSessions)
+	cfg.Pools = append(cacheConfig("z", func(p *core.Pool) { p.ID = "first" }).Pools, cfg.Pools...)
+	s := standalone(t, cfg)
+	s.check("a", checkIsRefused)
+	s.putSession(1<<60, 1)
+	s.node("b").Live.Adopted.Store(7)
+	trial := s.try(drainOf("b"))
+	s.want("nodes", names(trial.After.Table), "a b c")
+	s.want("a is dead", trial.After.Liveness.IsDead(0), true)
+	s.want("node of a session", trial.Remembered(1<<60), "b")
+	s.want("node of an unknown key", trial.Remembered(2<<60), "")
+	s.want("adopted sessions after a preview", s.node("b").Live.Adopted.Load(), 7)
+	s.do(Edited{trial.Next})
+	s.want("adopted sessions after the drain", s.node("b").Live.Adopted.Load(), 0)
+	s.want("active nodes after a repeated drain", s.try(drainOf("b")).After.ActiveNodes, 1)
+}
+
+func TestPreviewMentionsAWaitOnlyForANewNodeOfAUsedCache(t *testing.T) {
+	add := func(node string) core.Change { return core.AddNode{Pool: "fn", Node: nodesOf(node)[0]} }
+	for name, c := range map[string]struct {
+		settings []poolChange
+		change   core.Change
+		want     bool
+	}{
+		"new node":       {[]poolChange{withSlowStart}, add("d"), true},
+		"returning node": {[]poolChange{withSlowStart}, add("c"), false},
+		"drain":          {[]poolChange{withSlowStart}, drainOf("a"), false},
+		"owners":         {[]poolChange{withSlowStart, withOwners}, add("d"), false},
+		"no slow start":  {nil, add("d"), false},
+	} {
+		s := standalone(t, cacheConfig("abc", c.settings...))
+		s.respond("a", core.Succeeded)
+		s.do(Configured{cacheConfig("ab", c.settings...)})
+		s.want(name+": Delayed", s.try(c.change).Delayed, c.want)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"roost/internal/core"
 )
 
 func TestMajorityCountsEachVoteOnce(t *testing.T) {
@@ -117,4 +119,38 @@ func TestBalancersThatMissDifferentVotersReportDifferentViews(t *testing.T) {
 	if seen[0] != "p q pq" {
 		t.Errorf("UnreachableVoters is 0 with %q reachable, want that with all", seen[0])
 	}
+}
+
+func TestReturningVoterIsNoLongerListedAsUnreachable(t *testing.T) {
+	s := joined(t, savedBy("me", "me p q"), noPools(), "p, q gone")
+	s.meet("p, q")
+	s.want("unreachable voters", s.disk.manifest.Unreachable, "[]")
+}
+
+func TestFollowerForgetsAVoterThatTheLeaderRemoved(t *testing.T) {
+	s := joined(t, savedBy("p", "me p q"), noPools(), "p, q gone")
+	without := savedBy("p", "me p").Manifest
+	without.Epoch.Term++
+	s.do(ManifestReceived{Manifest: without})
+	s.want("members", s.members(), "[me p]")
+}
+
+func TestPeerVotesAsSoonAsItsManifestHasArrived(t *testing.T) {
+	s := joined(t, savedBy("p", "p me"), noPools(), "p later-term")
+	later := *s.disk.manifest
+	later.Epoch.Term++
+	s.do(ManifestReceived{Manifest: &later})
+	s.want("Majority", s.Status().Members.Majority, true)
+}
+
+func TestBalancerWithoutGossipIsNeitherAVoterNorAMinority(t *testing.T) {
+	cfg := cacheConfig("a", withStrictOwners)
+	o := withStore(withTable(t, savedBy("p", "p"), cfg))
+	o.Self = core.Member{}
+	s := newStage(t, o)
+	s.do(Configured{cfg})
+	s.want("Minority", s.pool().Minority, false)
+	s.takeLease()
+	s.commit()
+	s.want("voters", s.disk.manifest.Voters, "[p]")
 }

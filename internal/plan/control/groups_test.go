@@ -1,0 +1,65 @@
+package control
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+// roomsCensus returns a census of 64 rooms with eight connections each.
+func roomsCensus() Counted {
+	slots := make([]uint32, 4096)
+	for i := 0; i < len(slots); i += 64 {
+		slots[i] = 8
+	}
+	return Counted{[]core.Census{{Pool: "fn", Slots: slots}}}
+}
+
+func (s *stage) openRooms() {
+	s.do(roomsCensus())
+	s.run(time.Second)
+}
+
+// rangesCensus returns a census with n fine ranges.
+func rangesCensus(n core.KeyHash) Counted {
+	c := core.Census{Pool: "fn"}
+	for i := range n {
+		c.Ranges = append(c.Ranges, core.FineRange(i<<50))
+	}
+	return Counted{[]core.Census{c}}
+}
+
+func TestLargerCountsAreSentLessOftenAndOnlyWhenTheyChange(t *testing.T) {
+	for pause, census := range map[time.Duration]Counted{245 * time.Millisecond: roomsCensus(), 325 * time.Millisecond: rangesCensus(10_000)} {
+		s := ledBy(t, "p", roomsConfig("a"))
+		s.do(census)
+		s.now = s.now.Add(pause)
+		s.do(Counted{})
+		s.want(fmt.Sprint("messages within ", pause), len(allSent[Groups](s)), 1)
+		s.run(2 * time.Second)
+		s.want("messages later", len(allSent[Groups](s)), 2)
+		s.want("last message", lastSent[Groups](s), Groups{})
+	}
+}
+
+func TestStandaloneBalancerSendsNoCounts(t *testing.T) {
+	s := standalone(t, cacheConfig("a"))
+	s.openRooms()
+	s.want("messages", s.sent, "[]")
+}
+
+func TestMemoryIsReportedOnlyWhileHTTPChecksMeasureIt(t *testing.T) {
+	byHTTP := func(p *core.Pool) { p.Health.Kind = core.HealthHTTP }
+	for name, next := range map[string]*core.Config{"TCP checks": roomsConfig("ab"), "the node's removal": roomsConfig("b", byHTTP)} {
+		s := ledBy(t, "p", roomsConfig("ab", byHTTP))
+		s.check("a", core.ProbeResult{OK: true, Memory: 0.9})
+		s.run(time.Second)
+		s.want("memory", lastSent[Groups](s).Memory, "[{fn a 0.9}]")
+		s.wantLogged("short of memory", 0) // there are no groups
+		s.do(Configured{next})
+		s.run(time.Second)
+		s.want("memory after "+name, lastSent[Groups](s).Memory, "[]")
+	}
+}
