@@ -59,7 +59,7 @@ func (c *clusterState) readOnly(id core.MemberID) bool {
 func (c *clusterState) yields(id core.MemberID) bool {
 	return c.peers[id].member.NameTaken && slices.ContainsFunc(c.balancers, func(other core.MemberID) bool {
 		p := c.peers[other]
-		return other != id && other.Name() == id.Name() && !p.member.NameTaken && !c.readOnly(other) && !p.state.Draining
+		return other.Name() == id.Name() && !p.member.NameTaken && !c.readOnly(other) && !p.state.Draining
 	})
 }
 

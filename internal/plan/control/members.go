@@ -54,9 +54,8 @@ type clusterState struct {
 	proposed   *core.Manifest              // pending proposal to the store
 	held       *heldManifest               // received, but not yet installed
 
-	lastState   State // last State sent to peers; valid if stateSent
-	stateSent   bool
-	leaving     bool // see State.Leaving
+	lastState   State // last State sent to peers
+	leaving     bool  // see State.Leaving
 	condition   Condition
 	editsDigest core.Digest           // see State.Edits
 	reported    map[nodeKey]mono.Time // nodes that some balancer cannot reach, and since when
@@ -135,7 +134,7 @@ func (w *World) updateMembers(now mono.Time, members []core.Member) {
 			p.state, p.reports, p.since, p.forgotten = State{}, nil, now, false
 			p.groups, p.memory, p.caughtUp = Groups{}, nil, false
 			for id, q := range c.peers {
-				if q != p && q.member.Incarnation == m.Incarnation { // it had another name during a name conflict
+				if q.member.Incarnation == m.Incarnation { // it had another name during a name conflict
 					p.state, p.reports, p.lists, p.listsSaved = q.state, q.reports, q.lists, q.listsSaved
 					p.announced, p.announcedBy = q.announced, q.announcedBy
 					p.groups, p.memory = q.groups, q.memory
@@ -300,8 +299,8 @@ func (w *World) sendToPeers(now mono.Time, tick bool) {
 	if w.edits != nil && c.hasStore() {
 		s.Rev = w.edits.Rev
 	}
-	if s != c.lastState || !c.stateSent {
-		c.lastState, c.stateSent = s, true
+	if s != c.lastState {
+		c.lastState = s
 		w.do(PublishTopic{s}) // even without a configuration, since peers wait for it
 	}
 	if w.cfg == nil {
