@@ -181,3 +181,27 @@ func TestLentNodeCarriesNoSourcesOrHolds(t *testing.T) {
 	s := standalone(t, cacheConfig("Ab"))
 	s.want("Lend", s.World().Lend(NodeNames{"fn": {"a"}}), Addresses{"fn": {{ID: "a", Addr: "a:80", Weight: core.WeightOne}}})
 }
+
+func TestTableDoesNotWaitForANodeThatCameAndWent(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab"))
+	missed := s.laterManifest(1, cacheConfig("abc"))
+	s.do(manifestWith(t, *missed.Manifest, missed.Tables[0], cacheConfig("a")))
+	s.want("table", s.tableNodes(), "a")
+}
+
+func TestNewLeaderBuildsNoTableWhileItHoldsItsPredecessors(t *testing.T) {
+	s := awaitingAddress(t)
+	s.meet("q")
+	s.do(Configured{cacheConfig("a")})
+	s.want("table", s.tableNodes(), "a b")
+}
+
+func TestFurtherTablesDoNotHideAMissingAddress(t *testing.T) {
+	s := awaitingAddress(t)
+	s.run(maxHold)
+	s.report("p", "next-table")
+	s.do(s.laterManifest(1, cacheConfig("ac")))
+	s.want("reported as behind", lastSent[State](s).Behind, true)
+	s.run(time.Second)
+	s.want("idle while the fetch is pending", s.isIdle(), true)
+}

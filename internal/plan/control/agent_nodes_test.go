@@ -58,3 +58,21 @@ func TestLeaderKeepsTheNodesOfAnAgentUntilItHasNewsOfIt(t *testing.T) {
 		s.want("table with "+peers, s.tableNodes(), want)
 	}
 }
+
+func TestSavedReportsOfAgentsKeepNoNodes(t *testing.T) {
+	o := withTable(t, savedBy("me", "me"), cacheConfig("ac"))
+	o.SavedPeers = []SavedPeer{{Member: member("p@2"), Lists: Lists{AgentNodes: AgentNodes{"fn": {"agent": {"c"}}}}}}
+	s := joined(t, o, cacheConfig("a"), "p@2 silent")
+	s.run(syncTimeout)
+	s.want("table", s.tableNodes(), "a")
+}
+
+func TestEachCrashedAgentIsDroppedAfterItsOwnTenMinutes(t *testing.T) {
+	s := joined(t, savedBy("me", "me"), noPools(), "agent1 gone, agent2")
+	s.run(time.Minute)
+	s.reach("")
+	s.run(voterSilence - time.Minute)
+	s.want("members after ten minutes", s.members(), "[agent2 me]")
+	s.run(time.Minute)
+	s.want("members after eleven", s.members(), "[me]")
+}

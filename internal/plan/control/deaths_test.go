@@ -157,3 +157,40 @@ func TestEveryBalancerChecksANodeThatIsInDoubt(t *testing.T) {
 		s.want("the "+name+" node is left to the peers", isLeftToPeers(n), false)
 	}
 }
+
+func TestReportCountsBeforeThePeersStateHasArrived(t *testing.T) {
+	s := joined(t, withStore(savedBy("p", "me p")), cacheConfig("ab"), "p silent")
+	s.from("p", listsWith(""))
+	s.from("p", reportOnA(Refused))
+	s.want("immediate checks", s.probedNow, "[a]")
+}
+
+// After a partition, the winning side's table may never have had the node.
+func TestReportEndsWhenItsNodeLeavesTheRoster(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab"))
+	s.check("a", checkIsRefused)
+	m := *s.disk.manifest
+	m.Epoch.Seq++
+	s.do(manifestWith(t, m, nil, cacheConfig("b")))
+	s.want("reports", lastSent[[]NodeReport](s), "[]")
+}
+
+func TestUnlistedNodeIsNeitherReportedNorDead(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab"))
+	s.check("a", checkIsRefused)
+	s.run(reportTimeout)
+	s.do(Configured{cacheConfig("b")})
+	s.want("dead", s.dead(), "[]")
+	s.probedNow = nil
+	s.from("p", reportOnA(Refused))
+	s.want("immediate checks", s.probedNow, "[]")
+}
+
+func TestPeersRefusalSufficesForANodeThatIsOnlyDegradedHere(t *testing.T) {
+	s := ledBy(t, "p", cacheConfig("ab", withSessions, func(p *core.Pool) { p.Health.Fall = 2 }))
+	s.check("a", checkGets404)
+	s.from("p", reportOnA(Refused))
+	s.run(2 * reportTimeout)
+	s.want("phase", s.node("a").Phase, core.PhaseFailed)
+	s.want("InGrace", s.node("a").InGrace, true)
+}

@@ -83,3 +83,11 @@ func TestFollowerAppliesItsChangeAsSoonAsTheLeaderIsReadOnly(t *testing.T) {
 	s.report("p", "read-only")
 	s.want("table as the leader", s.tableNodes(), "a")
 }
+
+func TestBalancerThatIsWritableAgainLeadsAtOnce(t *testing.T) {
+	s := ledBy(t, "me", cacheConfig("ab"))
+	s.do(Tick{Condition{ReadOnly: true}}, Configured{cacheConfig("a")})
+	s.want("table while read-only", s.tableNodes(), "a b")
+	s.do(Tick{})
+	s.want("table", s.tableNodes(), "a")
+}

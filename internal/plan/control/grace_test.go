@@ -409,3 +409,29 @@ func TestTrafficKeepsASilentNodeAliveForTwoMinutes(t *testing.T) {
 	s.silence("a", 10*time.Second)
 	s.want("dead after two minutes", s.dead(), "[a]")
 }
+
+func TestFailedNodeKeepsItsRoomsWhileANewProcessAwaitsTheCensus(t *testing.T) {
+	cfg := roomsConfig("ab", withGrace)
+	s := joined(t, withTable(t, savedBy("me", "me"), cfg), cfg, "")
+	s.check("a", checkIsRefused)
+	s.want("dead before the census", s.dead(), "[]")
+	s.run(censusWait)
+	s.want("dead once it is known to be empty", s.dead(), "[a]")
+	s.wantLogged("its groups", 0)
+}
+
+func TestNoGraceTimeIsLoggedIfItIsTurnedOff(t *testing.T) {
+	s := standalone(t, roomsConfig("ab"))
+	s.openRooms()
+	s.silence("a", 10*time.Second)
+	s.want("dead", s.dead(), "[a]")
+	s.wantLogged("grace", 0)
+}
+
+func TestHealthyNodeIsNotReportedAsMerelyServing(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("ab"))
+	s.node("a").Live.Conns.Store(1)
+	s.check("a", checkPasses)
+	s.from("p", reportOnA(Refused))
+	s.want("report", lastSent[[]NodeReport](s), reportOnA(Reached))
+}

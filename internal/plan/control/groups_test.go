@@ -63,3 +63,22 @@ func TestMemoryIsReportedOnlyWhileHTTPChecksMeasureIt(t *testing.T) {
 		s.want("memory after "+name, lastSent[Groups](s).Memory, "[]")
 	}
 }
+
+func TestFewRangesAreSentCoarselyAndClaimNoMoveRate(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("a"))
+	s.do(rangesCensus(10))
+	s.run(time.Second)
+	s.want("fine ranges are sent", lastSent[Groups](s).Pools[0].Ranges.HasFine(), false)
+	s.want("rate without connections", s.pool().Pace.Rate, 200)
+}
+
+func TestMemoryOfNodesThatAreLeftToPeersIsNotReported(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("abcdef", func(p *core.Pool) { p.Health.Kind = core.HealthHTTP }))
+	s.check("abcdef", core.ProbeResult{OK: true, Memory: 0.5})
+	s.meet("p, q, r, s, t")
+	s.run(settledAfter)
+	s.want("nodes with a memory report", len(lastSent[Groups](s).Memory), len(s.targets))
+	s.check(string(s.targets[0].Node), core.ProbeResult{OK: true, Memory: 0.6})
+	s.run(time.Second)
+	s.want("memory after a change in the idle pool", lastSent[Groups](s).Memory[0].Used, 0.6)
+}

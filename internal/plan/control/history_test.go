@@ -72,3 +72,18 @@ func TestOnlyANewProcessAcceptsDisplacedGroupsFromAPeer(t *testing.T) {
 		s.want(fmt.Sprint("displacements in a process of age ", age), len(s.World().Histories(s.now)[0].Displaced), want)
 	}
 }
+
+func TestHistoryOfOnePoolIsNotAppliedToAnother(t *testing.T) {
+	o := savedBy("me", "me")
+	o.Histories = historyWithADrain(t)
+	o.Histories[0].Pool = "other"
+	s := joined(t, o, roomsConfig("ab", withGrace), "")
+	s.want("pools with groups", len(s.World().Histories(s.now)), 0)
+}
+
+func TestSavedHistoryIncludesTheLatestCensus(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", withGrace))
+	s.run(settledAfter)
+	s.do(rangesCensus(10))
+	s.want("pools with groups", len(s.World().Histories(s.now)), 1)
+}

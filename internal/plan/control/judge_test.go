@@ -122,3 +122,37 @@ func TestAttemptsThatEndTwiceRaiseOneAlarm(t *testing.T) {
 	}
 	s.wantLogged("finished twice", 1)
 }
+
+func TestBrokenConnectionsMoveKeysOnlyIfNoCheckCanConfirmTheFailure(t *testing.T) {
+	for want, change := range map[string]poolChange{"[]": nil, "[a]": withoutChecks} {
+		s := standalone(t, cacheConfig("abc", ejecting, change))
+		s.respond("bc", core.Succeeded)
+		s.node("a").Live.Broken.Add(10)
+		s.respond("a", core.Failed)
+		s.want("health", s.node("a").Health, core.Unhealthy)
+		s.want("dead", s.dead(), want)
+	}
+}
+
+func TestRefusedConnectionCountsEvenIfErrorsMayEjectNoNode(t *testing.T) {
+	s := standalone(t, cacheConfig("a", ejecting))
+	s.node("a").Live.Errors.Add(1)
+	s.refuseRequest("a")
+	s.want("dead", s.dead(), "[a]")
+}
+
+func TestPassedCheckCausesNoFurtherCheck(t *testing.T) {
+	s := standalone(t, cacheConfig("a"))
+	s.check("a", checkPasses)
+	s.want("immediate checks", s.probedNow, "[]")
+}
+
+func TestRequestsWaitOnlyBrieflyForAServiceThatRestarts(t *testing.T) {
+	s, local := withService(t)
+	s.do(Listed{core.Listing{Pool: "fn", Exact: true}})
+	s.respond("a", core.Succeeded)
+	s.run(time.Second)
+	local.Trouble.Store(&core.Trouble{Health: core.Checking, Reason: "restarting"})
+	s.run(core.NodeWait + time.Second)
+	s.want("RecentlyUp", s.pool().RecentlyUp, false)
+}

@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"roost/internal/core"
 )
@@ -68,4 +69,26 @@ func TestChecksTryOtherPortsOnlyForGroupsOnSeveralPorts(t *testing.T) {
 		s := standalone(t, cfg)
 		s.want("OtherAddrs", s.targets[0].OtherAddrs, want)
 	}
+}
+
+func TestRefusedRequestDoesNotShowThatSeveralUncheckedPortsAreClosed(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", withPorts("", "api"), withoutChecks, ejecting))
+	live := s.node("a").Live
+	live.Conns.Store(1)
+	s.openRooms()
+	s.refuseRequest("a")
+	live.LastData.Store(s.now)
+	s.run(5 * time.Second)
+	s.want("dead", s.dead(), "[]")
+}
+
+func TestTimeoutDoesNotShowThatAClosedListenerHasReopened(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", withPorts("api"), withGrace))
+	s.node("a").Live.Conns.Store(1)
+	s.openRooms()
+	s.check("a", checkGets404)
+	s.refuseRequest("a")
+	s.node("a").Live.ConnectFail.Add(1)
+	s.run(testGrace)
+	s.want("dead", s.dead(), "[a]")
 }

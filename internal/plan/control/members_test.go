@@ -95,3 +95,32 @@ func TestFirstNodeReportIsSentAtOnceAndFurtherOnesWithTheTick(t *testing.T) {
 	s.run(time.Second)
 	s.want("reports after it", allSent[[]NodeReport](s)[1:], "[[{fn a refused false} {fn b refused false}]]")
 }
+
+// In a large cluster, each balancer sends a State after every table and every edit.
+func TestRoutineStatesOfPeersCauseNoRebuild(t *testing.T) {
+	for _, voters := range []string{"me p", "me p r s t"} {
+		s := joined(t, savedBy("p", voters), noPools(), "p, q draining")
+		s.rebuilds = 0
+		s.report("p", "earlier-term")
+		s.now = s.now.Add(syncTimeout)
+		s.report("p", "other-edits")
+		s.want("rebuilds with the voters "+voters, s.rebuilds, 0)
+	}
+	s := joined(t, savedBy("p", "me p"), noPools(), "p, q")
+	s.rebuilds = 0
+	s.report("p", "behind")
+	s.want("rebuilds while q awaits its admission", s.rebuilds, 0)
+}
+
+func TestLostVoterIsRecordedAsSoonAsAMajorityMissesIt(t *testing.T) {
+	s := joined(t, savedBy("me", "me p q"), noPools(), "p misses-others, q gone")
+	s.want("unreachable voters while p disagrees", s.disk.manifest.Unreachable, "[]")
+	s.report("p", "")
+	s.want("unreachable voters", s.disk.manifest.Unreachable, "[q]")
+}
+
+func TestStateCarriesTheConfigurationAndTheFeaturesOfTheRelease(t *testing.T) {
+	s := joined(t, savedBy("me", "me"), noPools(), "")
+	s.want("State", lastSent[State](s), State{Epoch: s.disk.manifest.Epoch, Config: noPools().ClusterDigest.String(), Retires: true, FineRanges: true})
+	s.want("own time in the status", s.Status().Members.Members[0].Since, s.offset.UTC(s.now))
+}

@@ -42,6 +42,7 @@ func TestEachNodeThatRunsShortOfMemoryIsLoggedOnce(t *testing.T) {
 		s.check(id, core.ProbeResult{OK: true, Memory: 0.8})
 		s.run(time.Second)
 		s.wantLogged("short of memory", i+1)
+		s.wantLogged("node="+id+" memory=0.8", 1)
 	}
 	s.node("c").Live.Conns.Store(1)
 	s.check("c", checkGets404)

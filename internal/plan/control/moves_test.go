@@ -308,3 +308,47 @@ func TestFullNodeLosesUnusedSlotsOnlyInAPoolOfRawConnections(t *testing.T) {
 		s.want(fmt.Sprint("the full node has no slots with protocol ", protocol), s.poolStatus().Nodes[0].Slots == 0, want)
 	}
 }
+
+func TestRoomsOfAFailedNodeDoNotAllReturnAtOnce(t *testing.T) {
+	s := standalone(t, roomsConfig("ab"))
+	s.openRooms()
+	s.check("a", checkIsRefused)
+	s.run(time.Second)
+	s.want("connections of the dead node", s.connectionsOf(0), 0)
+	s.deliverCheck("a", checkPasses)
+	for slot, connections := range roomsCensus().Pools[0].Slots {
+		if p := s.pool(); connections > 0 && p.Table.SlotOwner(p.Liveness, uint32(slot)) == 0 {
+			t.Fatalf("the room in slot %d has returned with the node's first passed check, want it to wait", slot)
+		}
+	}
+}
+
+func TestDrainTakesTwoStepsASecondAndThenRests(t *testing.T) {
+	cfg := roomsConfig("ab", func(p *core.Pool) { p.Settings.Moves.Rate = 100 })
+	cfg.Pools = append(cfg.Pools, roomsConfig("z", func(p *core.Pool) { p.ID = "other" }).Pools...)
+	s, census := standalone(t, cfg), roomsCensus()
+	census.Pools = append(census.Pools, core.Census{Pool: "other", Waiting: 1})
+	s.do(census, editsWithDrain("a", 1, 0))
+	before := s.disk.manifest.Epoch.Seq
+	s.run(time.Second)
+	s.want("tables in a second", s.disk.manifest.Epoch.Seq-before, 2)
+	s.run(5 * time.Second)
+	s.want("the drained node is closed", s.pool().Table.Roster[0].Closed, true)
+	drained := s.pool().Table
+	s.rebuilds = 0
+	s.run(2 * time.Second)
+	s.want("rebuilds after the drain", s.rebuilds, 0)
+	s.do(Configured{cfg})
+	s.want("table after a reload", s.pool().Table.Digest, drained.Digest)
+}
+
+func TestDrainThatWaitsForIdleRoomsCausesNoRebuilds(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", func(p *core.Pool) { p.Settings.Moves.WhenIdle = true }))
+	s.do(roomsCensus(), editsWithDrain("a", 1, 0))
+	s.run(2 * time.Second)
+	s.rebuilds = 0
+	s.run(2 * time.Second)
+	s.want("rebuilds", s.rebuilds, 0)
+	s.do(editsOf(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": {Kind: core.Down}}}))
+	s.want("the node is closed once it is taken down", s.pool().Table.Roster[0].Closed, true)
+}

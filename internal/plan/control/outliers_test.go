@@ -1,6 +1,7 @@
 package control
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -155,6 +156,7 @@ func TestSuspicionAndItsEndAreShownAndLogged(t *testing.T) {
 			s.respond("a", core.Failed)
 		}
 		s.want("the status has evidence", s.poolStatus().Nodes[0].Suspicion != "", true)
+		s.want("phase of the suspect", s.node("a").Phase, core.PhaseLimited)
 		s.do(Configured{cacheConfig(c.nodes)})
 		for range 60 {
 			s.respond("abc", core.Succeeded)
@@ -163,5 +165,37 @@ func TestSuspicionAndItsEndAreShownAndLogged(t *testing.T) {
 		s.want("evidence after the node "+name, s.poolStatus().Nodes[0].Suspicion, "")
 		s.wantLogged("node is suspect", 1)
 		s.wantLogged("no longer suspect", c.acquitted)
+	}
+}
+
+func TestFewerErrorsThanTheBurstRaiseNoSuspicion(t *testing.T) {
+	s := standalone(t, cacheConfig("abc", func(p *core.Pool) { p.Health.Burst = 1000 }))
+	for range 10 {
+		s.respond("abc", core.Succeeded)
+		s.respond("a", core.Failed)
+	}
+	s.wantLogged("node is suspect", 0)
+}
+
+func TestOverloadRecallsAnEjectedNodeOnlyWithoutAHardLimit(t *testing.T) {
+	for limit, want := range map[int]bool{0: true, 20: false} {
+		s := standalone(t, cacheConfig("abcd", ejecting, func(p *core.Pool) { p.Settings.MaxInFlight = limit }))
+		s.check("d", checkGets404)
+		serve := func(d time.Duration, inFlight int64, took time.Duration) {
+			for range d / tickEvery {
+				for _, n := range s.pool().Nodes[1:3] {
+					n.Live.InFlight.Store(inFlight)
+					n.Live.Requests.Add(1)
+					n.Live.Samples.Add(core.Sample{Key: 7, Took: took})
+				}
+				s.run(tickEvery)
+			}
+		}
+		serve(20*time.Second, 1, 10*time.Millisecond)
+		s.respond("a", core.Failed)
+		s.want("health before the overload", s.node("a").Health, core.Unhealthy)
+		serve(3*time.Second, 20, 200*time.Millisecond)
+		s.want(fmt.Sprint("the ejected node takes keys with the limit ", limit), s.node("a").TakesKeys, want)
+		s.want("health of the node that fails its checks", s.node("d").Health, core.Unhealthy)
 	}
 }

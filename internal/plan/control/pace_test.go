@@ -91,3 +91,17 @@ func TestMoveRateIsSharedByTheBalancersThatNeedIt(t *testing.T) {
 		s.want("rate if p has a client of pool "+string(census.Pool), s.pool().Pace.Rate, want)
 	}
 }
+
+func TestFollowerObeysTheStrictOwnersOfTheLeadersTable(t *testing.T) {
+	o := withTable(t, savedBy("p", "p me"), cacheConfig("a", withStrictOwners))
+	s := joined(t, o, cacheConfig("a"), "p silent")
+	s.want("Minority before the leader's State", s.pool().Minority, true)
+	s.run(time.Second)
+	s.report("p", "misses-others")
+	s.want("Minority after it", s.pool().Minority, false)
+}
+
+func TestMinorityServesKeysWhoseOwnersAreNotStrict(t *testing.T) {
+	s := joined(t, savedBy("p", "p me"), cacheConfig("a", withOwners), "")
+	s.want("Minority", s.pool().Minority, false)
+}

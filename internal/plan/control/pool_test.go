@@ -99,3 +99,23 @@ func TestTablesOfRoomsAreLoggedWhenPinsOrNodesChange(t *testing.T) {
 	s.wantLogged("table restored", 1)
 	s.wantLogged("new table", 3)
 }
+
+func TestRemovedNodeIsShownUntilItsLastConnectionEnds(t *testing.T) {
+	s := standalone(t, cacheConfig("ab"))
+	s.do(Configured{cacheConfig("b")})
+	for _, connections := range []int64{1, 0} {
+		s.node("a").Live.Conns.Store(connections)
+		s.want("nodes in the status", len(s.poolStatus().Nodes), 1+connections)
+	}
+}
+
+func TestRoomsGetANewGraceTimeAtANewAddress(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", withGrace, withoutChecks, ejecting))
+	s.openRooms()
+	s.refuseRequest("a")
+	s.run(testGrace - time.Second)
+	s.do(Configured{roomsConfig("ab", withGrace, withoutChecks, ejecting, func(p *core.Pool) { p.Intent.Nodes[0].Addr = "a:81" })})
+	s.refuseRequest("a")
+	s.run(testGrace - time.Second)
+	s.want("dead", s.dead(), "[]")
+}

@@ -165,3 +165,25 @@ func TestIdleLoopWakesForASlowStart(t *testing.T) {
 		}
 	})
 }
+
+func TestBalancerIsIdleAgainAfterItsLastRequest(t *testing.T) {
+	s := standalone(t, cacheConfig("ab"))
+	s.respond("ab", core.Succeeded)
+	s.run(time.Second)
+	s.want("idle", s.isIdle(), true)
+	s.deliverCheck("a", core.ProbeResult{OK: true, Memory: 0.5})
+	s.want("idle after a cache has reported its memory", s.isIdle(), true)
+}
+
+func TestSleepingGroupsOfEachIdlePoolExpireOnTime(t *testing.T) {
+	cfg := roomsConfig("a", func(p *core.Pool) { p.Settings.Moves.Remember = 2 * time.Minute })
+	cfg.Pools = append(cfg.Pools, roomsConfig("z", func(p *core.Pool) { p.ID, p.Settings.Moves.Remember = "other", time.Minute }).Pools...)
+	s := standalone(t, cfg)
+	for _, p := range s.snapshot.Load().Pools {
+		p.Live.NoteUse(1 << 60)
+	}
+	for _, want := range []int{1, 0} {
+		s.run(70 * time.Second)
+		s.want("pools with groups", len(s.World().Histories(s.now)), want)
+	}
+}

@@ -89,10 +89,14 @@ func TestLeaderWithAMajorityChecksForUnevenNodesPeriodically(t *testing.T) {
 
 func TestRebalanceMovesNoGroupWhileThatCouldBeInVain(t *testing.T) {
 	for name, obstacle := range map[string]func(*stage){
-		"nothing":                   func(*stage) {},
-		"a degraded node":           func(s *stage) { s.check("b", checkTimesOut) },
-		"a node a peer lost":        func(s *stage) { s.from("p", []NodeReport{{Pool: "fn", Node: "b", Reach: Silent}}) },
-		"a minority":                func(s *stage) { s.reach("") },
+		"nothing":            func(*stage) {},
+		"a degraded node":    func(s *stage) { s.check("b", checkTimesOut) },
+		"a node a peer lost": func(s *stage) { s.from("p", []NodeReport{{Pool: "fn", Node: "b", Reach: Silent}}) },
+		"a minority":         func(s *stage) { s.reach("") },
+		"a node that only a peer lists": func(s *stage) {
+			s.from("p", Lists{AgentNodes: AgentNodes{"fn": {"agent": {"b"}}}})
+			s.do(Configured{roomsConfig("a")})
+		},
 		"a peer with a later table": func(s *stage) { s.report("p", "next-table") },
 		"a recent partition": func(s *stage) {
 			s.meet("p")

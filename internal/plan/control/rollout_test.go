@@ -128,3 +128,16 @@ func TestNewcomerAdoptsSessionsUnlessItHasItsShare(t *testing.T) {
 		s.want(fmt.Sprint("c adopts ", keeps), s.node("c").Newcomer, want)
 	}
 }
+
+func TestSuspectNewcomerAdoptsNoKeys(t *testing.T) {
+	s := standalone(t, cacheConfig("ab"))
+	s.respond("a", core.Succeeded)
+	s.do(Configured{cacheConfig("abc")})
+	s.passChecks()
+	s.want("Newcomer", s.node("c").Newcomer, true)
+	for range 10 {
+		s.respond("abc", core.Succeeded)
+		s.respond("c", core.Failed)
+	}
+	s.want("Newcomer after errors", s.node("c").Newcomer, false)
+}

@@ -37,6 +37,7 @@ type stage struct {
 	proposals []Propose
 	announced [][]core.Announcer
 	targets   []core.Target
+	rebuilds  int // each sets the targets
 	probedNow []core.NodeID
 	log       bytes.Buffer
 }
@@ -56,7 +57,7 @@ func newStage(t *testing.T, o Origin) *stage {
 		SetMissing:   func(kind catchup.Kind, wants []catchup.Want) { s.wants[kind] = wants },
 		Propose:      func(m *core.Manifest, tables []*core.Table) { s.proposals = append(s.proposals, Propose{m, tables}) },
 		Announced:    func(by []core.Announcer) { s.announced = append(s.announced, by) },
-		Targets:      func(targets []core.Target) { s.targets = targets },
+		Targets:      func(targets []core.Target) { s.targets, s.rebuilds = targets, s.rebuilds+1 },
 		ProbeNow:     func(_ core.PoolID, id core.NodeID) { s.probedNow = append(s.probedNow, id) },
 	})
 	return s

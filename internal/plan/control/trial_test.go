@@ -1,6 +1,7 @@
 package control
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -308,4 +309,32 @@ func TestPreviewMentionsAWaitOnlyForANewNodeOfAUsedCache(t *testing.T) {
 		s.do(Configured{cacheConfig("ab", c.settings...)})
 		s.want(name+": Delayed", s.try(c.change).Delayed, c.want)
 	}
+}
+
+func TestPreviewRefusesToDrainTheOnlyCheckedNode(t *testing.T) {
+	s := standalone(t, cacheConfig("a"))
+	s.do(Configured{cacheConfig("ab")})
+	_, err := s.World().fork(s.now, drainOf("a")).try()
+	if e, ok := errors.AsType[*core.ChangeError](err); !ok || e.Code != core.CodeLastNode {
+		t.Errorf("preview = %v, want %s", err, core.CodeLastNode)
+	}
+}
+
+func TestPreviewOfAPeersPoolWithoutATableIsRefused(t *testing.T) {
+	s, invalid := joined(t, savedBy("p", "me p"), noPools(), "p"), listsWith("ab")
+	invalid.Pools[0].Intent.Policy.Homes = 0
+	s.from("p", invalid)
+	_, err := s.World().fork(s.now, drainOf("a")).try()
+	s.want("preview", err, `the table of pool "fn" is not available yet: try again in a moment`)
+}
+
+func TestPreviewShowsThatAJoinRevivesNoPoolOfFailedOwners(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withOwners))
+	s.do(editsWithDrain("b", 1, 0))
+	s.check("a", checkGets404)
+	s.check("b", checkPasses)
+	s.want("the undrained node is dead", s.try(core.LiftHold{Pool: "fn", Node: "b"}).After.Liveness.IsDead(1), true)
+	s.check("a", checkPasses)
+	s.check("b", checkGets404)
+	s.want("an undrained node that fails its checks is dead", s.try(core.LiftHold{Pool: "fn", Node: "b"}).After.Liveness.IsDead(1), true)
 }

@@ -154,3 +154,9 @@ func TestBalancerWithoutGossipIsNeitherAVoterNorAMinority(t *testing.T) {
 	s.commit()
 	s.want("voters", s.disk.manifest.Voters, "[p]")
 }
+
+func TestReachableVotersKeepTheirOrderForGood(t *testing.T) {
+	s := joined(t, savedBy("me", "q p me"), noPools(), "p, q")
+	s.run(voterSilence + time.Second)
+	s.want("voters", s.disk.manifest.Voters, "[q p me]")
+}
