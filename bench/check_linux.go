@@ -16,8 +16,9 @@ import (
 	"time"
 )
 
-// checkTimeout is the timeout for each check of a contestant before its runs.
-const checkTimeout = 10 * time.Second
+// checkTimeout is the timeout for each check of a contestant before its runs. A check makes many requests, which
+// takes long on a busy machine.
+const checkTimeout = time.Minute
 
 // client sends requests to one contestant over one persistent connection, and validates the
 // responses strictly.

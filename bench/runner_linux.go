@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"syscall"
 	"time"
+
+	"roost/internal/machine/porttest"
 )
 
 // runner is a running contestant.
@@ -144,13 +146,13 @@ func writeFiles(files map[string]string) error {
 	return nil
 }
 
+// freePort returns a port that no other process gets before the contestant listens on it.
 func freePort() (int, error) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := porttest.Reserve()
 	if err != nil {
 		return 0, fmt.Errorf("find a free port: %w", err)
 	}
-	defer ln.Close()
-	return ln.Addr().(*net.TCPAddr).Port, nil
+	return int(netip.MustParseAddrPort(address).Port()), nil
 }
 
 // await polls until a request succeeds, which shows that the workers are ready and not just the
