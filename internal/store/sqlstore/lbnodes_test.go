@@ -102,7 +102,7 @@ func TestLbNodesShareTheFileWithFnsServer(t *testing.T) {
 		fn := raw(t, path)
 		for _, s := range []string{
 			"PRAGMA journal_mode = " + journal,
-			"PRAGMA busy_timeout = 5000",
+			"PRAGMA busy_timeout = 60000",
 			"CREATE TABLE apps (id varchar(256) NOT NULL PRIMARY KEY, name varchar(256) NOT NULL UNIQUE)",
 			"CREATE TABLE lb_nodes (address text NOT NULL PRIMARY KEY)", // as fnlb made it
 			"INSERT INTO lb_nodes VALUES ('old:8080')",
