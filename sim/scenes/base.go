@@ -102,7 +102,8 @@ func commitOf(name string) (string, error) {
 }
 
 func isModel(path string, d fs.DirEntry) bool {
-	return strings.HasSuffix(path, ".go") && !strings.HasPrefix(d.Name(), "roost")
+	connectsRoost := strings.HasPrefix(d.Name(), "roost") && d.Name() != "roost_network.go" // that file models the kernel
+	return strings.HasSuffix(path, ".go") && !connectsRoost
 }
 
 // copyModels replaces the simulator in another checkout with ours, except for the files that connect Roost.

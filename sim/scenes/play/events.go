@@ -85,6 +85,10 @@ func (w *world) happen(e scene.Event) {
 		for _, n := range nodes {
 			w.crash(n, e.For, e.Action == scene.Vanish)
 		}
+	case scene.Pause, scene.Isolate:
+		for _, n := range nodes {
+			w.cutOff(n, e.For)
+		}
 	case scene.Slow, scene.Hang, scene.Fail, scene.Checks:
 		for _, n := range nodes {
 			if p := n.process; p != nil {

@@ -10,6 +10,8 @@ import (
 const (
 	// roundTrip is the time of the network between a balancer and a node.
 	roundTrip = 0.0002
+	// firstRetransmission is the time after which the kernel first sends lost data again.
+	firstRetransmission = 0.2
 	// coldSpeed is the factor by which a process that must warm up is slower at first.
 	coldSpeed = 4
 )
@@ -106,6 +108,27 @@ func (w *world) crash(n *node, downtime float64, silent bool) {
 		}
 		w.start(n)
 	})
+}
+
+// cutOff loses a node's packets for a time. Its process goes on.
+func (w *world) cutOff(n *node, seconds float64) {
+	n.silent++
+	w.after(seconds, func() { n.silent-- })
+}
+
+// transmit calls arrive once data has passed between the process and a balancer. TCP doubles its pause after each loss.
+func (p *process) transmit(arrive func()) {
+	var send func(pause float64)
+	send = func(pause float64) {
+		switch {
+		case !p.alive():
+		case p.node.silent > 0:
+			p.after(pause, func() { send(2 * pause) })
+		default:
+			arrive()
+		}
+	}
+	send(firstRetransmission)
 }
 
 // terminate stops a node as SIGTERM does, kills it after a grace period, and then calls done.
@@ -291,10 +314,12 @@ func (p *process) end(j *job, status int) {
 		j.succeeded = true
 		j.took = p.now - j.at
 	}
-	if !j.closed {
-		j.server = p
-		j.respond(status)
-	}
+	p.transmit(func() {
+		if !j.closed {
+			j.server = p
+			j.respond(status)
+		}
+	})
 }
 
 // appendResponse appends a process's response.

@@ -47,10 +47,12 @@ type clientConn struct {
 }
 
 // Real plays a scene with one real balancer, in real time. Each node is a process that holds the node's
-// port, and passes its connections to the model. Machines that vanish are not supported.
+// port, and passes its connections to the model. Machines that fall silent are not supported.
 func Real(r Run, programs Programs) (Figures, error) {
-	if slices.ContainsFunc(r.Scene.Events, func(e scene.Event) bool { return e.Action == scene.Vanish }) {
-		return Figures{}, fmt.Errorf("scene %d: a machine cannot vanish on loopback", r.Scene.ID)
+	if slices.ContainsFunc(r.Scene.Events, func(e scene.Event) bool {
+		return e.Action == scene.Vanish || e.Action == scene.Pause || e.Action == scene.Isolate
+	}) {
+		return Figures{}, fmt.Errorf("scene %d: a machine cannot fall silent on loopback", r.Scene.ID)
 	}
 	dir, err := os.MkdirTemp("", "scene")
 	if err != nil {

@@ -249,7 +249,13 @@ func (s *socket) sendToNode(b []byte) {
 	}
 	s.bodyLeft -= len(b)
 	if s.bodyLeft == 0 {
-		s.process.submit(s.job)
+		s.lostAt = s.net.now
+		s.process.transmit(func() {
+			s.lostAt = 0
+			if !s.closed { // the engine aborts a connection with unacknowledged data
+				s.process.submit(s.job)
+			}
+		})
 	}
 }
 
@@ -312,7 +318,7 @@ func (n *network) RecvAll(ops []kernel.Op) {
 
 func (n *network) Unacked(fd int32, _ bool) bool {
 	s := n.sockets[fd]
-	return s.lostAt > 0 && n.now-s.lostAt > 0.2 // the kernel's first retransmission
+	return s.lostAt > 0 && n.now-s.lostAt > firstRetransmission
 }
 
 func (n *network) Listen(fd int32, t kernel.Token) syscall.Errno { return n.Watch(fd, t) }

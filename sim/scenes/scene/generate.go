@@ -29,6 +29,10 @@ func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
 
 func oneOf[T any](d dice, values ...T) T { return values[d.IntN(len(values))] }
 
+// FirstCut is the number from which the events of scenes are Pause and Isolate. They have a range of their own, so that
+// other scenes keep their numbers, and so that the network alone is to blame for each logout.
+const FirstCut = 1_000_000
+
 // Generate returns the scene with a number.
 func Generate(id uint64) Scene {
 	d := dice{rand.New(rand.NewPCG(id, 1))}
@@ -38,6 +42,10 @@ func Generate(id uint64) Scene {
 	d.drawNodes(&s)
 	d.drawKeys(&s)
 	d.drawClients(&s)
+	if id >= FirstCut {
+		s.Events = d.drawCuts()
+		return s
+	}
 	for range oneOf(d, 0, 1, 1, 1, 2, 2, 2, 3, 3) {
 		e := d.drawEvent(&s)
 		s.HTTPCheck = s.HTTPCheck || e.Action == Checks
@@ -165,4 +173,21 @@ func (d dice) drawFault(e *Event) {
 	case Fail:
 		e.Size = oneOf(d, 0.1, 0.3, 0.5, 1)
 	}
+}
+
+// drawCuts draws up to three faults of the network, one after the other.
+func (d dice) drawCuts() (events []Event) {
+	at := CountsFrom
+	for range oneOf(d, 1, 1, 2, 3) {
+		e := Event{Action: oneOf(d, Pause, Isolate), At: at + d.uniform(5, 30), For: d.spread(0.3, 120), Part: 1}
+		if e.Action == Pause {
+			e.Part = oneOf(d, 0, 0, 0.5)
+			e.Pick = d.uniform(0, 0.99)
+		}
+		at = math.Ceil(e.At + e.For)
+		if at < End {
+			events = append(events, e)
+		}
+	}
+	return events
 }

@@ -77,6 +77,8 @@ const (
 	Checks  Action = "checks"  // nodes fail their HTTP checks, and serve their calls
 	Crash   Action = "crash"   // processes die, and start again
 	Vanish  Action = "vanish"  // machines go silent, and return with new processes
+	Pause   Action = "pause"   // nodes are cut off, and return with their state
+	Isolate Action = "isolate" // the balancers are cut off from all nodes, but not from their clients
 	Poison  Action = "poison"  // Size calls, 20 s apart, each crash the processes that run them
 	Add     Action = "add"     // nodes join
 	Grow    Action = "grow"    // the load rises by the factor Size, and nodes join after Gap
