@@ -40,7 +40,7 @@ var (
 		format/dburl format/dockerrun format/htpasswd format/human format/pki format/proxyproto format/textfile
 		traffic/admit traffic/buffer traffic/census traffic/compress traffic/forwardauth traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/retry traffic/redirect traffic/route
 		traffic/jwt traffic/shadow traffic/sniff traffic/sticky traffic/warm traffic/wsframe
-		plan/apps plan/catchup plan/health plan/intent plan/loads plan/moves plan/outlier plan/place plan/preview plan/replica plan/rollout
+		plan/apps plan/catchup plan/health plan/intent plan/loads plan/moves plan/outage plan/outlier plan/place plan/preview plan/replica plan/rollout
 		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
 	banned = []string{"net", "net/http", "os", "os/exec", "database/sql", "log", "log/slog", "math/rand", "math/rand/v2",
 		"crypto/rand", "syscall", "unsafe", "runtime", "context", "sync"}

@@ -169,7 +169,7 @@ type NodeView struct {
 	Cut             bool // taken down by an operator or past its drain deadline; open connections are closed
 	Unannounced     bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
 	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
-	InGrace         bool // unhealthy, but still serves its sessions
+	InGrace         bool // unhealthy, but its sessions or rooms should still try it
 	Paced           bool // may still fail everything, and so pauses after each request; see Live.PacedUntil
 	Avoids          AvoidedKeys
 	Live            *Live
@@ -283,6 +283,7 @@ type Live struct {
 type DialError struct {
 	Text         string // for operators
 	NotListening bool   // nothing listens at the node's address
+	Rejected     bool   // the failure is definite, and cannot be due to lost packets or to the resolver
 }
 
 // NoteData records that data arrived from the node at now. It writes at most once a

@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/plan/outage"
 )
 
 // A node failure moves the node's keys in these steps:
@@ -16,8 +17,8 @@ import (
 //	judgeProbe, judgeTraffic  this balancer finds the node unhealthy
 //	noteReported              peers are notified, and all balancers probe the node
 //	agreeOnDeath              the balancers agree that the node has failed
-//	keepsGroups               a node with groups is not declared dead while it still
-//	                          serves them, or during the grace time (grace.go)
+//	keepsGroups               an owner is not declared dead while it keeps its
+//	                          rooms (package outage)
 //	publishDue                the next snapshot marks the node dead, and each key
 //	                          fails over to its next home
 //
@@ -54,6 +55,8 @@ type NodeReport struct {
 	// Serving is true if the node fails its health checks but its long connections from this
 	// balancer are alive.
 	Serving bool `json:"Serving,omitempty"`
+	// InDoubt is true while the node's silence does not count against it; see package outage.
+	InDoubt bool `json:"InDoubt,omitempty"`
 }
 
 const (
@@ -73,7 +76,7 @@ func (n *node) reach(p *pool) Reach {
 	switch {
 	case !n.listed || n.health.State == core.Checking || n.health.State == core.Degraded:
 		return Unknown
-	case n.health.State == core.Unhealthy && !n.deadByResponses && n.refuses:
+	case n.health.State == core.Unhealthy && !n.deadByResponses && n.outage.RejectsChecks():
 		return Refused
 	case n.health.State == core.Unhealthy && !n.deadByResponses:
 		return Silent
@@ -141,7 +144,8 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		n.recover(p)
 		return
 	}
-	silent, refused, serving, pending, observers := 0, false, false, false, 0
+	var all outage.Findings
+	silent, pending, observers := 0, false, 0
 	for _, id := range c.balancers {
 		found := n.report(p)
 		if id != c.self.ID {
@@ -151,7 +155,8 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 			found = c.peers[id].reports[key]
 		}
 		observers++
-		serving = serving || found.Serving
+		all.Serving = all.Serving || found.Serving
+		all.Counts = all.Counts || found.Reach.unreachable() && !found.InDoubt
 		switch found.Reach {
 		case Reached:
 			n.recover(p)
@@ -159,7 +164,7 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		case Silent:
 			silent++
 		case Refused:
-			refused = true
+			all.Responds = true
 		default:
 			pending = len(c.balancers) > 1
 		}
@@ -167,11 +172,11 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	switch {
 	case pending && now.Sub(since) < reportTimeout:
 		c.setTimer(since.Add(reportTimeout)) // n keeps its state until then
-	case !refused && silent < min(2, observers):
+	case !all.Responds && silent < min(2, observers):
 		n.recover(p)
 	case !n.dead:
-		n.failure.begin(now)
-		n.dead = !c.isRejoining(now) && !w.frozen(now, p, n) && !w.keepsGroups(now, p, n, serving, refused)
+		n.outage.Agree(now, all)
+		n.dead = !c.isRejoining(now) && !w.frozen(now, p, n) && !w.keepsGroups(now, p, n)
 	}
 }
 
@@ -184,7 +189,7 @@ func (p *pool) joinsFailedPool(n *node) bool {
 	failed := false
 	for _, o := range p.allNodes {
 		if o.listed && !p.awaitsCheck(o) && core.AdminStateOf(o.conf.Holds) < core.AdminDraining {
-			if !o.dead {
+			if !o.hasFailedForGood() {
 				return false
 			}
 			failed = true
@@ -194,7 +199,7 @@ func (p *pool) joinsFailedPool(n *node) bool {
 }
 
 func (n *node) report(p *pool) NodeReport {
-	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving}
+	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving, InDoubt: n.inDoubt}
 }
 
 // knowsPool reports whether a balancer's reports on a pool's nodes count. A balancer with a
@@ -294,11 +299,11 @@ func (w *World) probeTargets() []core.Target {
 }
 
 // shouldProbe reports whether this balancer probes a node. To avoid swamping the node, only three
-// balancers, chosen by rendezvous hashing, probe it unless it is starting or reported. The three are chosen
+// balancers, chosen by rendezvous hashing, probe it unless it is starting, reported or needed as a witness. The three are chosen
 // among the balancers whose reports count here; otherwise the node might never be reported.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster
-	if len(c.balancers) <= probersPerNode || p.awaitsCheck(n) {
+	if len(c.balancers) <= probersPerNode || p.awaitsCheck(n) || p.needsWitness {
 		return true
 	}
 	if c.isReported(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {

@@ -33,6 +33,11 @@ func (c *testCluster) failA(refused bool) {
 		c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: refused, Reason: "failed"}})
 		c.run(1)
 	}
+	for i := 0; !refused && i < 4; i++ { // silence counts only if it lasts while another node responds
+		c.all(Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", OK: true}})
+		c.runFor(time.Second)
+		c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Reason: "failed"}})
+	}
 }
 
 func (c *testCluster) pool(id core.MemberID) *core.PoolView { return &c.balancers[id].snap.Pools[0] }
@@ -379,7 +384,7 @@ func TestConnectionsOfAReplacedProcessKeepAFullNodeAlive(t *testing.T) {
 		s.do(Counted{[]core.Census{{Pool: pool, Nodes: map[core.NodeID]int{"a": 1}}}})
 		s.check("a", checkGets404)
 		s.wantLogged("its groups", 0)
-		s.run(fullAfter)
+		s.run(3 * time.Second)
 		s.want("dead with a connection in pool "+string(pool), s.dead(), want)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"log/slog"
 	"slices"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -30,18 +29,13 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 		// each.
 		w.do(ProbeNow{r.Pool, r.Node})
 	}
-	n.refuses, n.passedAt = r.Refused, 0
-	if r.OK {
-		n.passedAt = now
-	}
 	p.noteListenersByCheck(n, r)
 	n.unproven = n.unproven && n.health.State == core.Unhealthy
 	if p.mover != nil && n.memory != r.Memory {
 		w.activity.add(p)
 	}
 	n.memory = r.Memory
-	n.trackSilence(r, now)
-	n.fault.noteProbe(now, r, before.State)
+	w.recordCheck(now, p, n, r, before.State)
 	n.deadByResponses = n.deadByResponses && r.OK
 	w.applyHealth(now, p, n, &before)
 	w.noteCheckFailure(p, n, r.Failure, before.State)
@@ -57,15 +51,15 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 // tick, and advances their timers.
 func (w *World) judgeNodes(now mono.Time) {
 	for _, p := range w.busyPools() {
+		p.surveyNodes(now)
+		w.outcomes = w.outcomes[:0]
 		for _, n := range p.nodes {
-			if n.listed {
-				w.readTraffic(p, n)
-			}
+			w.outcomes = append(w.outcomes, w.readTraffic(p, n))
 		}
 		w.judgeOutliers(now, p) // after the counters were read, so that it has the samples of their requests
-		for _, n := range p.nodes {
+		for i, n := range p.nodes {
 			if n.listed {
-				w.judgeTraffic(now, p, n)
+				w.judgeTraffic(now, p, n, w.outcomes[i])
 			}
 		}
 		p.dropUnusedNodes()
@@ -74,17 +68,20 @@ func (w *World) judgeNodes(now mono.Time) {
 }
 
 // readTraffic takes the outcomes of a node's requests since the last tick.
-func (w *World) readTraffic(p *pool, n *node) {
-	var doubled bool
-	n.passive, doubled = n.readPassive()
+func (w *World) readTraffic(p *pool, n *node) health.Passive {
+	if !n.listed {
+		return health.Passive{}
+	}
+	passive, doubled := n.readPassive()
 	if doubled {
 		w.log(slog.LevelError, "request attempts were counted as finished twice: this is a bug in the data path", n.logAttrs(p)...)
 	}
+	return passive
 }
 
 // judgeTraffic updates one node's health with the outcomes that readTraffic took.
-func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
-	before, settings, passive := n.health, p.healthSettings(n), n.passive
+func (w *World) judgeTraffic(now mono.Time, p *pool, n *node, passive health.Passive) {
+	before, settings := n.health, p.healthSettings(n)
 	if trouble := p.troubleOf(n); trouble != nil || n.trouble != nil { // the supervisor's verdict takes precedence
 		n.reset(now)
 		n.trouble = trouble
@@ -99,7 +96,7 @@ func (w *World) judgeTraffic(now mono.Time, p *pool, n *node) {
 		return
 	}
 	if passive != (health.Passive{}) {
-		n.fault.noteRequests(now, &passive, before.State)
+		w.recordRequests(now, p, n, &passive)
 		p.noteListenersByRequests(n, &passive)
 		trouble := passive.ConnectFail+passive.Broken > 0
 		silent := p.adjustPassive(now, n, &passive)
@@ -139,8 +136,11 @@ func (p *pool) troubleOf(n *node) *core.Trouble {
 // applyHealth acts on n's current health. It updates whether n is reported, dead for all
 // balancers, or relayed through a peer, and logs a changed verdict.
 func (w *World) applyHealth(now mono.Time, p *pool, n *node, before *health.Node) {
-	if mine, serving := n.reach(p), w.isServing(now, p, n); mine != n.lastReach || serving != n.serving {
-		n.lastReach, n.serving = mine, serving
+	p.weighSilence(now, n)
+	mine, serving := n.reach(p), w.isServing(now, p, n)
+	inDoubt := p.holdsState() && mine == Silent && n.outage.InDoubt()
+	if mine != n.lastReach || serving != n.serving || inDoubt != n.inDoubt {
+		n.lastReach, n.serving, n.inDoubt = mine, serving, inDoubt
 		key := nodeKey{p.conf.ID, n.conf.ID}
 		w.noteReported(now, key, mine)
 		w.reportsPending = w.reportsPending || w.cluster.isReported(key)
@@ -214,6 +214,7 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 		last := takeDialError(n.live)
 		passive.LastReason = last.Text
 		passive.NotListening = last.NotListening
+		passive.Rejected = last.Rejected
 	case passive.Broken > 0: // includes a node that rejects our certificate after the handshake
 		passive.LastReason = cmp.Or(takeDialError(n.live).Text, "connections broke before a response")
 	case passive.Errors > 0:
@@ -251,48 +252,4 @@ func (p *pool) adjustPassive(now mono.Time, n *node, passive *health.Passive) (s
 
 func (n *node) isEjectedForResponses() bool {
 	return n.health.State == core.Unhealthy && n.deadByResponses
-}
-
-const (
-	// lostAfter is how long a dead node must be silent before its connections are closed. Including
-	// the probes that detect the failure, that is about 8 s. A network switch reconverges sooner,
-	// and clients that are stuck on a dead machine can reconnect to the next home.
-	lostAfter = 5 * time.Second
-	// lostInPanic replaces lostAfter while no node is healthy. This balancer may itself be cut off,
-	// and clients have no better node to go to.
-	lostInPanic = 15 * time.Second
-)
-
-// trackSilence records whether a probe got any response, successful or not.
-func (n *node) trackSilence(r *core.ProbeResult, now mono.Time) {
-	switch {
-	case r.OK || r.Refused:
-		n.silence.from = 0
-		return
-	case n.silence.from == 0:
-		n.silence.from = now
-	}
-	n.silence.to = now
-}
-
-// endLostConns decides whether to close the connections to n. Upgraded and raw connections may be
-// idle for days, and TCP takes minutes to detect a dead machine. The node must be dead for all
-// balancers and respond to neither probes nor clients. A node that refuses or fails probes may be
-// shutting down gracefully, and one that was ejected for errors still works for other clients.
-func (w *World) endLostConns(now mono.Time, p *pool, n *node) {
-	after := lostAfter
-	if p.inPanic {
-		after = lostInPanic
-	}
-	lastData := max(n.silence.from, n.live.LastData.Load())
-	lost := n.dead && n.silence.from != 0 && n.silence.to.Sub(lastData) >= after
-	switch was := n.live.Lost.Load() != 0; {
-	case lost && !was:
-		n.live.Lost.Store(now)
-		if open := n.live.Conns.Load(); open > 0 {
-			w.log(slog.LevelWarn, "closing connections to an unhealthy node", append(n.logAttrs(p), slog.Int64("connections", open))...)
-		}
-	case was && !lost:
-		n.live.Lost.Store(0)
-	}
 }

@@ -85,7 +85,7 @@ func TestConnectionsToASilentCacheAreClosedUntilItResponds(t *testing.T) {
 		s := standalone(t, cacheConfig("ab"))
 		live := s.node("a").Live
 		live.Conns.Store(1)
-		s.silence("a", 2*lostAfter)
+		s.silence("a", 10*time.Second)
 		s.want("lost after 10 s", live.Lost.Load() != 0, true)
 		ends(s)
 		s.want("lost after "+name, live.Lost.Load() != 0, false)
@@ -96,7 +96,7 @@ func TestConnectionsToASilentCacheAreClosedUntilItResponds(t *testing.T) {
 
 func TestConnectionsStayOpenLongerWhileNoNodeIsHealthy(t *testing.T) {
 	s := standalone(t, cacheConfig("ab"))
-	s.silence("ab", 2*lostAfter)
+	s.silence("ab", 10*time.Second)
 	s.want("lost after 10 s", s.node("a").Live.Lost.Load() != 0, false)
 }
 

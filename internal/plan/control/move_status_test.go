@@ -46,7 +46,7 @@ func TestEachNodeThatRunsShortOfMemoryIsLoggedOnce(t *testing.T) {
 	}
 	s.node("c").Live.Conns.Store(1)
 	s.check("c", checkGets404)
-	s.run(fullAfter + time.Second)
+	s.run(4 * time.Second)
 	s.wantLogged("short of memory", 2)
 }
 

@@ -120,7 +120,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 			in.Nodes[i].Doubted = true
 			continue
 		}
-		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept.status(),
+		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: statusOfRooms(n.rooms),
 			Outlier: n.outlier.Suspect(),
 			Doubted: n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {

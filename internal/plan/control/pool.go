@@ -10,6 +10,7 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/core/mono"
 	"roost/internal/plan/health"
+	"roost/internal/plan/outage"
 	"roost/internal/plan/outlier"
 	"roost/internal/plan/rollout"
 )
@@ -35,16 +36,19 @@ type pool struct {
 	rollout        rollout.State
 	gains          rollout.Gains // of table, until updateNodes has applied them
 	createdAt      mono.Time
+	others         outage.Others
 
-	view     core.PoolView // as last published
-	viewedAt mono.Time     // when view was built
-	inPanic  bool          // no node takes traffic
-	cutOff   bool          // no node is directly reachable, so relays through peers are used
-	stale    bool          // the view is out of date
-	urgent   bool          // a node has started or stopped taking traffic since the view was built
-	busy     bool          // see activity
-	used     bool          // a node has had requests
-	facts    *poolFacts    // nil if out of date
+	view         core.PoolView // as last published
+	viewedAt     mono.Time     // when view was built
+	inPanic      bool          // no node takes traffic
+	cutOff       bool          // no node is directly reachable, so relays through peers are used
+	stale        bool          // the view is out of date
+	urgent       bool          // a node has started or stopped taking traffic since the view was built
+	busy         bool          // see activity
+	stranded     bool          // all owners have failed for good; see isDead
+	needsWitness bool          // a node is silent, and no other has responded since
+	used         bool          // a node has had requests
+	facts        *poolFacts    // nil if out of date
 }
 
 // node holds the control state of one node in a pool.
@@ -56,32 +60,30 @@ type node struct {
 	live         *core.Live
 	counters     counters // last values read from live
 	health       health.Node
-	startedAt    mono.Time      // see core.Target
-	passive      health.Passive // outcomes of the requests in the current tick
-	trouble      *core.Trouble  // of a local service, as last applied to health
+	startedAt    mono.Time     // see core.Target
+	trouble      *core.Trouble // of a local service, as last applied to health
 	outlier      outlier.Node
 	verdict      verdict
-	passedAt     mono.Time                    // time of the last probe if it passed, else 0
-	checkFailure core.CheckFailure            // of the last probe
-	silence      struct{ from, to mono.Time } // times of the first and last consecutive unanswered probes; from is 0 if none
-	failure      failure
-	fault        fault
+	checkFailure core.CheckFailure // of the last probe
+	outage       outage.Record
 	ports        *core.NodePorts
 	memory       float64         // memory use reported by the last probe
 	via          *core.RelayPath // relay through a peer; nil if there is none
 
 	// Small fields are kept together, so that the struct fits into 1 KiB.
 	ref             core.NodeRef
-	listed          bool  // false if no source lists the node any more
-	inFirstTable    bool  // had a weight in the first table that this process used
-	unproven        bool  // has not been healthy since startedAt
-	withheld        bool  // gets no traffic while it awaits a check
-	deadByResponses bool  // unhealthy because of bad responses, not silence
-	closed          bool  // it listens on none of the ports for traffic; see leaving.go
-	refuses         bool  // the last probe failed, but the machine responded
-	lastReach       Reach // last Reach seen by applyHealth
-	serving         bool  // see NodeReport.Serving
-	dead            bool  // dead for all balancers, so its keys have moved
+	listed          bool         // false if no source lists the node any more
+	inFirstTable    bool         // had a weight in the first table that this process used
+	unproven        bool         // has not been healthy since startedAt
+	withheld        bool         // gets no traffic while it awaits a check
+	deadByResponses bool         // unhealthy because of bad responses, not silence
+	closed          bool         // it listens on none of the ports for traffic; see leaving.go
+	lastReach       Reach        // last Reach seen by applyHealth
+	serving         bool         // see NodeReport.Serving
+	inDoubt         bool         // see NodeReport.InDoubt
+	hasGroups       bool         // see outage.Facts
+	rooms           outage.Rooms // the last verdict
+	dead            bool         // dead for all balancers, so its keys have moved
 }
 
 // maxTableLogs is the number of new tables that one rebuild logs at level Info. Further ones are
@@ -309,10 +311,10 @@ func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (start
 func (n *node) reset(now mono.Time) {
 	n.health = health.Node{Since: now}
 	n.outlier = outlier.Node{}
-	n.deadByResponses, n.refuses, n.serving, n.failure = false, false, false, failure{}
+	n.deadByResponses, n.serving, n.inDoubt = false, false, false
 	n.closed = false
-	n.silence.from = 0
-	n.fault = fault{}
+	n.outage = outage.Record{}
+	n.rooms = outage.RoomsUndisputed
 	n.trouble = nil
 	n.live.Lost.Store(0)
 	n.counters = readCounters(n.live)
@@ -441,11 +443,11 @@ func (p *pool) weight(now mono.Time, n *node) uint32 {
 func (p *pool) checkView(now mono.Time, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
-	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(n) != v.InGrace
+	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(now, n) != v.InGrace
 	p.urgent = p.urgent || n.outlier.Avoids() != v.Avoids || n.outlier.Paced() != v.Paced
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
-	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || n.dead != p.view.Liveness.IsDead(n.ref)
+	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || p.isDead(n) != p.view.Liveness.IsDead(n.ref)
 }
 
 // buildView rebuilds the pool's view.
@@ -454,6 +456,7 @@ func (p *pool) buildView(now mono.Time) {
 	dead := make([]uint64, (len(p.nodes)+63)/64)
 	open := 0
 	p.cutOff = false
+	p.surveyNodes(now)
 	p.admitIfAlone(now)
 	p.cutOff = !p.takesTraffic(now)
 	for i, n := range p.nodes {
@@ -469,7 +472,7 @@ func (p *pool) buildView(now mono.Time) {
 			open++
 		}
 		x.EffectiveWeight = p.weight(now, n)
-		x.InGrace = p.inGrace(n)
+		x.InGrace = p.inGrace(now, n)
 		x.Avoids = n.outlier.Avoids()
 		x.Paced = n.outlier.Paced()
 		x.Phase = p.phase(now, n, nil)
@@ -477,7 +480,7 @@ func (p *pool) buildView(now mono.Time) {
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns
 		}
-		if n.listed && n.dead {
+		if n.listed && p.isDead(n) {
 			dead[i>>6] |= 1 << (i & 63)
 		}
 		v.Nodes[i] = x

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/plan/health"
 )
 
 func TestUnhealthyNodeKeepsItsSessionsWhileItIsReachableAndInGrace(t *testing.T) {
@@ -27,20 +26,6 @@ func TestUnhealthyNodeKeepsItsSessionsWhileItIsReachableAndInGrace(t *testing.T)
 		if n := c.pool("lb2").Nodes[0]; n.InGrace != step.want || n.EffectiveWeight != 0 {
 			t.Errorf("step %d: InGrace = %t with weight %d, want %t and 0", i, n.InGrace, n.EffectiveWeight, step.want)
 		}
-	}
-}
-
-func TestFaultOfRequestsEndsWithAGoodResponseNotAPassedCheck(t *testing.T) {
-	var f fault
-	f.noteRequests(1, &health.Passive{Errors: 5}, core.Healthy)
-	f.noteProbe(2, &core.ProbeResult{OK: true}, core.Unhealthy)
-	f.noteRequests(3, &health.Passive{Errors: 5}, core.Healthy)
-	if want := (fault{first: 1, last: 3}); f != want {
-		t.Errorf("fault after a second ejection = %+v, want %+v", f, want)
-	}
-	f.noteRequests(4, &health.Passive{Good: 1}, core.Unhealthy)
-	if f != (fault{}) {
-		t.Errorf("fault after a good response = %+v, want none", f)
 	}
 }
 

@@ -229,7 +229,7 @@ func (s *stage) silence(nodes string, d time.Duration) {
 // refuseRequest counts a request whose connection the node has refused.
 func (s *stage) refuseRequest(id core.NodeID) {
 	live := s.node(id).Live
-	live.DialError.Store(&core.DialError{Text: "connection refused", NotListening: true})
+	live.DialError.Store(&core.DialError{Text: "connection refused", NotListening: true, Rejected: true})
 	live.Requests.Add(1)
 	live.ConnectFail.Add(1)
 	s.run(3 * tickEvery)

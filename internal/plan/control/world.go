@@ -8,6 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/plan/health"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/moves"
@@ -28,7 +29,8 @@ const (
 
 // World holds the entire control state. It is not safe for concurrent use.
 type World struct {
-	judged []*outlier.Node // scratch for judgeOutliers
+	judged   []*outlier.Node  // scratch for judgeOutliers
+	outcomes []health.Passive // reused by judgeNodes
 
 	startedAt      mono.Time // time of the first event
 	offset         mono.Offset

@@ -62,6 +62,7 @@ type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
 	NotListening                      bool   // the last connection has failed because nothing listens
+	Rejected                          bool   // as in core.DialError, for the last connection
 	LastReason                        string // cause of a failure, for operators; may be empty
 }
 

@@ -124,6 +124,10 @@ func (n *Node) Steady() bool {
 // FailsAlone reports whether the node's errors stand out from those of the other nodes.
 func (n *Node) FailsAlone() bool { return n.failing }
 
+// idleAfter is the length of a run of errors after which the sessions that a node served before it no longer excuse the
+// node. It equals their grace.
+const idleAfter = 30 * time.Second
+
 // AtFault reports whether a node's consecutive errors are its own fault. Without a comparison with other
 // nodes, that takes Burst sources of errors, or more than the keys that it spares. A single source suffices
 // only if the pool has no other key.
@@ -134,7 +138,8 @@ func (p *Pool) AtFault(n *Node) bool {
 		return true
 	case sources > 1:
 		spared := n.served.all() &^ (n.failedKeys | n.errorRun.left)
-		return sources >= p.Burst || sources > spared.Len()
+		sparedAreIdle := p.KeysStay && n.errorRun.last.Sub(n.errorRun.first) >= idleAfter
+		return sources >= p.Burst || sources > spared.Len() || sparedAreIdle
 	}
 	return n.failedKeys.Len() == 1 && p.served.all()&^n.failedKeys == 0
 }

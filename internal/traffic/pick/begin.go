@@ -20,6 +20,7 @@ type Request struct {
 	Awaited core.NodeRef
 
 	session bool
+	own     ownNode
 	binds   bool // the key moves to the node of the last attempt if that accepts the request
 }
 
@@ -50,6 +51,9 @@ func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time)
 	if c.refusal != core.NotRefused {
 		decrementInFlight(p.Live, &a)
 		r.Awaited = c.node
+		if r.own == foundSilent {
+			r.own = awaitsSilent
+		}
 		return core.Attempt{}, c.refusal
 	}
 
@@ -57,6 +61,10 @@ func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time)
 	s.countAtNode(&a, c)
 	r.session = s.followsSlot && c.why != core.WhyHot && s.keyStays()
 	r.binds = false
+	r.own = elsewhere
+	if c.ownNode {
+		r.own = atOwnNode
+	}
 	if remembers {
 		conv.record(&s, &a, c.why)
 	} else if r.session && !k.Stays {

@@ -53,6 +53,7 @@ type choice struct {
 	refusal core.Refusal
 	spilled bool // overflowed past the homes because of load
 	adopted bool // see chooseAdopter
+	ownNode bool // the node has the request's session
 }
 
 func refuse(r core.Refusal) choice { return choice{node: core.NoNode, refusal: r} }

@@ -51,10 +51,14 @@ func (r *Request) endAttempt(f *retry.Facts, now mono.Time) (core.Step, retry.Re
 	Release(f.Attempt)
 	f.Kind = r.Kind
 	f.Session = r.session
+	f.AtOwnNode = r.own == atOwnNode && !r.PeerDialFailed
 	if f.Outcome.Busy {
 		f.Others = otherNodes(f.Pool, f.Attempt.Key, &r.History, now)
 	}
 	step, reason := r.History.Next(f)
+	if reason == retry.OwnNodeSilent {
+		r.own = foundSilent
+	}
 	if step == core.StepRetry {
 		f.Pool.Live.Retries.Add(1)
 	}
@@ -97,6 +101,9 @@ func CountUnacked(p *core.PoolView, a *core.Attempt, began, now mono.Time) {
 // retransmitting. The history of r must refer to the nodes of p.
 func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, r *Request, rnd uint64, now mono.Time) bool {
 	if _, forbidden := retry.ForbidsResend(p, replay, sent); forbidden {
+		return false
+	}
+	if r.own == atOwnNode && keepsSessionsOnSamePath(p, a) {
 		return false
 	}
 	s := search{pool: p, request: r, key: k, rnd: rnd, now: now, total: nextLoad(p), ending: a.Live}

@@ -20,7 +20,8 @@ import (
 //     no node is open, or with fallback: refuse. If fallback names a pool, it has gone there already (fallback.go).
 //  4. The request waits for up to hold_for if it has failed at the owner, if the owner is in backoff after a failed
 //     connect, or if the owner has no address. It never takes another node by itself. A new owner ends the wait, and
-//     so does a path through a peer, to which neither the failure nor the backoff applies.
+//     so does a path through a peer, to which neither the failure nor the backoff applies. The backoff does not apply
+//     either while the owner's silence may be only a pause.
 //  5. If hold_for is 0 or the node is a stand-in, the request ignores the backoff, and is refused instead of waiting.
 //  6. If the owner is at its hard limit, the request waits for a slot there.
 
@@ -41,7 +42,8 @@ func chooseForRoom(s *search) choice {
 
 	outOfReach := s.cannotTryOwner(owner)
 	mayWait := p.Table.Policy.HoldFor > 0 && !standsIn
-	if mayWait && (outOfReach || s.node(owner).InBackoff(s.now)) {
+	avoided := s.node(owner).InBackoff(s.now) && !s.node(owner).InGrace
+	if mayWait && (outOfReach || avoided) {
 		return refuse(core.RefusedOwnerInDoubt)
 	}
 	if outOfReach {

@@ -12,13 +12,13 @@ import (
 // A node cannot serve a session if it
 //
 //   - is removed, or an operator has taken it down,
-//   - is unhealthy here or for the whole cluster, and its grace for sessions is over (see docs/uses/sessions.md),
-//   - is in backoff, which lasts for a second after a failed connect,
-//   - has failed this request in any other way than by a broken connection, after which it is tried again, or
+//   - is unhealthy here or for the whole cluster, and has lost its sessions (package outage),
+//   - has just refused a connection,
+//   - has failed this request in any other way than by a broken connection or by silence (session_silence.go), or
 //   - is draining, and the session has been unused for the pool's remember.
 //
 // The first of these rules that gives a node which can serve the session decides. Once that node has responded, the
-// session stays there.
+// session stays there. A node in backoff, which lasts for a second after a failed connect, serves only the sessions that it has.
 //
 //  1. The session takes the node that Roost's own cookie names. For an unknown node, the request first waits for the
 //     next table.
@@ -87,8 +87,8 @@ func (sess *session) byCookie(s *search) (_ choice, ok bool) {
 	if s.awaitsTable(named, age) {
 		return refuse(core.RefusedUnknownNode), true
 	}
-	if s.servesSessions(named) && !(s.node(named).Draining && sess.cookieIsIdle(s, age)) {
-		return s.chooseOrWait(named, core.WhyCookie), true
+	if s.servesOwnSessions(named) && !(s.node(named).Draining && sess.cookieIsIdle(s, age)) {
+		return s.chooseOwnNode(named, core.WhyCookie), true
 	}
 	sess.former = named
 	return choice{}, false
@@ -113,7 +113,7 @@ func (sess *session) byMemory(s *search) (_ choice, ok bool) {
 	case known.Found && s.awaitsTable(known.Node, known.Age):
 		return refuse(core.RefusedUnknownNode), true
 	case s.keepsSession(sess.memory, known):
-		return s.chooseOrWait(known.Node, core.WhyRemembered), true
+		return s.chooseOwnNode(known.Node, core.WhyRemembered), true
 	case s.key.MayBeNew && sess.memory.PlacesByLoad(known, s.pool.Settings.NewKeys, s.now):
 		// Propose returns the same node to all concurrent requests of the key.
 		if ref := sess.memory.Propose(s.hash, s.leastBusy(core.RowLen)); s.servesSessions(ref) {
@@ -150,18 +150,22 @@ func (sess *session) mayTryFormer(s *search) bool {
 	return s.node(sess.former).Listed && !s.wasTried(sess.former)
 }
 
-// servesSessions reports whether this request could be served by a node that has its session. ref may be NoNode.
-func (s *search) servesSessions(ref core.NodeRef) bool {
+// servesOwnSessions reports whether this request could be served by a node that has its session. ref may be NoNode.
+func (s *search) servesOwnSessions(ref core.NodeRef) bool {
 	if ref == core.NoNode {
 		return false
 	}
-	n := s.node(ref)
-	return n.KeepsSessions && !n.InBackoff(s.now) && !s.wasTried(ref)
+	return s.node(ref).KeepsSessions && !s.wasTried(ref) && !s.hasJustRefused(ref)
+}
+
+// servesSessions is like servesOwnSessions, for a node that is not known to have the session.
+func (s *search) servesSessions(ref core.NodeRef) bool {
+	return s.servesOwnSessions(ref) && !s.node(ref).InBackoff(s.now)
 }
 
 // keepsSession reports whether a session stays on its remembered node.
 func (s *search) keepsSession(m choices.Memory, known choices.Choice) bool {
-	return s.servesSessions(known.Node) && !(s.node(known.Node).Draining && m.Idle(known, s.now))
+	return s.servesOwnSessions(known.Node) && !(s.node(known.Node).Draining && m.Idle(known, s.now))
 }
 
 // findTag returns the node with a tag, or NoNode.

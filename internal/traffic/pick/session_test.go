@@ -192,13 +192,14 @@ func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
 	}
 }
 
-func TestSessionLeavesANodeInGraceThatIsInBackoff(t *testing.T) {
+func TestSessionLeavesANodeInGraceThatHasJustRefused(t *testing.T) {
 	const own = 2
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	kill(p, own)
 	p.Nodes[own].InGrace = true
 	begin(t, p, cookieOf(p, own, 1), &pick.Request{}, own, core.WhyCookie)
 	p.Nodes[own].Live.BackoffUntil.Store(now + 1)
+	p.Nodes[own].Live.DialError.Store(&core.DialError{Rejected: true})
 	if got := visit(t, p, cookieOf(p, own, 1), 0, now); got == own {
 		t.Errorf("the session went to node %d, which is in backoff; want another node", got)
 	}

@@ -28,7 +28,7 @@ func TestSessionStaysWhileItsNodeCanServeIt(t *testing.T) {
 		{[]string{"ejected", "in grace"}, true},
 		{[]string{"ejected"}, false},
 		{[]string{"dead"}, false},
-		{[]string{"in backoff"}, false},
+		{[]string{"in backoff"}, true},
 		{[]string{"down"}, false},
 		{[]string{"unannounced"}, false},
 	} {

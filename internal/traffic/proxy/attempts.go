@@ -199,6 +199,9 @@ func (x *attempts) choose(rnd uint64, now mono.Time) core.Refusal {
 	if refused == core.RefusedTried && x.cannotStart(x.Attempt.Live) {
 		return core.RefusedService
 	}
+	if x.hasWaitedOutSilence(refused, now) {
+		return core.RefusedOwner
+	}
 	if refused != core.NotRefused {
 		return x.asOutage(refused)
 	}
@@ -349,6 +352,7 @@ func (x *attempts) reportDialError(fault core.Fault, cause error) {
 	if last := x.Attempt.Live.DialError.Load(); last == nil || last.Text != x.Record.Cause {
 		// The failed dial has already allocated its error.
 		_, notListening := errors.AsType[NotListeningError](cause)
-		x.Attempt.Live.DialError.Store(&core.DialError{Text: x.Record.Cause, NotListening: notListening})
+		rejected := fault != core.FaultConnect && fault != core.FaultResolve
+		x.Attempt.Live.DialError.Store(&core.DialError{Text: x.Record.Cause, NotListening: notListening, Rejected: rejected})
 	}
 }

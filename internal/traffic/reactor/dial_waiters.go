@@ -89,14 +89,14 @@ func (l *loop) runWaiter(d *dialing) {
 	}
 }
 
-// park makes d wait for its key's owner, or for a ready node. It returns false if the pool's hold time has elapsed or
+// park makes d wait for its key's owner, for the node of its session, or for a ready node. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
 func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool {
 	limit := pool.Table.Policy.HoldFor
 	if pool.MajorityInDoubt {
 		limit = core.MajorityWait
 	}
-	if refusal == core.RefusedEmpty {
+	if refusal == core.RefusedEmpty || pool.KeepsSessions() {
 		limit = core.NodeWait
 	}
 	if !l.mayPark(d, limit) {

@@ -164,10 +164,16 @@ func newlyUnreachable(before, after *core.Snapshot) bool {
 		}
 		was, is := before.Pools[i].Nodes, after.Pools[i].Nodes
 		for j := range is {
-			if unreachable(&is[j]) && (j >= len(was) || was[j].Live != is[j].Live || !unreachable(&was[j]) || was[j].Via != is[j].Via) {
+			if unreachable(&is[j]) && (j >= len(was) || !equallyUnreachable(&was[j], &is[j])) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// equallyUnreachable reports whether the requests that wait on an unreachable node have no new alternative.
+func equallyUnreachable(was, is *core.NodeView) bool {
+	sameChoices := was.Via == is.Via && was.InGrace == is.InGrace
+	return was.Live == is.Live && unreachable(was) && sameChoices
 }

@@ -10,6 +10,7 @@ import (
 //  1. A response stands, unless it is a 503.
 //  2. Nothing is retried once the client has a part of the response, and early data never is.
 //  3. In an outage, the request goes on to the next node or waits for one (outage.go). That uses no try.
+//     If the node of its session is silent, it waits for that one.
 //  4. After a busy response, the request goes to another node, unless it is bound to this one.
 //  5. After a fault, it depends on how far the request got; see afterFault.
 //
@@ -18,14 +19,15 @@ import (
 
 // Facts describes an attempt that has ended, and its request.
 type Facts struct {
-	Pool    *core.PoolView
-	Attempt *core.Attempt
-	Outcome *core.Outcome
-	Replay  core.Replay
-	Kind    core.RequestKind
-	Session bool   // the request belongs to a session, which another node does not have
-	Excused bool   // the client has caused the failure, which therefore says nothing about the node
-	Others  Others // needed only after a busy response
+	Pool      *core.PoolView
+	Attempt   *core.Attempt
+	Outcome   *core.Outcome
+	Replay    core.Replay
+	Kind      core.RequestKind
+	Session   bool   // the request belongs to a session, which another node does not have
+	AtOwnNode bool   // the attempt went to the node that has that session, which has refused no relaying peer
+	Excused   bool   // the client has caused the failure, which therefore says nothing about the node
+	Others    Others // needed only after a busy response
 }
 
 // Others describes the nodes that a request may use, and has not tried.
@@ -71,6 +73,9 @@ func (h *History) decide(f *Facts) Reason {
 		return ResponseBegun
 	case f.Replay.EarlyData:
 		return EarlyData
+	case f.waitsForOwnNode():
+		h.Allow(f.Attempt.Node)
+		return OwnNodeSilent
 	case h.waitsForDownNode(f):
 		return NodeDown
 	case h.WaitsForLoadingNode(f):

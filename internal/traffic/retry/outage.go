@@ -54,6 +54,18 @@ func (h *History) IsOutage(p *core.PoolView, r core.Refusal) bool {
 	return r == core.RefusedEmpty
 }
 
+// waitsForOwnNode reports whether the attempt has met silence at the node of its session. One request cannot tell
+// whether the node or the network has failed, so it leaves that decision to the control plane.
+func (f *Facts) waitsForOwnNode() bool {
+	o := f.Outcome
+	silent := isUnacknowledged(o.Fault) || o.Fault == core.FaultResolve
+	if !f.AtOwnNode || !silent || f.Attempt.Addr == "" {
+		return false
+	}
+	_, forbidden := ForbidsResend(f.Pool, f.Replay, o.Sent)
+	return !forbidden && o.Stage <= core.StageHead
+}
+
 func (h *History) waitsForDownNode(f *Facts) bool {
 	return f.Outcome.Stage == core.StageConnect && f.couldNotConnect() && h.mayWait(f)
 }

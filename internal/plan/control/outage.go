@@ -1,0 +1,124 @@
+package control
+
+import (
+	"cmp"
+	"log/slog"
+	"slices"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/plan/outage"
+)
+
+// This file applies the verdicts of package outage. outage_evidence.go collects their input.
+
+// servingFor is how long data received from an unhealthy node counts as proof that it works. It
+// is twice the usual MQTT keep-alive interval.
+const servingFor = 2 * time.Minute
+
+// keeps returns what n keeps if it is failing.
+func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
+	return outage.Decide(&n.outage, &outage.Facts{
+		Now:         now,
+		Others:      p.others,
+		HasSessions: p.conf.Settings.Keeps == core.KeepsSessions && !p.hasOwners(),
+		HasOwners:   p.hasOwners(),
+		HasGroups:   n.hasGroups,
+		RoomGrace:   p.conf.Settings.Moves.Grace,
+		HasFallback: p.conf.Settings.Fallback != "",
+		InPanic:     p.inPanic,
+		Dead:        n.dead,
+		FailsAlone:  n.outlier.FailsAlone(),
+		LastData:    n.live.LastData.Load(),
+	})
+}
+
+func (p *pool) hasOwners() bool { return p.conf.Intent.Policy.Owner != core.Shared }
+
+// inGrace returns core.NodeView.InGrace for n.
+func (p *pool) inGrace(now mono.Time, n *node) bool {
+	if p.hasOwners() {
+		return n.inDoubt
+	}
+	return (n.health.State == core.Unhealthy || n.dead) && p.keeps(now, n).Sessions
+}
+
+// isDead reports whether requests treat n as dead. Stranded nodes count only all at once: then no room changes its
+// owner, and the pool's fallback applies.
+func (p *pool) isDead(n *node) bool {
+	return n.dead || p.stranded && n.rooms == outage.RoomsStranded
+}
+
+// recover ends the agreement on a node's failure.
+func (n *node) recover(p *pool) {
+	n.dead = false
+	n.rooms = outage.RoomsUndisputed
+	n.outage.Disagree(n.health.State == core.Checking && p.healthSettings(n).Kind == core.HealthNone)
+}
+
+// isServing reports whether a node that fails its health checks still has live long connections
+// from this balancer, as a broker at its connection limit does. If the node's machine responds, open connections
+// count as alive, because it would have closed those of an exited program. Otherwise they must carry traffic.
+func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
+	if p.mover == nil || !n.reach(p).unreachable() || p.isLeaving(n) {
+		return false
+	}
+	// The census includes the connections of replaced processes.
+	counted := func(c core.Census) bool { return c.Pool == p.conf.ID && c.Nodes[n.conf.ID] > 0 }
+	if n.live.Conns.Load() == 0 && !slices.ContainsFunc(w.census, counted) {
+		return false
+	}
+	// A recovering node passes probes for a while before it counts as healthy again.
+	responds, lastData := n.outage.RejectsChecks() || n.outage.PassedAt() > n.health.Since, n.live.LastData.Load()
+	return responds || lastData > cmp.Or(n.outage.MissesChecksSince(), n.health.Since) && now.Sub(lastData) < servingFor
+}
+
+// keepsGroups reports whether a node that has failed for all balancers remains the owner of its groups.
+func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
+	was := n.rooms
+	n.hasGroups = p.mover != nil && (p.mover.HasGroups(p.table, n.conf.ID) || now < w.censusBy)
+	n.rooms = p.keeps(now, n).Rooms
+	if p.mover != nil && statusOfRooms(n.rooms) != statusOfRooms(was) {
+		w.logRooms(p, n)
+	}
+	return n.rooms != outage.RoomsLost
+}
+
+// statusOfRooms returns the value of core.NodeLoad.Unhealthy.
+func statusOfRooms(r outage.Rooms) string {
+	switch r {
+	case outage.RoomsServed:
+		return core.UnhealthyServing
+	case outage.RoomsInGrace, outage.RoomsStranded:
+		return core.UnhealthyInGrace
+	}
+	return ""
+}
+
+func (w *World) logRooms(p *pool, n *node) {
+	attrs, grace := n.logAttrs(p), p.conf.Settings.Moves.Grace
+	switch {
+	case n.rooms == outage.RoomsServed:
+		w.log(slog.LevelWarn, "node fails its health checks but serves its connections; it keeps its groups and gets no new ones", attrs...)
+	case grace == 0 || !p.mover.HasGroups(p.table, n.conf.ID):
+	case n.rooms == outage.RoomsLost:
+		w.log(slog.LevelWarn, "node did not return within moves.grace; its groups move to other nodes", attrs...)
+	default:
+		w.log(slog.LevelWarn, "node has failed; its groups wait for it to return", append(attrs, slog.Duration("grace", grace))...)
+	}
+}
+
+// endLostConns makes the engine close the connections to a node that does not keep them.
+func (w *World) endLostConns(now mono.Time, p *pool, n *node) {
+	lost := !p.keeps(now, n).Connections
+	switch was := n.live.Lost.Load() != 0; {
+	case lost && !was:
+		n.live.Lost.Store(now)
+		if open := n.live.Conns.Load(); open > 0 {
+			w.log(slog.LevelWarn, "closing connections to an unhealthy node", append(n.logAttrs(p), slog.Int64("connections", open))...)
+		}
+	case was && !lost:
+		n.live.Lost.Store(0)
+	}
+}

@@ -1,0 +1,129 @@
+package control
+
+import (
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/plan/health"
+	"roost/internal/plan/outage"
+)
+
+// witnesses is the number of other nodes that are checked at once when a node falls silent.
+const witnesses = 3
+
+// recordCheck adds a check to the record of n's outage. before is the node's health before that check.
+func (w *World) recordCheck(now mono.Time, p *pool, n *node, r *core.ProbeResult, before core.Health) {
+	o := outage.Observation{At: now, Timeout: p.conf.Health.Timeout, Unhealthy: before == core.Unhealthy}
+	switch {
+	case r.OK:
+	case r.Refused && r.Connected:
+		o.Symptom = outage.Errors
+	case r.Refused:
+		o.Symptom = outage.Refusal
+	case r.Connected:
+		o.Symptom = outage.Hang
+	default:
+		o.Symptom = outage.Silence
+	}
+	n.outage.NoteCheck(o, p.checksTraffic(n))
+	w.hurryChecks(now, p, n)
+}
+
+// recordRequests is like recordCheck, for the requests of one tick.
+func (w *World) recordRequests(now mono.Time, p *pool, n *node, passive *health.Passive) {
+	// The engine waits a second for the acknowledgment of a request.
+	o := outage.Observation{At: now, Timeout: max(p.conf.Settings.ConnectTimeout, time.Second), Unhealthy: n.health.State == core.Unhealthy}
+	switch {
+	case passive.Rejected:
+		o.Symptom = outage.Refusal
+	case passive.ConnectFail > 0:
+		o.Symptom = outage.Silence
+	case passive.Good == 0:
+		o.Symptom = outage.Errors
+	}
+	n.outage.NoteRequests(o)
+	w.hurryChecks(now, p, n)
+}
+
+// holdsState reports whether the pool's keys lose something for good when they move.
+func (p *pool) holdsState() bool { return p.hasOwners() || p.conf.Settings.Keeps == core.KeepsSessions }
+
+// hurryChecks requests the checks that decide whether the silence of n counts, because its clients are waiting.
+func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
+	canDecide := p.holdsState() && !p.others.Absent && p.healthSettings(n).Kind != core.HealthNone
+	if !canDecide || !n.outage.NeedsChecks() || n.via != nil {
+		return
+	}
+	w.do(ProbeNow{p.conf.ID, n.conf.ID})
+	if !n.outage.NeedsWitness() {
+		return
+	}
+	p.needsWitness = true
+	for i, asked := 1, 0; i < len(p.nodes) && asked < witnesses; i++ {
+		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.canTakeOver(now, o) && !o.outage.IsSilent(now) {
+			w.do(ProbeNow{p.conf.ID, o.conf.ID})
+			asked++
+		}
+	}
+}
+
+// weighSilence compares n with the other nodes.
+func (p *pool) weighSilence(now mono.Time, n *node) {
+	if n.via != nil {
+		n.outage.NoteRelayed(now)
+	} else {
+		n.outage.Compare(now, &p.others, n.health.State == core.Unhealthy)
+	}
+}
+
+// surveyNodes updates the facts about the whole pool on which the verdicts for its failing nodes depend.
+func (p *pool) surveyNodes(now mono.Time) {
+	if !p.holdsState() {
+		p.others, p.stranded, p.needsWitness = outage.Others{}, false, false
+		return
+	}
+	var respondedAt mono.Time
+	present, anyOwner := false, false
+	p.needsWitness = false
+	for _, n := range p.nodes {
+		if p.canTakeOver(now, n) {
+			present = true
+			respondedAt = max(respondedAt, p.respondedAt(now, n))
+		}
+		anyOwner = anyOwner || p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood()
+		p.needsWitness = p.needsWitness || n.listed && n.via == nil && n.outage.NeedsWitness()
+	}
+	p.others.Update(now, present, respondedAt)
+	p.stranded = !anyOwner
+}
+
+// hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.
+func (n *node) hasFailedForGood() bool { return n.dead || n.rooms == outage.RoomsStranded }
+
+// canTakeOver reports whether n could take the sessions or rooms of another node. For rooms, all balancers must
+// come to the same result, so their agreement counts instead of this balancer's own findings.
+func (p *pool) canTakeOver(now mono.Time, n *node) bool {
+	isOpen := n.listed && p.table.Roster[n.ref].IsOpen()
+	unproven := p.awaitsCheck(n) || n.health.State == core.Checking && n.outage.IsSilent(now)
+	switch {
+	case !isOpen || n.dead || unproven:
+		return false
+	case p.hasOwners():
+		return !n.outage.HasFailedForAll()
+	}
+	return n.via != nil || n.health.State != core.Unhealthy && !n.outage.KeepsFailing(now)
+}
+
+// respondedAt returns when n was last known to be reachable, or 0 if it is silent.
+func (p *pool) respondedAt(now mono.Time, n *node) mono.Time {
+	switch {
+	case n.via != nil:
+		return now
+	case n.outage.IsSilent(now):
+		return 0
+	case p.healthSettings(n).Kind == core.HealthNone:
+		return now // only the requests of the silent node may be there to find out
+	}
+	return max(n.outage.PassedAt(), n.live.LastData.Load())
+}

@@ -1,0 +1,121 @@
+package control
+
+import (
+	"os"
+	"regexp"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+// playOutage lets the nodes of each letter fail for a time, and return one after the other, with node a last. It
+// reports whether any snapshot let another node take the keys of a, and whether its connections were closed.
+func playOutage(s *stage, nodes string, fault core.ProbeResult, lasts time.Duration) (moved, closed bool) {
+	results := map[rune]core.ProbeResult{'a': checkPasses, 'b': checkPasses, 'c': checkPasses}
+	play := func(d time.Duration) {
+		for range d / time.Second {
+			for _, id := range "abc" {
+				s.deliverCheck(core.NodeID(id), results[id])
+			}
+			for range time.Second / tickEvery {
+				s.run(tickEvery)
+				a, b := s.node("a"), s.node("b")
+				if s.pool().HasOwners() {
+					moved = moved || !a.MayOwn && b.MayOwn
+				} else {
+					moved = moved || !a.KeepsSessions
+				}
+				closed = closed || a.Live.IsLost()
+			}
+		}
+	}
+	play(time.Second)
+	for _, id := range nodes {
+		results[id] = fault
+	}
+	play(lasts)
+	for _, id := range nodes[1:] {
+		results[id] = checkPasses
+		play(4 * time.Second)
+	}
+	results['a'] = checkPasses
+	play(5 * time.Second)
+	return moved, closed
+}
+
+func withDefaultTimes(p *core.Pool) {
+	p.Health.Timeout, p.Health.Fall, p.Health.Rise = time.Second, 3, 2
+	p.Settings.Moves.Grace = 30 * time.Second
+}
+
+func TestFailingNodeKeepsWhatTheGuidePromises(t *testing.T) {
+	guide, err := os.ReadFile("../../../docs/guide/health.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	faults := map[string]core.ProbeResult{"refuses connections": checkIsRefused, "is silent": checkTimesOut,
+		"hangs": {Connected: true, Reason: "timeout"}, "fails its check": checkGets404}
+	failing := map[string]string{"work": "a", "do the same": "abc"}
+	rows := regexp.MustCompile(`\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \| (stay|move) \| (stay|close) \| (stay|move) \|`).FindAllStringSubmatch(string(guide), -1)
+	if len(rows) < 11 {
+		t.Fatalf("the guide's table has %d rows, want at least 11", len(rows))
+	}
+	for _, row := range rows {
+		fault, nodes := faults[row[1]], failing[row[2]]
+		lasts, err := time.ParseDuration(row[3] + "s")
+		if err != nil || fault.Reason == "" || nodes == "" {
+			t.Fatalf("cannot play the row %s", row[0])
+		}
+		s := standalone(t, cacheConfig("abc", withSessions, withDefaultTimes))
+		moved, closed := playOutage(s, nodes, fault, lasts)
+		s.want(row[0]+": sessions moved", moved, row[4] == "move")
+		s.want(row[0]+": connections closed", closed, row[5] == "close")
+
+		s = standalone(t, roomsConfig("abc", withGrace, withDefaultTimes))
+		s.openRooms()
+		moved, _ = playOutage(s, nodes, fault, lasts)
+		s.want(row[0]+": rooms moved", moved, row[6] == "move")
+	}
+}
+
+func TestFallbackTakesOverFromOwnersThatAreAllSilent(t *testing.T) {
+	for fallback, closes := range map[core.PoolID]bool{"spare": true, "": false} {
+		s := standalone(t, roomsConfig("ab", withGrace, func(p *core.Pool) { p.Settings.Fallback = fallback }))
+		s.openRooms()
+		s.silence("ab", testGrace-time.Second)
+		s.want("dead within the grace", s.dead(), "[]")
+		s.silence("ab", testGrace)
+		s.want("dead after the grace", s.dead(), "[a b]")
+		s.want("connections are closed", s.node("a").Live.IsLost(), closes)
+		s.silence("a", testGrace-time.Second)
+		s.want("dead after the first has returned", s.dead(), "[]")
+		s.silence("a", 5*time.Second)
+		s.want("dead after a second grace", s.dead(), "[a]")
+	}
+}
+
+func TestNodeThatStaysSilentAfterACommonOutageLosesItsSessions(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	s.silence("ab", time.Minute)
+	s.silence("a", 15*time.Second)
+	s.want("KeepsSessions", s.node("a").KeepsSessions, false)
+}
+
+func TestRequestsAloneShowThatAnUncheckedNodeIsSilent(t *testing.T) {
+	for silent, keeps := range map[string]bool{"a": false, "ab": true} {
+		s := standalone(t, cacheConfig("ab", withSessions, withoutChecks))
+		for second := range 60 {
+			for _, id := range silent {
+				s.node(core.NodeID(id)).Live.ConnectFail.Add(1)
+				s.node(core.NodeID(id)).Live.Requests.Add(1)
+			}
+			s.run(time.Second)
+			if second < 3 || keeps {
+				s.want("KeepsSessions while the network may be at fault", s.node("a").KeepsSessions, true)
+			} else if second == 6 {
+				s.want("KeepsSessions of the only silent node", s.node("a").KeepsSessions, false)
+			}
+		}
+	}
+}

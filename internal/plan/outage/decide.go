@@ -1,0 +1,150 @@
+// Package outage decides what a failing node keeps: its sessions, its rooms and its open connections.
+//
+// Package health takes new keys from a node at the first sign of trouble, which costs a cache one miss. The move
+// of a session or a room cannot be undone, so it needs evidence that the fault is the node's own, and that it lasts.
+// A [Record] holds that evidence, and [Decide] applies the rule.
+package outage
+
+import (
+	"time"
+
+	"roost/internal/core/mono"
+)
+
+// The rule, whose test is the table in docs/guide/health.md:
+//
+//  1. A refusal comes from the node's own machine, and counts at once.
+//  2. Silence counts once it has lasted for minSilence, and the node has missed a check that began after another
+//     node had responded (silence.go). Until then, it moves nothing.
+//  3. Sessions leave as soon as a refusal or silence counts. After other failures, they leave when sessionGrace is over.
+//  4. Rooms stay while the node serves their connections, and then for the pool's grace.
+//  5. No grace runs while no other node could take over. Each starts again when the first one returns.
+//  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
+//     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
+
+const (
+	// sessionGrace is how long a node may fail before its sessions move, which logs their users out. It equals the
+	// default of moves.grace. graceAlone applies instead while the other nodes serve their requests, because
+	// another node then helps.
+	sessionGrace = 30 * time.Second
+	graceAlone   = 5 * time.Second
+
+	// minRoomGrace gives the connections of a node that does not respond to checks time to show activity.
+	minRoomGrace = 2 * time.Second
+	// fullAfter is how long connections must outlive a failure before the node is considered full.
+	// The connections of a crashed node end sooner.
+	fullAfter = 3 * time.Second
+
+	// lostAfter is how long a node must be silent before its connections are closed. Including the checks that
+	// detect the failure, that is about 8 s. A network switch reconverges sooner, while TCP would take minutes.
+	lostAfter = 5 * time.Second
+	// lostInPanic replaces lostAfter while no node is healthy. This balancer may itself be cut off,
+	// and clients have no better node to go to.
+	lostInPanic = 15 * time.Second
+)
+
+// Facts describes a failing node and its pool.
+type Facts struct {
+	Now    mono.Time
+	Others Others
+
+	HasSessions bool          // the pool keeps sessions
+	HasOwners   bool          // the pool keeps rooms
+	HasGroups   bool          // the node has rooms that get RoomGrace
+	RoomGrace   time.Duration // the pool's moves.grace
+	HasFallback bool          // the pool's fallback is another pool
+	InPanic     bool          // no node of the pool takes keys
+
+	Dead       bool      // the balancers have declared the node dead
+	FailsAlone bool      // its errors stand out from those of the other nodes
+	LastData   mono.Time // when it last sent data to a client
+}
+
+// Verdict states what a node keeps.
+type Verdict struct {
+	Sessions    bool
+	Rooms       Rooms
+	Connections bool
+}
+
+// Rooms states whether a node keeps its rooms, and why.
+type Rooms uint8
+
+const (
+	RoomsUndisputed Rooms = iota // the balancers do not agree that it has failed
+	RoomsServed                  // its connections have outlived the failure
+	RoomsInGrace                 // it may still return
+	RoomsStranded                // its grace would be over, but no other node could take them
+	RoomsLost
+)
+
+// Decide applies the rule to a node.
+func Decide(r *Record, f *Facts) (v Verdict) {
+	v.Sessions = f.HasSessions && r.keepsSessions(f)
+	v.Rooms = r.rooms(f)
+
+	hasLostKeys := f.Dead && !v.Sessions
+	usesFallback := f.HasFallback && f.InPanic && (f.Dead || v.Rooms == RoomsStranded)
+	clientsShouldLeave := hasLostKeys || usesFallback
+	v.Connections = !clientsShouldLeave || !r.respondsToNothing(f)
+	return v
+}
+
+func (r *Record) keepsSessions(f *Facts) bool {
+	if r.symptom == Refusal || r.symptom == Silence && r.silence.counts {
+		return false
+	}
+	if f.FailsAlone && r.symptom != Silence {
+		return !r.hasFailedFor(graceAlone, &f.Others)
+	}
+	return !r.hasFailedFor(sessionGrace, &f.Others)
+}
+
+// hasFailedFor reports whether the node has kept failing for a time in which another could have taken over.
+func (r *Record) hasFailedFor(d time.Duration, others *Others) bool {
+	return !others.Absent && r.failures.last.Sub(max(r.failures.first, others.BackAt)) >= d
+}
+
+func (r *Record) rooms(f *Facts) Rooms {
+	a := &r.agreement
+	switch {
+	case !a.holds:
+		return RoomsUndisputed
+	case f.Dead || !f.HasOwners:
+		return RoomsLost
+	case a.Serving && f.Now.Sub(a.since) >= fullAfter:
+		return RoomsServed
+	}
+	grace := a.grace(f)
+	switch {
+	case a.Serving || f.Now.Sub(max(a.graceFrom, f.Others.BackAt)) < grace:
+		return RoomsInGrace
+	case a.Counts && grace == 0:
+		return RoomsLost
+	case f.Others.Absent:
+		return RoomsStranded
+	case !a.Counts:
+		return RoomsInGrace
+	}
+	return RoomsLost
+}
+
+func (a *agreement) grace(f *Facts) time.Duration {
+	switch {
+	case !f.HasGroups:
+		return 0
+	case a.Responds:
+		return f.RoomGrace
+	}
+	return max(f.RoomGrace, minRoomGrace)
+}
+
+// respondsToNothing reports whether neither checks nor clients have had a response for long. A node that refuses
+// or fails its checks may be shutting down gracefully, and one that was ejected for errors still works for others.
+func (r *Record) respondsToNothing(f *Facts) bool {
+	after := lostAfter
+	if f.InPanic {
+		after = lostInPanic
+	}
+	return r.missedChecks.last.Sub(max(r.missedChecks.first, f.LastData)) >= after
+}

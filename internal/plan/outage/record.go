@@ -1,0 +1,160 @@
+package outage
+
+import (
+	"cmp"
+	"time"
+
+	"roost/internal/core/mono"
+)
+
+// Symptom is the way in which a check or a request has failed.
+type Symptom uint8
+
+const (
+	None    Symptom = iota
+	Silence         // no connection, and nothing from the node's machine
+	Hang            // a check has connected, and got no response
+	Errors          // a bad response, or a request's broken connection
+	Refusal         // the machine has refused or closed the connection
+)
+
+func (s Symptom) isUnanswered() bool { return s == Silence || s == Hang }
+
+// Record holds the evidence about one node's outage. It is kept apart from the node's health, because an ejection may
+// outlast its cause, or end while the cause remains. The zero value is a node that works.
+type Record struct {
+	failures     run // of checks and requests, with any symptom
+	missedChecks run // without a response
+	silence      silence
+	agreement    agreement
+	passedAt     mono.Time // of the last check, if it passed
+
+	symptom   Symptom // of the latest failure; None once the outage is over
+	lastCheck Symptom
+	doubt     doubt
+}
+
+// run holds the times of the first and the last of consecutive failures, or zeros.
+type run struct{ first, last mono.Time }
+
+func (r *run) extend(now mono.Time) { *r = run{cmp.Or(r.first, now), now} }
+
+// Observation is the result of a check, or the worst result among some requests.
+type Observation struct {
+	At        mono.Time
+	Symptom   Symptom
+	Timeout   time.Duration // the longest time that it can have waited for a response
+	Unhealthy bool          // the node was unhealthy before
+}
+
+// NoteCheck records a health check. A pass does not disprove the errors of requests, nor their silence unless
+// the check uses their port.
+func (r *Record) NoteCheck(o Observation, usesTrafficPort bool) {
+	r.passedAt = 0
+	if o.Symptom.isUnanswered() {
+		r.missedChecks.extend(o.At)
+	} else {
+		r.missedChecks = run{}
+	}
+	switch {
+	case o.Symptom != None:
+		r.fail(o)
+	case r.lastCheck != None, r.symptom == Refusal, r.symptom == Silence && usesTrafficPort:
+		r.end()
+		fallthrough
+	default:
+		r.passedAt = o.At
+	}
+	r.lastCheck = o.Symptom
+}
+
+// NoteRequests records the result of requests. A good response does not disprove a failed check.
+func (r *Record) NoteRequests(o Observation) {
+	switch {
+	case o.Symptom == None && r.lastCheck == None:
+		r.end()
+	case o.Symptom == None:
+		if r.lastCheck != Hang { // the kernel accepts raw connections for a hung program
+			r.silence = silence{}
+		}
+	case o.Symptom == Errors && o.Unhealthy: // they may have begun long ago, and tell nothing new about the cause
+		r.failures.extend(o.At)
+	default:
+		r.fail(o)
+	}
+}
+
+func (r *Record) fail(o Observation) {
+	isStale := !o.Unhealthy && o.At.Sub(r.failures.last) > sessionGrace
+	if isStale && !r.silence.counts {
+		r.end()
+	}
+	r.failures.extend(o.At)
+	if r.symptom != Refusal || o.Symptom != Silence { // a machine that shuts down refuses first
+		r.symptom = o.Symptom
+	}
+	if r.symptom.isUnanswered() {
+		r.silence.extend(o)
+		r.doubt = max(r.doubt, inDoubt)
+	} else {
+		r.silence = silence{}
+		r.doubt = noDoubt
+	}
+}
+
+func (r *Record) end() {
+	r.failures = run{}
+	r.silence = silence{}
+	r.symptom = None
+}
+
+// Findings sums up the reports of all balancers on a node that none of them reaches.
+type Findings struct {
+	Responds bool // its machine responds to some balancer
+	Counts   bool // some balancer's report is more than silence that does not count yet
+	Serving  bool // some balancer has live connections to it
+}
+
+// agreement is a period during which all balancers find a node unhealthy.
+type agreement struct {
+	since     mono.Time
+	graceFrom mono.Time // since, or when the node last served connections
+	holds     bool
+	Findings
+}
+
+// Agree records that the balancers agree on the node's failure.
+func (r *Record) Agree(now mono.Time, f Findings) {
+	a := &r.agreement
+	if a.since == 0 || f.Serving {
+		a.graceFrom = now
+	}
+	a.since = cmp.Or(a.since, now)
+	a.holds = true
+	a.Findings = f
+}
+
+// Disagree ends the agreement. A node that is only on probation gets no second grace if it fails again.
+func (r *Record) Disagree(onProbation bool) {
+	r.agreement.holds = false
+	if !onProbation {
+		r.agreement = agreement{}
+	}
+}
+
+// HasFailedForAll reports whether the balancers agree on the node's failure.
+func (r *Record) HasFailedForAll() bool { return r.agreement.holds }
+
+// RejectsChecks reports whether the last check has failed although the node's machine responded.
+func (r *Record) RejectsChecks() bool { return r.lastCheck == Errors || r.lastCheck == Refusal }
+
+// PassedAt returns the time of the last check if it passed, and otherwise 0.
+func (r *Record) PassedAt() mono.Time { return r.passedAt }
+
+// MissesChecksSince returns since when no check has had a response, or 0.
+func (r *Record) MissesChecksSince() mono.Time { return r.missedChecks.first }
+
+// KeepsFailing reports whether the node has lately done nothing but fail, for longer than a moment.
+func (r *Record) KeepsFailing(now mono.Time) bool {
+	return r.failures.last.Sub(r.failures.first) >= minSilence && now.Sub(r.failures.last) < sessionGrace
+}

@@ -1,0 +1,49 @@
+package pick
+
+import "roost/internal/core"
+
+// A request never takes its session from a silent node. It waits until the node responds, or until the control plane has
+// found that the fault is the node's own:
+//
+//   - An attempt that is under way goes on, because the kernel keeps retransmitting.
+//   - After a failed attempt, the request waits for the end of the node's backoff, and tries again.
+
+// ownNode is the relation of a request to the node that has its session.
+type ownNode uint8
+
+const (
+	elsewhere    ownNode = iota // it has made no attempt, or the last one at another node
+	atOwnNode                   // its last attempt went to that node
+	foundSilent                 // that attempt has met silence; it must wait at least once, since a relay has no backoff
+	awaitsSilent                // it has waited since
+)
+
+// chooseOwnNode chooses the node that has the session, or makes the request wait for it.
+func (s *search) chooseOwnNode(ref core.NodeRef, why core.Why) choice {
+	if own := s.request.own; own == foundSilent || own == awaitsSilent && s.node(ref).InBackoff(s.now) {
+		return refuse(core.RefusedOwnerInDoubt)
+	}
+	c := s.chooseOrWait(ref, why)
+	c.ownNode = true
+	return c
+}
+
+// hasJustRefused reports whether a node is in backoff after a refusal that the control plane has yet to see.
+func (s *search) hasJustRefused(ref core.NodeRef) bool {
+	n := s.node(ref)
+	if !n.InBackoff(s.now) {
+		return false
+	}
+	cause := n.Live.DialError.Load()
+	return cause != nil && cause.Rejected
+}
+
+// keepsSessionsOnSamePath reports whether another attempt of a session would only repeat a.
+func keepsSessionsOnSamePath(p *core.PoolView, a *core.Attempt) bool {
+	for i := range p.Nodes {
+		if n := &p.Nodes[i]; n.Live == a.Live {
+			return n.KeepsSessions && n.Via == a.Via
+		}
+	}
+	return false
+}

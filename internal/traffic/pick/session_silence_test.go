@@ -1,0 +1,36 @@
+package pick_test
+
+import (
+	"testing"
+
+	"roost/internal/core"
+	"roost/internal/traffic/pick"
+)
+
+func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
+	const own = 2
+	replay := core.Replay{Idempotent: true, Replayable: true}
+	for _, fault := range []core.Fault{core.FaultConnect, core.FaultResolve, core.FaultRelay} {
+		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+		k, r := cookieOf(p, own, 1), &pick.Request{}
+		for range 2 * core.MaxTries {
+			a := begin(t, p, k, r, own, core.WhyCookie)
+			if pick.HasAlternative(p, &a, k, true, replay, r, 1, now) {
+				t.Fatalf("%v: HasAlternative() = true while the node keeps its sessions", fault)
+			}
+			if step := pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: fault}, replay, r, now); step != core.StepRetry {
+				t.Fatalf("%v: Finish() = %v, want a retry", fault, step)
+			}
+			refused(t, p, k, r, core.RefusedOwnerInDoubt)
+			a.Live.BackoffUntil.Store(now + 1)
+			refused(t, p, k, r, core.RefusedOwnerInDoubt)
+			a.Live.BackoffUntil.Store(0)
+		}
+		a := begin(t, p, k, r, own, core.WhyCookie)
+		kill(p, own)
+		p.Seal()
+		if !pick.HasAlternative(p, &a, k, true, replay, r, 1, now) {
+			t.Errorf("%v: HasAlternative() = false after the node has lost its sessions", fault)
+		}
+	}
+}
