@@ -79,6 +79,9 @@ func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 	was := n.rooms
 	n.hasGroups = p.mover != nil && (p.mover.HasGroups(p.table, n.conf.ID) || now < w.censusBy)
 	n.rooms = p.keeps(now, n).Rooms
+	if n.rooms != was && n.rooms == outage.RoomsStranded {
+		p.stale = true // it may be the last one
+	}
 	if p.mover != nil && statusOfRooms(n.rooms) != statusOfRooms(was) {
 		w.logRooms(p, n)
 	}

@@ -469,3 +469,20 @@ func TestSessionsThatHaveLeftDoNotExcuseTheirFormerNode(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleSessionsExcuseANodeOnlyDuringTheGrace(t *testing.T) {
+	for _, keysStay := range []bool{true, false} {
+		f := newFarm(1, 0)
+		f.KeysStay = keysStay
+		f.respond(0, core.Succeeded, 1, 1, 2, 3, 4, 5, 6, 7, 8)
+		for began := f.now; f.now.Sub(began) < 35*time.Second; f.tick() {
+			f.respond(0, core.Failed, 1, 7, 8)
+			if after := f.now.Sub(began); after < 29*time.Second && f.AtFault(f.nodes[0]) {
+				t.Fatalf("KeysStay %t: AtFault() = true after %v, want false", keysStay, after)
+			}
+		}
+		if got := f.AtFault(f.nodes[0]); got != keysStay {
+			t.Errorf("KeysStay %t: AtFault() = %t after 35 s, want %[1]t", keysStay, got)
+		}
+	}
+}

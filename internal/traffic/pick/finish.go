@@ -51,7 +51,8 @@ func (r *Request) endAttempt(f *retry.Facts, now mono.Time) (core.Step, retry.Re
 	Release(f.Attempt)
 	f.Kind = r.Kind
 	f.Session = r.session
-	f.AtOwnNode = r.own == atOwnNode && !r.PeerDialFailed
+	f.AtOwnNode = r.own == atOwnNode
+	f.PeerRefused = r.PeerDialFailed
 	if f.Outcome.Busy {
 		f.Others = otherNodes(f.Pool, f.Attempt.Key, &r.History, now)
 	}

@@ -155,12 +155,14 @@ func (s *search) servesOwnSessions(ref core.NodeRef) bool {
 	if ref == core.NoNode {
 		return false
 	}
-	return s.node(ref).KeepsSessions && !s.wasTried(ref) && !s.hasJustRefused(ref)
+	// A concurrent request may have begun the session on a node that was silent for this one.
+	hasFailed := s.wasTried(ref) && !s.request.History.MetOnlySilence()
+	return s.node(ref).KeepsSessions && !hasFailed && !s.hasJustRefused(ref)
 }
 
 // servesSessions is like servesOwnSessions, for a node that is not known to have the session.
 func (s *search) servesSessions(ref core.NodeRef) bool {
-	return s.servesOwnSessions(ref) && !s.node(ref).InBackoff(s.now)
+	return s.servesOwnSessions(ref) && !s.wasTried(ref) && !s.node(ref).InBackoff(s.now)
 }
 
 // keepsSession reports whether a session stays on its remembered node.

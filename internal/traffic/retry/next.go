@@ -19,15 +19,16 @@ import (
 
 // Facts describes an attempt that has ended, and its request.
 type Facts struct {
-	Pool      *core.PoolView
-	Attempt   *core.Attempt
-	Outcome   *core.Outcome
-	Replay    core.Replay
-	Kind      core.RequestKind
-	Session   bool   // the request belongs to a session, which another node does not have
-	AtOwnNode bool   // the attempt went to the node that has that session, which has refused no relaying peer
-	Excused   bool   // the client has caused the failure, which therefore says nothing about the node
-	Others    Others // needed only after a busy response
+	Pool        *core.PoolView
+	Attempt     *core.Attempt
+	Outcome     *core.Outcome
+	Replay      core.Replay
+	Kind        core.RequestKind
+	Session     bool   // the request belongs to a session, which another node does not have
+	AtOwnNode   bool   // the attempt went to the node that has that session
+	PeerRefused bool   // a node has refused the peer that relayed the request
+	Excused     bool   // the client has caused the failure, which therefore says nothing about the node
+	Others      Others // needed only after a busy response
 }
 
 // Others describes the nodes that a request may use, and has not tried.
@@ -43,6 +44,7 @@ const (
 // budget if the step needs one.
 func (h *History) Next(f *Facts) (core.Step, Reason) {
 	h.noteFault(f)
+	h.onlySilence = f.metSilence() && (h.onlySilence || h.attempts == 1)
 	switch reason := h.decide(f); {
 	case reason.retries():
 		return core.StepRetry, reason

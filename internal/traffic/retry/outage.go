@@ -57,13 +57,15 @@ func (h *History) IsOutage(p *core.PoolView, r core.Refusal) bool {
 // waitsForOwnNode reports whether the attempt has met silence at the node of its session. One request cannot tell
 // whether the node or the network has failed, so it leaves that decision to the control plane.
 func (f *Facts) waitsForOwnNode() bool {
+	_, forbidden := ForbidsResend(f.Pool, f.Replay, f.Outcome.Sent)
+	return f.AtOwnNode && f.metSilence() && !forbidden
+}
+
+// metSilence reports whether the attempt has failed without any sign from the node's machine.
+func (f *Facts) metSilence() bool {
 	o := f.Outcome
-	silent := isUnacknowledged(o.Fault) || o.Fault == core.FaultResolve
-	if !f.AtOwnNode || !silent || f.Attempt.Addr == "" {
-		return false
-	}
-	_, forbidden := ForbidsResend(f.Pool, f.Replay, o.Sent)
-	return !forbidden && o.Stage <= core.StageHead
+	unanswered := isUnacknowledged(o.Fault) && !f.PeerRefused || o.Fault == core.FaultResolve
+	return unanswered && o.Stage <= core.StageHead && f.Attempt.Addr != ""
 }
 
 func (h *History) waitsForDownNode(f *Facts) bool {
