@@ -39,8 +39,8 @@ type PoolStatus struct {
 	// DuplicateID is like MemoryFull, for the last time at which a node issued a key of another node.
 	DuplicateID *time.Time `json:"duplicate_id,omitempty"`
 
-	// CheckFailure is not_found or timeout if the health checks of all nodes in service fail in
-	// that way.
+	// CheckFailure is not_found, timeout, unreachable or resolver if the health checks of all nodes
+	// in service fail in that way.
 	CheckFailure CheckFailure `json:"check_failure,omitempty"`
 
 	CameHome *CameHome `json:"came_home,omitempty"` // last ten seconds; nil if no key was seen twice

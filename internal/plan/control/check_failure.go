@@ -23,7 +23,7 @@ func (w *World) noteCheckFailure(p *pool, n *node, failure core.CheckFailure, be
 }
 
 // commonCheckFailure returns the failure that has made all nodes in service unhealthy, or "". Such
-// a failure is more likely a wrong setting than an outage.
+// a failure more likely comes from a setting, or this balancer's network or resolver, than from the nodes.
 func (p *pool) commonCheckFailure() (common core.CheckFailure) {
 	for _, n := range p.nodes {
 		switch {

@@ -28,8 +28,11 @@ const (
 	maxReason = 200      // maximum bytes in a reason, to fit one line of a log or table
 )
 
-// tlsHandshake is the name of the handshake step in failure reasons.
-const tlsHandshake = "TLS handshake"
+// Names of steps in failure reasons.
+const (
+	connectStep  = "connect"
+	tlsHandshake = "TLS handshake"
+)
 
 // connectionError is the failure of a probe that got no working connection.
 type connectionError struct{ error }
@@ -44,7 +47,7 @@ func (e connectionError) Unwrap() error { return e.error }
 func (p *Prober) attempt(ctx context.Context, t *core.Target, mqtt *mqttDialect) (memory float64, err error) {
 	c, err := p.dial(ctx, t)
 	if err != nil {
-		return 0, connectionError{explain(ctx, t, "connect", err)}
+		return 0, connectionError{explain(ctx, t, connectStep, err)}
 	}
 	closed, socket := make(chan struct{}), c
 	stop := context.AfterFunc(ctx, func() { socket.Close(); close(closed) })
@@ -251,12 +254,12 @@ func host(t *core.Target) string {
 
 // dial connects to t's host:port or unix:/path and sends a PROXY header if configured. Host names
 // are resolved on every call, because the node's address may change.
-func dial(ctx context.Context, t *core.Target) (net.Conn, error) {
+func (o Options) dial(ctx context.Context, t *core.Target) (net.Conn, error) {
 	network, addr := "tcp", t.Addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, addr = "unix", path
 	}
-	c, err := dialer(t).DialContext(ctx, network, addr)
+	c, err := o.connect(ctx, dialer(t), network, addr)
 	if err != nil || t.Settings.SendProxy == 0 {
 		return c, err
 	}
@@ -272,6 +275,13 @@ func dial(ctx context.Context, t *core.Target) (net.Conn, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+func (o Options) connect(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error) {
+	if o.Dial != nil {
+		return o.Dial(ctx, d, network, addr)
+	}
+	return d.DialContext(ctx, network, addr)
 }
 
 func dialer(t *core.Target) *net.Dialer {
@@ -311,15 +321,28 @@ func explain(ctx context.Context, t *core.Target, what string, err error) error 
 		name      *net.DNSError
 		errno     syscall.Errno
 	)
+	connectsOverNetwork := what == connectStep && !strings.HasPrefix(t.Addr, "unix:")
 	switch {
+	case errors.As(err, &name):
+		reason := noAnswerError(fmt.Sprintf("resolve %s: %s", name.Name, name.Err))
+		if name.IsNotFound {
+			return reason
+		}
+		return classifiedError{reason, core.CheckResolver}
 	case context.Cause(ctx) == context.DeadlineExceeded, timedOut(err):
-		return classifiedError{noAnswerError(fmt.Sprintf("%s: no answer within %v", what, t.Settings.Timeout)), core.CheckTimeout}
+		reason := noAnswerError(fmt.Sprintf("%s: no answer within %v", what, t.Settings.Timeout))
+		if connectsOverNetwork {
+			return classifiedError{reason, core.CheckUnreachable}
+		}
+		return classifiedError{reason, core.CheckTimeout}
 	case errors.As(err, &forbidden):
 		return fmt.Errorf("%s: %w", what, forbidden)
-	case errors.As(err, &name):
-		return noAnswerError(fmt.Sprintf("resolve %s: %s", name.Name, name.Err))
 	case errors.As(err, &errno):
-		return fmt.Errorf("%s: %w", what, errno)
+		reason := fmt.Errorf("%s: %w", what, errno)
+		if connectsOverNetwork && !machineAnswered(errno) {
+			return classifiedError{reason, core.CheckUnreachable}
+		}
+		return reason
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.ErrClosedPipe):
 		return fmt.Errorf("%s: the node closed the connection", what)
 	case what == tlsHandshake:
@@ -328,7 +351,7 @@ func explain(ctx context.Context, t *core.Target, what string, err error) error 
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// classifiedError is the error of a probe whose settings may be the cause.
+// classifiedError is the error of a probe whose cause may be on the balancer's side.
 type classifiedError struct {
 	error
 	failure core.CheckFailure

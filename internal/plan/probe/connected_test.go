@@ -63,3 +63,30 @@ func TestOnlyTheNodesOwnRefusalMeansThatItIsNotListening(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedConnectIsClassifiedByItsLikelyCause(t *testing.T) {
+	for _, c := range []struct {
+		addr    string
+		cause   error
+		want    core.CheckFailure
+		refused bool
+	}{
+		{"localhost:0", context.DeadlineExceeded, core.CheckUnreachable, false},
+		{"localhost:0", syscall.ENETUNREACH, core.CheckUnreachable, false},
+		{"localhost:0", syscall.EHOSTUNREACH, core.CheckUnreachable, false},
+		{"localhost:0", syscall.ECONNREFUSED, "", true},
+		{"unix:node.sock", syscall.EACCES, "", false},
+		{"localhost:0", &net.DNSError{IsTimeout: true}, core.CheckResolver, false},
+		{"localhost:0", &net.DNSError{IsTemporary: true}, core.CheckResolver, false},
+		{"localhost:0", &net.DNSError{IsNotFound: true}, "", false},
+	} {
+		var got core.ProbeResult
+		fail := func(context.Context, *net.Dialer, string, string) (net.Conn, error) {
+			return nil, &net.OpError{Op: "dial", Err: c.cause}
+		}
+		New(Options{Dial: fail, Report: func(r core.ProbeResult) { got = r }}).probe(t.Context(), new(httpTarget(c.addr)), new(Dialect))
+		if got.Failure != c.want || got.Refused != c.refused || got.Connected {
+			t.Errorf("probe after %#v = %+v, want Failure = %q, Refused = %t and no connection", c.cause, got, c.want, c.refused)
+		}
+	}
+}

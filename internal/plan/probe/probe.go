@@ -38,6 +38,8 @@ type Options struct {
 	Report  func(core.ProbeResult) // receives every result; called concurrently, and the target's next probe waits for it
 	Log     *slog.Logger           // nil discards the log
 	Version string                 // Roost's version, for the User-Agent
+	// Dial, if not nil, is called in place of d.DialContext, to resolve host names in its own way.
+	Dial func(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error)
 }
 
 // Prober probes a set of targets, each on its own schedule. Create it with New, set the targets
@@ -73,7 +75,7 @@ type schedule struct {
 
 // New returns a Prober without targets.
 func New(o Options) *Prober {
-	p := &Prober{report: o.Report, log: o.Log, userAgent: "roost-probe/" + o.Version, dial: dial,
+	p := &Prober{report: o.Report, log: o.Log, userAgent: "roost-probe/" + o.Version, dial: o.dial,
 		running: make(chan struct{}, maxProbes), changed: make(chan struct{}, 1), schedules: map[nodeKey]*schedule{}, tlsConfigs: map[core.Digest]*tls.Config{}}
 	if p.log == nil {
 		p.log = slog.New(slog.DiscardHandler)
