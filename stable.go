@@ -51,6 +51,7 @@ type (
 	ACMEStatus      = core.ACMEStatus
 	AutoCertStatus  = core.AutoCertStatus
 	RateStatus      = core.RateStatus
+	ResolverStatus  = core.ResolverStatus
 	PoolStatus      = core.PoolStatus
 	CheckFailure    = core.CheckFailure
 	Lag             = core.Lag

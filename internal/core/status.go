@@ -33,6 +33,8 @@ type Status struct {
 	UsersProblems []UsersProblem `json:"users_problems,omitempty"`
 	WaitingFiles  []WaitingFile  `json:"waiting_files,omitempty"`
 
+	Resolver *ResolverStatus `json:"resolver,omitempty"` // nil unless the resolver is failing
+
 	// Problems lists all current problems, worst first. It is empty if there are none, and nil if
 	// the balancer's release does not report them.
 	Problems []Problem `json:"problems"`
@@ -187,6 +189,14 @@ type RateStatus struct {
 	Uncounted uint64     `json:"uncounted"`           // checks that passed because the table had no room
 	LastFull  *time.Time `json:"last_full,omitempty"` // when the last of those happened
 	Unshared  uint64     `json:"unshared"`            // updates not exchanged with peers because too many buckets were busy
+}
+
+// ResolverStatus describes a failure of the system's resolver, during which the host names of nodes
+// keep their last addresses.
+type ResolverStatus struct {
+	Names        int       `json:"names"` // number of affected host names
+	FailingSince time.Time `json:"failing_since"`
+	Error        string    `json:"error"` // latest error of the name that failed first
 }
 
 // StaleFile describes a listener's file that has changed and is now unusable. Its previous contents

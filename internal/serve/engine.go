@@ -83,16 +83,19 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	if b.startConfig.Engine == "std" {
 		b.log.Info("engine: std has no effect; all traffic is handled by event loops")
 	}
-	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.rates = rates.NewLimiter()
 	b.retry.watcher = watch.New(b.log)
 	b.engine.usersWatcher = watch.New(b.log)
 	b.engine.passwords = basicauth.New(basicauth.Options{Log: b.log, Workers: max(1, b.engine.loops/4), Starting: b.engine.reserveWorkerProcs, Read: b.engine.usersWatcher.Read})
 	b.engine.memory = memory.NewReleaser(b.activity)
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
-		Active: b.activity.Note, Traffic: b.activity.NoteTraffic, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Passwords: b.engine.passwords, Recaller: &b.engine.sessions, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), MemoryInUse: memory.InUse, StreamMemory: streamMemory(),
+		Active: b.activity.Note, Traffic: b.activity.NoteTraffic, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Passwords: b.engine.passwords, Resolver: b.hostNames, Recaller: &b.engine.sessions, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), MemoryInUse: memory.InUse, StreamMemory: streamMemory(),
 		BodyMemory: bodyMemory(), Freed: b.engine.memory.NoteFreed, ReserveProcs: b.engine.reserveWorkerProcs})
-	return err
+	if err != nil {
+		return err
+	}
+	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: b.engine.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
+	return nil
 }
 
 // deferredChangeWarnings returns warnings for the changed settings in now that take effect only

@@ -27,6 +27,7 @@ func (b *Balancer) newFeatures() features {
 		{name: "seat", run: b.keepSeat},
 		{name: "node sources", published: b.sources.HealthMayHaveChanged, run: b.sources.FollowHealth,
 			describe: func(s *core.Status) { b.sources.Describe(s.Pools) }},
+		{name: "host names", describe: b.hostNames.Describe},
 		{name: "old drains", run: b.expireDrains},
 		{name: "limit of remembered keys", published: func() { choices.Limit(b.snapshot.Load().Pools, keyBytes) }},
 		{name: "remembered keys", published: keys.PoolsChanged, start: keys.Start, run: keys.Run, describe: keys.Describe, save: keys.Save,

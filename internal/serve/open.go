@@ -23,6 +23,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
+	"roost/internal/machine/hostnames"
 	"roost/internal/machine/idle"
 	"roost/internal/machine/listen"
 	"roost/internal/plan/control"
@@ -171,6 +172,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 // join creates the balancer's components and connects them.
 func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	keys := warm.New()
+	b.hostNames = hostnames.New()
 	if err := b.openEngine(keys); err != nil {
 		return err
 	}
@@ -179,7 +181,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
 	origin.ListenerFinder = config.ListenerFinder
-	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r core.ProbeResult) { b.control.Probed(r) }})
+	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Dial: b.hostNames.Dial, Report: func(r core.ProbeResult) { b.control.Probed(r) }})
 	settings := func() core.Admin { return b.config().Admin }
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
 		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Compression: b.engine.Compression, Relays: b.relay.Counts, Spans: b.spanCounts,

@@ -36,6 +36,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		defer close(decided)
 		return b.control.Run(ctx)
 	})
+	b.support.start("host names", b.hostNames.Run)
 	unprobe := b.support.start("probe", b.prober.Run)
 	b.support.start("store", b.storage.Run)
 	unfollow := b.support.start("leadership", b.storage.Follow)

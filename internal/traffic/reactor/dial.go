@@ -175,7 +175,7 @@ func (l *loop) resolve(d *dialing, host, port string) {
 		l.arm(d.client, d.deadline.Sub(l.now))
 	}
 	c, pending := d.client, pendingDial{d, d.id}
-	l.lookupHost(host, func(l *loop, addrs []netip.Addr, err error) {
+	l.lookupHost(host, d.settings.ConnectTimeout, func(l *loop, addrs []netip.Addr, err error) {
 		if pending.isOver() {
 			return
 		}
@@ -379,7 +379,7 @@ func dialingOf(c *conn) *dialing {
 
 // Dial connects to a node according to its pool's settings. It is for goroutines outside the event
 // loops. The returned fault classifies the error.
-func Dial(ctx context.Context, addr string, settings *core.PoolSettings) (net.Conn, core.Fault, error) {
+func (e *Engine) Dial(ctx context.Context, addr string, settings *core.PoolSettings) (net.Conn, core.Fault, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, addr = "unix", path
@@ -389,7 +389,7 @@ func Dial(ctx context.Context, addr string, settings *core.PoolSettings) (net.Co
 	var errno syscall.Errno
 	first := rand.Uint64() >> 1
 	for i := range uint64(max(1, len(sourcesOf(settings)))) {
-		c, err = dialerFor(settings, first+i).DialContext(ctx, network, addr)
+		c, err = e.resolver().Dial(ctx, dialerFor(settings, first+i), network, addr)
 		if errno, _ = errors.AsType[syscall.Errno](err); !outOfPorts(errno) {
 			break
 		}

@@ -129,7 +129,7 @@ func TestConcurrentDialsShareOneDNSLookup(t *testing.T) {
 	answers := 0
 	lookUp := func() *dnsEntry {
 		for range 50 {
-			s.loop.lookupHost("127.0.0.1", func(_ *loop, addrs []netip.Addr, _ error) { answers += len(addrs) })
+			s.loop.lookupHost("127.0.0.1", 0, func(_ *loop, addrs []netip.Addr, _ error) { answers += len(addrs) })
 		}
 		if s.loop.engine.background.Wait(); len(s.loop.inbox) > 1 {
 			t.Errorf("50 concurrent lookups made %d DNS queries, want at most 1", len(s.loop.inbox))
