@@ -41,6 +41,9 @@ func problemScenarios() map[string]problemScenario {
 			{"source_entry_ignored", "warn", "pool found", "The source consul:portless of pool found has a warning: ...without a port."},
 			{"edit_ignored", "warn", "pool slow", `In pool slow, the pin of key "/key" is not applied: ....`},
 		}},
+		"resolver": {breakResolver, []wantedProblem{
+			{"resolver_failing", "warn", "balancer", "The resolver is failing, so 1 host name keeps its last addresses: lookup n1.test...."},
+		}},
 		"refusals": {refuseClients, []wantedProblem{
 			{"lookup_failing", "error", "lookup ...", "The look_up service is failing, so clients without a cached group are refused: ...500...."},
 			{"auth_failing", "error", "listener web", "Listener web refused ... in the last minute, because the authentication service failed or was too slow."},

@@ -28,6 +28,11 @@ func (f *finder) balancer() {
 		}
 		f.warnf("store_unavailable", self, "The store cannot accept changes: %s", s.Store.Fault).fix("%s", fix)
 	}
+	if r := s.Resolver; r != nil {
+		f.warnf("resolver_failing", self, "The resolver is failing, so %s last addresses%s",
+			human.Plural(r.Names, "host name keeps its", "host names keep their"), because(r.Error)).since(r.FailingSince).
+			fix("Check the name servers in this machine's /etc/resolv.conf. Until they respond, do not restart or upgrade this balancer: it would lose the addresses.")
+	}
 	if r := &s.Reload; !r.OK {
 		p := f.warnf("reload_failed", self, "The reload triggered by %s failed, so the previous configuration is in use", r.By).since(r.At).
 			fix("Correct the configuration, and run 'roost reload'.")

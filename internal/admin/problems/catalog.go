@@ -41,7 +41,10 @@ func Catalog() []Description {
 		{"no_healthy_node", "error",
 			"Every node that is not drained has failed.",
 			"Start the nodes, or check their addresses in `roost nodes`. If every check gets a 404, correct `health.probe`. If every check times " +
-				"out, raise `health.timeout` and `health.interval`."},
+				"out, raise `health.timeout` and `health.interval`. If no node can be reached or resolved, check this balancer's network or resolver."},
+		{"resolver_failing", "warn",
+			"The resolver fails for the host names of nodes, which keep their last addresses.",
+			"Check the name servers in `/etc/resolv.conf`. A restart or upgrade loses the addresses."},
 		{"old_drain", "warn for a pod without a name; otherwise info",
 			"A node has joined its pool under a name or address that was drained earlier.",
 			"Run `roost nodes undrain NODE` when it should serve."},

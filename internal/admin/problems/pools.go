@@ -122,11 +122,15 @@ func (f *finder) pools() {
 		a := announced[p.ID]
 		// The outage of an announced service, and its failed nodes, are reported with their agents,
 		// unless this balancer's health check is the likely cause.
-		if out := (a == nil || p.CheckFailure != "") && f.outage(p) || a != nil && a.State == "down"; !out && !p.Minority {
+		outage := (a == nil || p.CheckFailure != "") && f.outage(p)
+		serviceDown := a != nil && a.State == "down"
+		if !outage && !serviceDown && !p.Minority {
 			f.poolTraffic(p)
 		}
 		f.minority(p)
-		f.nodes(p, a != nil)
+		if !outage || !isCutOff(p) {
+			f.nodes(p, a != nil)
+		}
 		f.sources(p)
 		f.groups(p)
 		f.memory(p)
@@ -136,6 +140,21 @@ func (f *finder) pools() {
 			f.warnf("edit_ignored", poolSubject(p.ID, ""), "In pool %s, %s", p.ID, note).fix("Remove or correct that entry.")
 		}
 	}
+}
+
+// isCutOff reports whether this balancer's network or resolver is a likelier cause of a pool's outage
+// than its nodes. The silence of a single node is no such evidence.
+func isCutOff(p *core.PoolStatus) bool {
+	if p.CheckFailure != core.CheckUnreachable {
+		return p.CheckFailure == core.CheckResolver
+	}
+	silent := 0
+	for i := range p.Nodes {
+		if State(&p.Nodes[i]) == api.StateUnhealthy {
+			silent++
+		}
+	}
+	return silent > 1
 }
 
 // outage reports a pool in which no node can serve, and returns whether p is one.
@@ -158,6 +177,9 @@ func (f *finder) outage(p *core.PoolStatus) bool {
 	}
 	subject, flag := poolSubject(p.ID, ""), PoolFlag(f.status, p.ID)
 	checkProblem, checkFix := p.CheckFailure.Explain()
+	if p.CheckFailure == core.CheckUnreachable && !isCutOff(p) {
+		checkFix = "Check the node's machine and address, and this balancer's network."
+	}
 	switch {
 	case failed == nil && len(p.NotReady) > 0:
 		first := &p.NotReady[0]

@@ -311,3 +311,36 @@ func TestNewKeysAreOnlyARemarkAndOnlyInCaches(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnNetworkOrResolverIsNamedInsteadOfEachNode(t *testing.T) {
+	n1, n2 := node("n1", core.Unhealthy), node("n2", core.Unhealthy)
+	relayed := n2
+	relayed.Via = "lb2"
+	for _, c := range []struct {
+		failure   core.CheckFailure
+		second    core.NodeStatus
+		want, fix string
+	}{
+		{core.CheckUnreachable, n2, "error no_healthy_node", "Check this balancer's network"},
+		{core.CheckResolver, n2, "error no_healthy_node", "resolv.conf"},
+		{core.CheckUnreachable, drained("n2", core.Healthy), "error no_healthy_node, warn node_unhealthy n1", "Check the node's machine"},
+		{core.CheckUnreachable, relayed, "warn node_unhealthy n1, warn node_relayed n2", "Check the program"},
+		{core.CheckTimeout, n2, "error no_healthy_node, warn node_unhealthy n1, warn node_unhealthy n2", "health.timeout"},
+	} {
+		s := healthy()
+		s.Pools[0].Nodes = []core.NodeStatus{n1, c.second}
+		s.Pools[0].CheckFailure = c.failure
+		if got := problems.Find(s, &problems.Traffic{}, testTime()); summary(got) != c.want || !strings.Contains(got[0].Fix, c.fix) {
+			t.Errorf("%s: Find = %+v, want %s, with %q in the first fix", c.failure, got, c.want, c.fix)
+		}
+	}
+}
+
+func TestFailingResolverIsAProblemWhileNodesAreHealthy(t *testing.T) {
+	s := healthy()
+	s.Resolver = &core.ResolverStatus{Names: 3, FailingSince: testTime(), Error: "lookup a.test: i/o timeout"}
+	const want = "The resolver is failing, so 3 host names keep their last addresses: lookup a.test: i/o timeout."
+	if got := problems.Find(s, &problems.Traffic{}, testTime()); summary(got) != "warn resolver_failing" || got[0].Text != want {
+		t.Errorf("Find = %+v, want resolver_failing with the text %q", got, want)
+	}
+}
