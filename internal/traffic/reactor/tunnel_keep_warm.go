@@ -11,7 +11,7 @@ import (
 // A key stays warm on a node for as long as it has a connection there, even for days. So each loop
 // periodically reports the keys of its long connections to the warm tracker, a few at a time. With
 // four million connections on a loop, one pass takes as long as a key stays warm. The same pass
-// keeps the sessions of those connections in use.
+// keeps the sessions of those connections in use, and those of long requests (http_keep_session.go).
 const (
 	keepWarmEvery = core.WarmFor / 5
 	keepWarmShare = 512
@@ -19,8 +19,22 @@ const (
 )
 
 type keepWarm struct {
-	dueAt mono.Time
-	nodes []warmNode // nodes still to be visited
+	ranAt    mono.Time
+	interval time.Duration  // between passes
+	snapshot *core.Snapshot // from which interval was computed
+
+	// The rest of the current pass.
+	exchanges int // counts down, so that a removal from loop.exchanges skips no other
+	nodes     []warmNode
+}
+
+func (k *keepWarm) inPass() bool { return k.exchanges+len(k.nodes) > 0 }
+
+func (k *keepWarm) dueAt() mono.Time {
+	if k.inPass() {
+		return k.ranAt.Add(keepWarmPause)
+	}
+	return k.ranAt.Add(k.interval)
 }
 
 type warmNode struct {
@@ -31,22 +45,38 @@ type warmNode struct {
 	left int // see nodeSearch.left
 }
 
-func (l *loop) keepTunnelsWarm() {
+func (l *loop) keepKeysWarm() {
 	k := &l.keepWarm
-	if l.now >= k.dueAt {
-		if len(k.nodes) == 0 {
-			k.nodes = l.nodesWithTunnels()
-		}
-		for share := keepWarmShare; len(k.nodes) > 0 && l.keepNodeWarm(&k.nodes[0], &share); {
-			k.nodes = k.nodes[1:]
-		}
-		k.dueAt = l.now.Add(keepWarmPause)
-		if len(k.nodes) == 0 {
-			*k = keepWarm{dueAt: l.now.Add(keepWarmInterval(l.engine.opts.Snapshot.Load()))}
-		}
+	if s := l.engine.opts.Snapshot.Load(); s != k.snapshot { // a reload may have lowered remember
+		k.snapshot = s
+		k.interval = keepWarmInterval(s)
 	}
-	if len(k.nodes) > 0 {
-		l.wakeBy(k.dueAt)
+	if l.now >= k.dueAt() {
+		l.keepSomeWarm()
+	}
+	if k.inPass() {
+		l.wakeBy(k.dueAt())
+	}
+}
+
+// keepSomeWarm begins or continues a pass.
+func (l *loop) keepSomeWarm() {
+	k := &l.keepWarm
+	k.ranAt = l.now
+	if !k.inPass() {
+		k.exchanges = len(l.exchanges)
+		k.nodes = l.nodesWithTunnels()
+	}
+	share := keepWarmShare
+	for k.exchanges = min(k.exchanges, len(l.exchanges)); k.exchanges > 0 && share > 0; k.exchanges-- {
+		share--
+		l.keepSessionInUse(l.exchanges[k.exchanges-1])
+	}
+	for len(k.nodes) > 0 && l.keepNodeWarm(&k.nodes[0], &share) {
+		k.nodes = k.nodes[1:]
+	}
+	if len(k.nodes) == 0 {
+		k.nodes = nil // the array refers to a snapshot
 	}
 }
 
@@ -55,7 +85,7 @@ func keepWarmInterval(s *core.Snapshot) time.Duration {
 	every := keepWarmEvery
 	for i := 0; s != nil && i < len(s.Pools); i++ {
 		if p := &s.Pools[i]; p.KeepsSessions() && p.Settings.Remember > 0 {
-			every = min(every, p.Settings.Remember/4)
+			every = min(every, renewalInterval(p.Settings.Remember))
 		}
 	}
 	return every
