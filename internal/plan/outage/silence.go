@@ -24,7 +24,10 @@ const (
 type Others struct {
 	Absent      bool      // there is no such node
 	BackAt      mono.Time // when the first one returned after there was none, or 0
-	RespondedAt mono.Time // the latest response from one that is not silent itself
+	RespondedAt mono.Time // the latest response from one that is not silent itself, or 0
+
+	allSilent      bool // that happens before they are unhealthy, and so Absent
+	silenceEndedAt mono.Time
 }
 
 // Update records the current state of the nodes.
@@ -33,6 +36,10 @@ func (o *Others) Update(now mono.Time, present bool, respondedAt mono.Time) {
 		o.BackAt = now
 	}
 	o.Absent = !present
+	if o.allSilent && respondedAt != 0 {
+		o.silenceEndedAt = now
+	}
+	o.allSilent = respondedAt == 0 && (o.allSilent || o.RespondedAt != 0)
 	o.RespondedAt = respondedAt
 }
 
@@ -84,8 +91,8 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 // deadline returns the time from which the node must respond.
 func (s *silence) deadline(others *Others) mono.Time {
 	deadline := max(s.first.Add(minSilence), s.witnessedAt)
-	if s.first < others.BackAt {
-		return max(deadline, others.BackAt.Add(returnTime))
+	if backAt := max(others.BackAt, others.silenceEndedAt); s.first < backAt {
+		return max(deadline, backAt.Add(returnTime))
 	}
 	return deadline
 }
