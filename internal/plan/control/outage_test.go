@@ -119,3 +119,20 @@ func TestRequestsAloneShowThatAnUncheckedNodeIsSilent(t *testing.T) {
 		}
 	}
 }
+
+func TestRestartsOfTheOtherNodeOnlyPauseTheGrace(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withSessions))
+	play := func(seconds int, other core.ProbeResult) {
+		for range seconds {
+			s.deliverCheck("a", checkGets404)
+			s.deliverCheck("b", other)
+			s.run(time.Second)
+		}
+	}
+	play(10, checkPasses)
+	play(60, checkIsRefused)
+	play(15, checkPasses)
+	s.want("KeepsSessions after 25 s beside a working node", s.node("a").KeepsSessions, true)
+	play(10, checkPasses)
+	s.want("KeepsSessions after 35 s beside a working node", s.node("a").KeepsSessions, false)
+}

@@ -18,7 +18,7 @@ import (
 //     node had responded (silence.go). Until then, it moves nothing.
 //  3. Sessions leave as soon as a refusal or silence counts. After other failures, they leave when sessionGrace is over.
 //  4. Rooms stay while the node serves their connections, and then for the pool's grace.
-//  5. No grace runs while no other node could take over. Each starts again when the first one returns.
+//  5. No grace runs while no other node could take over. When the first one returns, at least returnTime of it is left.
 //  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
 //     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
 
@@ -102,7 +102,11 @@ func (r *Record) keepsSessions(f *Facts) bool {
 
 // hasFailedFor reports whether the node has kept failing for a time in which another could have taken over.
 func (r *Record) hasFailedFor(d time.Duration, others *Others) bool {
-	return !others.Absent && r.failures.last.Sub(max(r.failures.first, others.BackAt)) >= d
+	return !others.Absent && r.failures.last >= others.endOfGrace(r.failures.first.Add(r.paused), d)
+}
+
+func (o *Others) endOfGrace(from mono.Time, grace time.Duration) mono.Time {
+	return max(from.Add(grace), o.BackAt.Add(min(grace, returnTime)))
 }
 
 func (r *Record) rooms(f *Facts) Rooms {
@@ -117,13 +121,13 @@ func (r *Record) rooms(f *Facts) Rooms {
 	}
 	grace := a.grace(f)
 	switch {
-	case a.Serving || f.Now.Sub(max(a.graceFrom, f.Others.BackAt)) < grace:
+	case a.Serving || f.Now.Sub(a.graceFrom) < grace:
 		return RoomsInGrace
 	case a.Counts && grace == 0:
 		return RoomsLost
 	case f.Others.Absent:
 		return RoomsStranded
-	case !a.Counts:
+	case !a.Counts || f.Now < f.Others.endOfGrace(a.graceFrom.Add(a.paused), grace):
 		return RoomsInGrace
 	}
 	return RoomsLost

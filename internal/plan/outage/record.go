@@ -27,7 +27,9 @@ type Record struct {
 	missedChecks run // without a response
 	silence      silence
 	agreement    agreement
-	passedAt     mono.Time // of the last check, if it passed
+	passedAt     mono.Time     // of the last check, if it passed
+	comparedAt   mono.Time     // of the last call of Compare
+	paused       time.Duration // the part of failures during which no other node could take over
 
 	symptom   Symptom // of the latest failure; None once the outage is over
 	lastCheck Symptom
@@ -104,6 +106,7 @@ func (r *Record) fail(o Observation) {
 
 func (r *Record) end() {
 	r.failures = run{}
+	r.paused = 0
 	r.silence = silence{}
 	r.symptom = None
 }
@@ -118,7 +121,8 @@ type Findings struct {
 // agreement is a period during which all balancers find a node unhealthy.
 type agreement struct {
 	since     mono.Time
-	graceFrom mono.Time // since, or when the node last served connections
+	graceFrom mono.Time     // since, or when the node last served connections
+	paused    time.Duration // as in Record, since graceFrom
 	holds     bool
 	Findings
 }
@@ -128,6 +132,7 @@ func (r *Record) Agree(now mono.Time, f Findings) {
 	a := &r.agreement
 	if a.since == 0 || f.Serving {
 		a.graceFrom = now
+		a.paused = 0
 	}
 	a.since = cmp.Or(a.since, now)
 	a.holds = true
@@ -139,6 +144,16 @@ func (r *Record) Disagree(onProbation bool) {
 	r.agreement.holds = false
 	if !onProbation {
 		r.agreement = agreement{}
+	}
+}
+
+// pauseGraces extends the running graces by the time since the last comparison.
+func (r *Record) pauseGraces(now mono.Time) {
+	if r.failures.first != 0 {
+		r.paused += now.Sub(max(r.comparedAt, r.failures.first))
+	}
+	if a := &r.agreement; a.since != 0 {
+		a.paused += now.Sub(max(r.comparedAt, a.graceFrom))
 	}
 }
 

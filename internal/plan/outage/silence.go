@@ -66,8 +66,12 @@ const (
 	doubtResolved // the silence has counted
 )
 
-// Compare decides whether the node's silence counts. Call it after each observation, and after each change of the others.
+// Compare decides whether the node's silence counts, and whether its grace runs. Call it after each observation, and after each change of the others.
 func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
+	if others.Absent {
+		r.pauseGraces(now)
+	}
+	r.comparedAt = now
 	s := &r.silence
 	switch {
 	case s.first == 0:
@@ -108,6 +112,7 @@ func (r *Record) NoteRelayed(now mono.Time) {
 	if r.silence.first != 0 {
 		r.silence.first = max(r.silence.first, now.Add(-noticeTime))
 		r.failures = run{now, now}
+		r.paused = 0
 		r.forgetWitness()
 	}
 }
