@@ -84,17 +84,18 @@ func (p *pool) surveyNodes(now mono.Time) {
 		return
 	}
 	var respondedAt mono.Time
-	present, anyOwner := false, false
+	present, allSilent, anyOwner := false, true, false
 	p.needsWitness = false
 	for _, n := range p.nodes {
 		if p.canTakeOver(now, n) {
 			present = true
+			allSilent = allSilent && n.via == nil && n.outage.IsSilent(now)
 			respondedAt = max(respondedAt, p.respondedAt(now, n))
 		}
 		anyOwner = anyOwner || p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood()
 		p.needsWitness = p.needsWitness || n.listed && n.via == nil && n.outage.NeedsWitness()
 	}
-	p.others.Update(now, present, respondedAt)
+	p.others.Update(now, present, allSilent, respondedAt)
 	p.stranded = !anyOwner
 }
 

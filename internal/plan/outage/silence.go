@@ -31,15 +31,15 @@ type Others struct {
 }
 
 // Update records the current state of the nodes.
-func (o *Others) Update(now mono.Time, present bool, respondedAt mono.Time) {
+func (o *Others) Update(now mono.Time, present, allSilent bool, respondedAt mono.Time) {
 	if o.Absent && present {
 		o.BackAt = now
 	}
 	o.Absent = !present
-	if o.allSilent && respondedAt != 0 {
+	if o.allSilent && !allSilent {
 		o.silenceEndedAt = now
 	}
-	o.allSilent = respondedAt == 0 && (o.allSilent || o.RespondedAt != 0)
+	o.allSilent = allSilent
 	o.RespondedAt = respondedAt
 }
 
