@@ -118,6 +118,9 @@ func (f *fleet) ownerIn(p *core.PoolView, g *group) *node {
 func (f *fleet) checkOwners(b *balancer, next *core.Snapshot) {
 	was, is := b.lastPool, &next.Pools[0]
 	b.lastPool = is
+	if f.onSnapshot != nil {
+		f.onSnapshot(b, is)
+	}
 	if was == nil || f.disrupted || was.Table == is.Table && was.Liveness == is.Liveness {
 		return
 	}

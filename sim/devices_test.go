@@ -23,6 +23,8 @@ type group struct {
 	pinned    bool    // now or earlier
 	first     *node   // its owner when it became known
 	left      []*node // the owners that it has had
+
+	disconnected bool // one of its connections has ended
 }
 
 func (g *group) String() string { return fmt.Sprintf("%s (%d devices)", g.key.Bytes, g.size) }
@@ -136,6 +138,7 @@ func (f *fleet) disconnect(d *batch) {
 	d.live.Conns.Add(-int64(d.size))
 	d.node.devices -= d.size
 	d.at = nil
+	d.group.disconnected = true
 	f.after(f.randomTime(time.Millisecond, f.backOff), func() { f.connect(d) })
 }
 

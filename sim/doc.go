@@ -28,6 +28,10 @@
 // TestGroups adds groups of long connections. A group may move only for a cause, a move may split it
 // only briefly, and each group must end on its owner.
 //
+// TestOutages cuts some nodes off, or cuts balancers off from all nodes, for 0.3 s to two minutes. A room or
+// tenant may move only if its node is silent for longer than both 3 s and the grace time, while another node
+// is reachable. It must then move soon.
+//
 // testdata/faults holds deliberate bugs, each of which the default seeds must find. Add a seed that
 // finds a real bug to testdata/seeds or testdata/group-seeds. It reproduces the same run until the
 // simulator's use of random numbers changes.

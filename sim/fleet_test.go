@@ -19,8 +19,11 @@ type fleet struct {
 	byAgent  bool          // an agent reports the memory, not the probes
 	gentle   bool          // no faults of balancers, stores or the network
 	grace    time.Duration
+	whenIdle bool // requests count as use
 	groups   []*group
 	sleepers []*group
+
+	onSnapshot func(*balancer, *core.PoolView) // an additional check, or nil
 
 	disrupted  bool // the network broke, or a disk was lost: any group may move
 	rebalanced bool // a rebalance may have run
@@ -111,6 +114,7 @@ func (f *fleet) adapt(c *core.Config) {
 	p := &c.Pools[0]
 	p.Intent.Policy.Owner = f.owner
 	p.Settings.Moves = core.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour}
+	p.Settings.Moves.WhenIdle = f.whenIdle
 	if !f.byAgent {
 		p.Health.Kind = core.HealthHTTP
 	}

@@ -61,8 +61,6 @@ func (m *machines) run() {
 	m.checkWorking()
 }
 
-func (m *machines) wait(d time.Duration) { m.runUntil(time.Duration(m.now) + d) }
-
 // running returns the balancers that are up, in random order.
 func (m *machines) running() []*balancer {
 	all := slices.DeleteFunc(slices.Clone(m.balancers), func(b *balancer) bool { return !b.up })

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// history is Run, RunGroups or RunReplacements.
+// history plays one seed, as Run and RunGroups do.
 type history func(seed uint64, transcript bool) Result
 
 func TestSeeds(t *testing.T) { testSeeds(t, Run, seedCount()) }
@@ -86,6 +86,7 @@ func TestSameSeedIsDeterministic(t *testing.T) {
 	testDigests(t, Run)
 	testDigests(t, RunGroups)
 	testDigests(t, RunReplacements)
+	testDigests(t, RunOutages)
 }
 
 func testDigests(t *testing.T, run history) {

@@ -97,6 +97,8 @@ func (sim *simulation) runUntil(until time.Duration) {
 	sim.now = max(sim.now, mono.Time(until))
 }
 
+func (sim *simulation) wait(d time.Duration) { sim.runUntil(time.Duration(sim.now) + d) }
+
 // randomTime returns a random duration between from and to, inclusive.
 func (sim *simulation) randomTime(from, to time.Duration) time.Duration {
 	return from + time.Duration(sim.rnd.Int64N(int64(to-from)+1))
