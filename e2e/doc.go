@@ -61,11 +61,13 @@
 //
 // make faults runs three balancers in network namespaces, with two agents, automatic certificates and
 // a light load. It needs root, ip and nft, and skips a store that is not installed. Each round injects
-// one or two faults of allFaults for 2 to 20 s, while an operator edits nodes and pins through any
+// one or two faults of allFaults for up to 25 s, while an operator edits nodes and pins through any
 // balancer. The checks use only client traffic, the API and the log:
 //
 //   - No request or change fails, unless the failure table in docs/guide/clusters.md allows it. Keys
 //     that have no reason to move stay on their nodes, and no balancer panics.
+//   - No session or tenant moves when balancers are cut off from all nodes, or when a node is silent
+//     for 2 s. A tenant also waits for its node during the grace time.
 //   - During a fault that leaves the network intact, all running balancers route alike.
 //   - Soon after the repair, all have the same leader, tables and edits, and no acknowledged edit is
 //     lost.

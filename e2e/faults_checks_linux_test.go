@@ -55,7 +55,9 @@ func (c *faultCluster) checkRepaired() {
 	c.expect("certificates", orderRetryTime, c.certificatesDiffer)
 	c.expect("a status without problems", promptly, c.problems)
 	c.logf("agreement after %v, no problems after %v", agreed.Round(time.Millisecond), time.Since(repaired).Round(time.Millisecond))
+	c.traffic.visitStatefulKeys() // finds moves, under the allowances of this round
 	c.traffic.endRound()
+	c.traffic.visitStatefulKeys() // records the homes for the next round
 	c.operator.endRound()
 	c.expect("no leak", promptly, c.leaks)
 }
@@ -101,7 +103,7 @@ func (c *faultCluster) routesDiffer() string {
 
 func (c *faultCluster) poolRoutesDiffer(pool string, targets []*faultMachine) string {
 	for key := range faultKeys {
-		path := fmt.Sprintf("/%s/k%d", pool, key)
+		path := c.traffic.path(pool, key)
 		var nodes []string
 		for _, m := range targets {
 			var result call

@@ -19,7 +19,7 @@ import (
 	"roost/internal/store/etcdtest"
 )
 
-// faultConfig has one route for each pool. Only n1 ever fails, and n2 is never drained, so every pool always has a node.
+// faultConfig has one route for each pool. Only n1 and n4 ever fail, and n2 is never drained, so every pool always has a node.
 const faultConfig = `
 listeners:
   plain: { address: ":80", debug_header: true }
@@ -32,6 +32,8 @@ routes:
   - { match: { path: "/chat/{key}" }, key: "{key}", pool: chat }
   - { match: { path: "/calm/{key}" }, key: "{key}", pool: calm }
   - { match: { path: "/agents/{key}" }, key: "{key}", pool: agents }
+  - { match: { path: "/sessions/{key}" }, key: "{key}", pool: sessions }
+  - { match: { path: "/tenants/{key}" }, key: "{key}", pool: tenants }
   - { match: { path: /generation$generation }, pool: web }
 pools:
   web: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, spread: off }
@@ -40,6 +42,8 @@ pools:
   chat: { nodes: [ n2=$n2, n3=$n3 ], $common, remember: 1h, spread: off }
   calm: { nodes: [ n2=$n2, n3=$n3 ], $common, owner: available }
   agents: { nodes: [], $common, owner: available }
+  sessions: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: sessions, new_keys: by_table }
+  tenants: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: rooms, moves: { when: idle, remember: 8760h, grace: $grace } }
 gossip: { listen: "$ip:7946", member: $member, key: "$gossipKey", join: [ $join ] }
 store: "$store"
 `
@@ -111,7 +115,7 @@ func startFaultCluster(t testing.TB, store string, limit time.Duration) *faultCl
 	c.authority.ValidateAt(validation.Addr().String(), "")
 
 	c.startFragileNode()
-	for i, name := range []string{"n2", "n3", "x1", "x2", "a1", "a2"} {
+	for i, name := range []string{"n2", "n3", "x1", "x2", "a1", "a2", "n4"} {
 		ln := c.site.hosts["nodes"].listen(t, 8002+i)
 		serveNode(t, ln, echo(name))
 		c.nodes[name] = ln.Addr().String()
@@ -174,8 +178,9 @@ func (c *faultCluster) addMachine() *faultMachine {
 func (c *faultCluster) configure(m *faultMachine) {
 	values := map[string]string{
 		"directory": c.authority.Directory, "ca": c.authority.CAFile, "balancerKey": c.balancerKey, "names": strings.Join(c.names, ", "),
-		"generation": fmt.Sprint(c.generation), "n1": c.nodes["n1"], "n2": c.nodes["n2"], "n3": c.nodes["n3"],
-		"ip": m.ip, "member": m.name, "gossipKey": c.gossipKey, "join": fmt.Sprintf("%q", "file:"+c.seeds), "store": "sqlite",
+		"generation": fmt.Sprint(c.generation), "n1": c.nodes["n1"], "n2": c.nodes["n2"], "n3": c.nodes["n3"], "n4": c.nodes["n4"],
+		"grace": tenantGrace.String(),
+		"ip":    m.ip, "member": m.name, "gossipKey": c.gossipKey, "join": fmt.Sprintf("%q", "file:"+c.seeds), "store": "sqlite",
 		// A slow start would route differently on each balancer, and idle connections would hide leaks.
 		"common": "health: { slow_start: 0s }, limits: { idle_timeout: 2s }",
 	}

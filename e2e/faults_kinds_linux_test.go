@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // A fault is injected at a victim, which some faults ignore.
@@ -23,7 +24,7 @@ const (
 	cutsNodes                               // the victim cannot reach the nodes
 	cutsStore                               // applies only to a shared store
 	needsStore                              // cannot be repaired while the shared store is down
-	replacesAll                             // is never combined with another fault
+	runsAlone                               // is never combined with another fault
 )
 
 func allFaults() []fault {
@@ -37,7 +38,7 @@ func allFaults() []fault {
 		{"upgrade", 0, upgradeBalancer},
 		{"reload", 0, reloadBalancers},
 		{"full-disk", 0, fillDisk},
-		{"replace", replacesAll, replaceMachines},
+		{"replace", runsAlone, replaceMachines},
 		{"isolate", removesBalancer | cutsBalancers, isolateBalancer},
 		{"no-input", cutsBalancers, onEachLink(func(s *site, victim, peer string) { s.cut(peer, victim) })},
 		{"no-output", cutsBalancers, onEachLink(func(s *site, victim, peer string) { s.cut(victim, peer) })},
@@ -48,6 +49,10 @@ func allFaults() []fault {
 		{"store-down", cutsStore, stopStore},
 		{"node-crash", 0, crashNode},
 		{"node-silent", 0, silenceNode},
+		{"node-blip", runsAlone, silenceStatefulNode(2 * time.Second)},
+		{"node-away", runsAlone, silenceStatefulNode(tenantGrace - 5*time.Second)},
+		{"network-blip", runsAlone, cutAllFromNodes(1500 * time.Millisecond)},
+		{"network-down", runsAlone, cutAllFromNodes(tenantGrace + 10*time.Second)},
 		{"agent-crash", 0, crashAgent},
 		{"agent-stop", 0, stopAgent},
 	}
@@ -76,7 +81,7 @@ func faultsFor(t testing.TB, store, names string) []fault {
 
 func (f fault) combinesWith(other fault) bool {
 	both := f.traits | other.traits
-	return both&replacesAll == 0 && both&(cutsStore|needsStore) != cutsStore|needsStore
+	return both&runsAlone == 0 && both&(cutsStore|needsStore) != cutsStore|needsStore
 }
 
 func restartBalancer(signal syscall.Signal, changeDisk func(*faultMachine)) func(*faultCluster, *faultMachine) func() {

@@ -14,6 +14,7 @@ import (
 //	faults_linux_test.go          the plan of a seed
 //	faults_round_linux_test.go    the course of a round
 //	faults_kinds_linux_test.go    the faults
+//	faults_outages_linux_test.go  the faults in which nodes keep their sessions and tenants
 //	faults_cluster_linux_test.go  the network, nodes, agents, database and certificate authority
 //	faults_machine_linux_test.go  one balancer's processes and disk
 //	faults_traffic_linux_test.go  the clients, and the failures that the documentation allows

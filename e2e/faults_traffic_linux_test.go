@@ -18,7 +18,9 @@ const (
 	firstFaultName = "first.test"
 )
 
-func faultPools() []string { return []string{"web", "rooms", "strict", "chat", "calm", "agents"} }
+func faultPools() []string {
+	return []string{"web", "rooms", "strict", "chat", "calm", "agents", "sessions", "tenants"}
+}
 
 // A symptom is an effect of a fault that clients or operators notice.
 type symptom int
@@ -29,6 +31,9 @@ const (
 	strictRefusal             // a 503 in the pool with "owner: strict"
 	ownerFailure              // an error status in a pool whose keys n1 can own
 	movedConversation         // a remembered key reaches another node
+	statefulFailure           // an error status in a pool with n4
+	movedSession              // a session reaches another node
+	movedTenant               // a tenant reaches another node
 	movedAgentKey             // a key reaches the node of another agent
 	refusedEdit               // a 5xx from the API
 	movedCalmKey              // a key moves in the pool without edits or failing nodes; never allowed
@@ -51,6 +56,7 @@ type faultTraffic struct {
 	allowances []*allowance
 	homes      map[string]string // the nodes of keys that must not move, by path
 	violations map[string]int    // by kind, in this round
+	round      int
 	sent       int
 	failed     int
 }
@@ -126,17 +132,32 @@ func (f *faultTraffic) endRound() {
 		}
 	}
 	f.c.logf("%d requests, %d failed; violations: %v", f.sent, f.failed, f.violations)
+	f.round++
 	f.sent = 0
 	f.failed = 0
 	clear(f.violations)
 }
 
-// send makes one request, and judges its result.
+// path returns the path of a key. Each round has new sessions, because those that have left a node do not return to it.
+func (f *faultTraffic) path(pool string, key int) string {
+	if pool != "sessions" {
+		return fmt.Sprintf("/%s/k%d", pool, key)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return fmt.Sprintf("/%s/k%d-%d", pool, key, f.round)
+}
+
+// send requests a random key.
 func (f *faultTraffic) send(ctx context.Context, m *faultMachine, c *call) {
 	pools := faultPools()
-	pool := pools[c.n%len(pools)]
 	c.key = rand.IntN(faultKeys)
-	path := fmt.Sprintf("/%s/k%d", pool, c.key)
+	f.sendTo(ctx, m, pools[c.n%len(pools)], c)
+}
+
+// sendTo makes one request, and judges its result.
+func (f *faultTraffic) sendTo(ctx context.Context, m *faultMachine, pool string, c *call) {
+	path := f.path(pool, c.key)
 	scheme := "http"
 	if c.n%7 == 0 {
 		scheme = "https"
@@ -156,7 +177,9 @@ func (f *faultTraffic) send(ctx context.Context, m *faultMachine, c *call) {
 		}
 		return
 	}
-	move, stays := map[string]symptom{"chat": movedConversation, "agents": movedAgentKey, "calm": movedCalmKey}[pool]
+	move, stays := map[string]symptom{
+		"chat": movedConversation, "agents": movedAgentKey, "calm": movedCalmKey, "sessions": movedSession, "tenants": movedTenant,
+	}[pool]
 	switch home := f.homes[path]; {
 	case !stays:
 	case f.allowed(move, m, c):
@@ -169,11 +192,21 @@ func (f *faultTraffic) send(ctx context.Context, m *faultMachine, c *call) {
 	}
 }
 
+// visitStatefulKeys requests every session and tenant, because the random load may miss a key before or after a short fault.
+func (f *faultTraffic) visitStatefulKeys() {
+	for key := range faultKeys {
+		for _, pool := range []string{"sessions", "tenants"} {
+			f.sendTo(f.c.t.Context(), f.pick(), pool, &call{n: key, key: key, begin: time.Now()})
+		}
+	}
+}
+
 func (f *faultTraffic) failureAllowed(m *faultMachine, pool string, c *call) bool {
 	return f.allowed(anyFailure, m, c) ||
 		errors.Is(c.err, syscall.ECONNREFUSED) && f.allowed(refusedConnection, m, c) ||
 		pool == "strict" && c.status == http.StatusServiceUnavailable && f.allowed(strictRefusal, m, c) ||
-		(pool == "strict" || pool == "rooms") && c.status >= 500 && f.allowed(ownerFailure, m, c)
+		(pool == "strict" || pool == "rooms") && c.status >= 500 && f.allowed(ownerFailure, m, c) ||
+		(pool == "sessions" || pool == "tenants") && c.status >= 500 && f.allowed(statefulFailure, m, c)
 }
 
 func (f *faultTraffic) allowedNow(s symptom, m *faultMachine) bool {
