@@ -11,6 +11,9 @@ import (
 const (
 	// harmlessSilence moves no key, even without a grace time.
 	harmlessSilence = 3 * time.Second
+	// maxUnnoticed is the longest cut in which a node may stay healthy: an interval, and the timeouts of two checks. Such a
+	// cut of all nodes may count towards the absence of those that return later.
+	maxUnnoticed = 4 * time.Second
 	// maxFailover is how long an absent node may keep its keys beyond the tolerated time.
 	maxFailover = 15 * time.Second
 )
@@ -60,9 +63,9 @@ func (o *outages) checkNode(b *balancer, g *group, n *node) {
 }
 
 // awaitAbsent lets an absence pass, and checks that a long one moves the nodes' keys.
-func (o *outages) awaitAbsent(nodes []*node, lasts time.Duration) {
+func (o *outages) awaitAbsent(nodes []*node, from mono.Time, lasts time.Duration) {
 	for _, n := range nodes {
-		o.absences[n] = absence{o.now, lasts}
+		o.absences[n] = absence{from, o.now.Sub(from) + lasts}
 	}
 	if limit := o.tolerated() + maxFailover; lasts > limit {
 		o.after(limit, func() { o.checkFailedOver(limit) })

@@ -12,7 +12,8 @@ import (
 
 // TestPlantedFaultsAreCaught runs the default seeds once for each planted fault. If a fault's file names a seed,
 // that seed runs first, and the others only if it passes. TestGroups must catch the faults in the folder
-// "groups", TestReplacements those in "replacements", and TestShortLives those in "short-lives".
+// "groups", TestReplacements those in "replacements", TestShortLives those in "short-lives", and TestOutages
+// those in "outages".
 func TestPlantedFaultsAreCaught(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
@@ -31,6 +32,9 @@ func TestPlantedFaultsAreCaught(t *testing.T) {
 			}
 			if strings.HasPrefix(f.name, "short-lives/") {
 				test = "TestShortLives"
+			}
+			if strings.HasPrefix(f.name, "outages/") {
+				test = "TestOutages"
 			}
 			if f.seed != 0 {
 				if failure := firstFailure(t, binary, "", test, f.seed, 1); failure != "" {

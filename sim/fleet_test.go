@@ -19,10 +19,10 @@ type fleet struct {
 	byAgent  bool          // an agent reports the memory, not the probes
 	gentle   bool          // no faults of balancers, stores or the network
 	grace    time.Duration
-	whenIdle bool // requests count as use
 	groups   []*group
 	sleepers []*group
 
+	adaptPool  func(*core.Pool)                // changes further settings, or is nil
 	onSnapshot func(*balancer, *core.PoolView) // an additional check, or nil
 
 	disrupted  bool // the network broke, or a disk was lost: any group may move
@@ -114,7 +114,9 @@ func (f *fleet) adapt(c *core.Config) {
 	p := &c.Pools[0]
 	p.Intent.Policy.Owner = f.owner
 	p.Settings.Moves = core.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour}
-	p.Settings.Moves.WhenIdle = f.whenIdle
+	if f.adaptPool != nil {
+		f.adaptPool(p)
+	}
 	if !f.byAgent {
 		p.Health.Kind = core.HealthHTTP
 	}

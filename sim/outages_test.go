@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -61,6 +62,10 @@ func (o *outages) run() {
 	o.runUntil(begin + o.randomTime(0, 2*time.Second))
 	o.startChecks()
 
+	if o.chance(0.05) {
+		o.flapNodes()
+		return
+	}
 	cuts := []func(){o.cutNodes, o.cutNodes, o.cutOneBalancer, o.cutAllBalancers}
 	for o.check.failure == "" {
 		o.fault = ""
@@ -79,7 +84,10 @@ func (o *outages) chooseCluster() {
 	o.setUp([]int{1, 3}[o.rnd.IntN(2)], nodes+unlisted, o.chance(0.3), false)
 	o.listed = o.nodes[:nodes]
 	o.kind = []keyKind{connectedRooms, connectedRooms, tenants, tenants, plainRooms}[o.rnd.IntN(5)]
-	o.whenIdle = o.kind == tenants
+	o.adaptPool = func(p *core.Pool) {
+		p.Settings.Moves.WhenIdle = o.kind == tenants
+		p.Health.Eject = 10 * time.Second // the default
+	}
 	o.grace = []time.Duration{0, 10 * time.Second, 30 * time.Second, 30 * time.Second, time.Hour}[o.rnd.IntN(5)]
 	if o.chance(0.3) {
 		o.owner = core.Strict
@@ -128,11 +136,15 @@ func (o *outages) request(g *group) {
 		a.Live.Requests.Add(1)
 		return
 	}
+	began := b.clock()
 	b.after(time.Second, func() {
 		if o.connected(b.site, n.site) {
 			return
 		}
 		b.after(o.randomTime(0, time.Second), func() {
+			if began < a.Live.RecoveredAt.Load() {
+				return // as in pick.Finish
+			}
 			b.hadRequest = true
 			a.Live.Requests.Add(1)
 			a.Live.ConnectFail.Add(1)
@@ -156,13 +168,31 @@ func (o *outages) someNodes() []*node {
 }
 
 // cutNodes cuts some nodes off from all balancers.
-func (o *outages) cutNodes() {
+func (o *outages) cutNodes() { o.cutNodesSince(o.now) }
+
+// cutNodesSince is like cutNodes, for nodes whose absence counts from an earlier time.
+func (o *outages) cutNodesSince(from mono.Time) {
 	some := o.someNodes()
 	lasts := o.cutLength()
 	o.describe("a silence of %d of %d nodes for %v", len(some), len(o.listed), lasts)
 	heal := o.cutLinks(o.balancers, some)
-	o.awaitAbsent(some, lasts)
+	o.awaitAbsent(some, from, lasts)
 	heal()
+}
+
+// flapNodes cuts the same nodes off several times, each too briefly to move a key. Their ejections grow longer than the cuts.
+func (o *outages) flapNodes() {
+	some := o.someNodes()
+	for i := 1; i <= 4 && o.check.failure == ""; i++ {
+		lasts := o.randomTime(time.Second, min(o.tolerated(), 8*time.Second)).Round(10 * time.Millisecond)
+		o.fault = ""
+		o.describe("silence number %d of %d nodes, for %v", i, len(some), lasts)
+		heal := o.cutLinks(o.balancers, some)
+		o.wait(lasts)
+		heal()
+		o.wait(time.Duration(i) * 8 * time.Second)
+	}
+	o.checkKeptConnections()
 }
 
 // cutOneBalancer cuts a balancer off from all nodes.
@@ -170,11 +200,16 @@ func (o *outages) cutOneBalancer() { o.cutBalancers([]*balancer{o.mostlyLeader()
 
 // cutAllBalancers cuts all balancers off from all nodes. Some nodes may return later than the others.
 func (o *outages) cutAllBalancers() {
+	began := o.now
 	o.cutBalancers(o.balancers)
 	if o.chance(0.5) {
-		o.fault += ", and then "
-		o.cutNodes()
+		return
 	}
+	if o.now.Sub(began) > maxUnnoticed {
+		began = o.now
+	}
+	o.fault += ", and then "
+	o.cutNodesSince(began)
 }
 
 // cutBalancers cuts balancers off from all nodes. A total cut includes their links to peers and the store.
