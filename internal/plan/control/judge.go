@@ -23,6 +23,10 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 	}
 	before := n.health
 	awaited := p.awaitsCheck(n)
+	endsSilence := r.OK && (n.outage.MissesChecksSince() != 0 || n.inDoubt && p.checksTraffic(n))
+	if endsSilence && p.hasOwners() && !n.dead {
+		n.health.ExpireEjection(now) // a repeated ejection could outlast the grace of its rooms
+	}
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
 	if !r.OK && before.State == core.Healthy {
 		// It takes several failed probes to declare a node dead. Do not wait a full interval for

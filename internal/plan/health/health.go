@@ -172,6 +172,9 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now mono.Time) {
 	n.returnedAt = now
 }
 
+// ExpireEjection lets the node return as soon as enough probes have succeeded.
+func (n *Node) ExpireEjection(now mono.Time) { n.ejectedUntil = min(n.ejectedUntil, now) }
+
 // Readmit ends an ejection at once and without slow start, because the pool needs the node. Such an
 // ejection does not double the next.
 func (n *Node) Readmit(cfg *core.HealthSettings, now mono.Time) {
