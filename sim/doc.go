@@ -33,7 +33,7 @@
 // is reachable. It must then move soon.
 //
 // testdata/faults holds deliberate bugs, each of which the default seeds must find. Add a seed that
-// finds a real bug to testdata/seeds or testdata/group-seeds. It reproduces the same run until the
+// finds a real bug to testdata/seeds, group-seeds or outage-seeds. It reproduces the same run until the
 // simulator's use of random numbers changes.
 //
 // A model may be more forgiving than reality. The simulation does not cover wire formats, real

@@ -107,6 +107,7 @@ func testDigests(t *testing.T, run history) {
 func TestSeedsThatOnceFailed(t *testing.T) {
 	replay(t, "testdata/seeds", Run)
 	replay(t, "testdata/group-seeds", RunGroups)
+	replay(t, "testdata/outage-seeds", RunOutages)
 }
 
 func replay(t *testing.T, file string, run history) {
