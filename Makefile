@@ -109,7 +109,7 @@ qualify: ## trial releases for all platforms, the renamed module, all earlier re
 	$(MAKE) scenes BASE=release SCENES=0:2000 ARGS='-most 40'
 
 .PHONY: sim
-sim: ## 10,000 simulated histories each of clusters, replacements, short lives, outages and devices: about 35 minutes on two cores; SEEDS=n sets the number
+sim: ## 10,000 simulated histories each of clusters, replacements, short lives, outages and devices: over 30 minutes on two cores; SEEDS=n sets the number
 	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups|Replacements|ShortLives|Outages)$$' ./sim -args -seeds $(SEEDS)
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
 
@@ -125,7 +125,7 @@ mutate: ## plant faults in the packages that decide, and fail if their tests cat
 	  $(GO) run ./testrun/mutate -sample 100 -seed $$seed $(ARGS) $$package || failed=1; done; exit $$failed
 
 .PHONY: faults
-faults: ## three real balancers under random faults, with each store: about 7 minutes; needs root; SEED=n repeats a run
+faults: ## three real balancers under random faults, with each store: over 5 minutes; needs root; SEED=n repeats a run
 	@mkdir -p $(BIN)/faults
 	$(GO) test ./e2e -v -count=1 -timeout 0 -parallel 3 -artifacts -outputdir '$(abspath $(BIN))/faults' -run '^TestClusterKeepsItsPromisesUnderFaults$$' \
 	  -faults.seed $(SEED) -faults.stores '$(STORES)' -faults.rounds $(ROUNDS) -faults.only '$(FAULTS)'
