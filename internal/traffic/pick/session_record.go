@@ -60,5 +60,9 @@ func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Ti
 	s := search{pool: p, request: r, now: now}
 	known := m.Get(a.Key, now)
 	failedForPeer := r.PeerDialFailed && r.History.Tried(known.Node) // the loss of only the peer moves no session
-	return known.Node != a.Node && !failedForPeer && s.keepsSession(m, known)
+	if known.Node == a.Node || failedForPeer || !s.keepsSession(m, known) {
+		return false
+	}
+	// The request may have avoided the node for a refusal, of which only the backoff is left by now.
+	return !s.node(known.Node).InBackoff(now) || r.History.MetOnlySilence()
 }

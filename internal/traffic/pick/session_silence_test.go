@@ -34,3 +34,19 @@ func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionThatAvoidedARefusingNodeStaysOnItsNewOne(t *testing.T) {
+	const own = 2
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+	k, r, live := hashed(p, key("user")), &pick.Request{}, p.Nodes[own].Live
+	pick.Bind(p, k.Hash, own, now)
+	live.BackoffUntil.Store(now + 1)
+	live.DialError.Store(&core.DialError{Rejected: true})
+	a, _ := pick.Begin(p, k, r, 1, now)
+	live.DialError.Store(nil) // the control plane has taken it
+	pick.Accepted(p, &a, r, now)
+	live.BackoffUntil.Store(0)
+	if got := visit(t, p, k, 0, now); got == own || got != a.Node {
+		t.Errorf("the session went from node %d to %d and then to %d, want one move", own, a.Node, got)
+	}
+}
