@@ -19,9 +19,10 @@ type Request struct {
 	// Awaited is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
 	Awaited core.NodeRef
 
-	session bool
-	own     ownNode
-	binds   bool // the key moves to the node of the last attempt if that accepts the request
+	session     bool
+	own         ownNode
+	binds       bool // the key moves to the node of the last attempt if that accepts the request
+	onlySilence bool // attempts have failed, but all without any sign from a node
 }
 
 // InSession reports whether the last attempt belongs to a session, which another node does not have.

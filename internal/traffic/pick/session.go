@@ -156,7 +156,7 @@ func (s *search) servesOwnSessions(ref core.NodeRef) bool {
 		return false
 	}
 	// A concurrent request may have begun the session on a node that was silent for this one.
-	hasFailed := s.wasTried(ref) && !s.request.History.MetOnlySilence()
+	hasFailed := s.wasTried(ref) && !s.request.onlySilence
 	return s.node(ref).KeepsSessions && !hasFailed && !s.hasJustRefused(ref)
 }
 

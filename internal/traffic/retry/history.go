@@ -14,13 +14,12 @@ type History struct {
 	avoided [core.MaxTries]core.NodeRef
 	n       uint8
 
-	attempts    uint8        // all attempts, up to 255
-	failures    uint8        // attempts that count toward PoolSettings.MaxTries
-	unacked     uint8        // attempts that the node's host did not acknowledge
-	foundDown   bool         // an attempt could not connect to its node
-	onlySilence bool         // see MetOnlySilence
-	drop        drop         // the surest drop so far
-	droppedBy   core.NodeRef // the node of that drop, from staleDrop on
+	attempts  uint8        // all attempts, up to 255
+	failures  uint8        // attempts that count toward PoolSettings.MaxTries
+	unacked   uint8        // attempts that the node's host did not acknowledge
+	foundDown bool         // an attempt could not connect to its node
+	drop      drop         // the surest drop so far
+	droppedBy core.NodeRef // the node of that drop, from staleDrop on
 }
 
 // drop describes a connection that broke before the response began, by how likely the request has crashed the node.
@@ -90,9 +89,6 @@ func (h *History) TriedPath(node core.NodeRef, via *core.RelayPath) bool {
 // DoubtsOwnNetwork reports whether this balancer's own network is the likely cause of the failures so far,
 // because two hosts have not acknowledged direct attempts. Each further node would cost a second.
 func (h *History) DoubtsOwnNetwork() bool { return h.unacked >= 2 && h.via == nil }
-
-// MetOnlySilence reports whether attempts have failed, but all without any sign from a node.
-func (h *History) MetOnlySilence() bool { return h.onlySilence }
 
 // Translate rewrites the node references from one view of the pool to another.
 func (h *History) Translate(from, to *core.PoolView) {

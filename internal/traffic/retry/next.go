@@ -44,7 +44,6 @@ const (
 // budget if the step needs one.
 func (h *History) Next(f *Facts) (core.Step, Reason) {
 	h.noteFault(f)
-	h.onlySilence = f.metSilence() && (h.onlySilence || h.attempts == 1)
 	switch reason := h.decide(f); {
 	case reason.retries():
 		return core.StepRetry, reason

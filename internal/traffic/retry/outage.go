@@ -58,11 +58,11 @@ func (h *History) IsOutage(p *core.PoolView, r core.Refusal) bool {
 // whether the node or the network has failed, so it leaves that decision to the control plane.
 func (f *Facts) waitsForOwnNode() bool {
 	_, forbidden := ForbidsResend(f.Pool, f.Replay, f.Outcome.Sent)
-	return f.AtOwnNode && f.metSilence() && !forbidden
+	return f.AtOwnNode && f.MetSilence() && !forbidden
 }
 
-// metSilence reports whether the attempt has failed without any sign from the node's machine.
-func (f *Facts) metSilence() bool {
+// MetSilence reports whether the attempt has failed without any sign from the node's machine.
+func (f *Facts) MetSilence() bool {
 	o := f.Outcome
 	unanswered := isUnacknowledged(o.Fault) && !f.PeerRefused || o.Fault == core.FaultResolve
 	return unanswered && o.Stage <= core.StageHead && f.Attempt.Addr != ""
