@@ -172,7 +172,8 @@ func TestTheETagOfADryRunFailsOnceANewNodePassesItsFirstCheck(t *testing.T) {
 	allHealthy := func(s core.Status) bool {
 		return !slices.ContainsFunc(s.Pools[0].Nodes, func(n core.NodeStatus) bool { return n.Health != "healthy" })
 	}
-	r.await("all nodes are healthy", allHealthy)
+	// A new node waits for its check only once a snapshot has had a working node, which status may show earlier.
+	r.await("all nodes are healthy", func(s core.Status) bool { return allHealthy(s) && r.snapshot.Load().Pools[0].RecentlyUp })
 	spare, passCheck := echo(t, "d")
 	r.change(core.AddNode{Pool: "fn", Node: nodeAt("d", spare)})
 	before := r.previewDrain()
