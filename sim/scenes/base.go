@@ -102,14 +102,19 @@ func commitOf(name string) (string, error) {
 }
 
 func isModel(path string, d fs.DirEntry) bool {
-	connectsRoost := strings.HasPrefix(d.Name(), "roost") && d.Name() != "roost_network.go" // that file models the kernel
-	return strings.HasSuffix(path, ".go") && !connectsRoost
+	return strings.HasSuffix(path, ".go") && !strings.HasPrefix(d.Name(), "roost")
+}
+
+// isShared reports whether both sides must use our version of a file. That includes the model of the kernel, which
+// decides what a fault of the network does.
+func isShared(path string, d fs.DirEntry) bool {
+	return isModel(path, d) || d.Name() == "roost_network.go"
 }
 
 // copyModels replaces the simulator in another checkout with ours, except for the files that connect Roost.
 func copyModels(checkout string) error {
 	err := filepath.WalkDir(filepath.Join(checkout, folder), func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !isModel(path, d) {
+		if err != nil || !isShared(path, d) {
 			return err
 		}
 		return os.Remove(path)
@@ -118,7 +123,7 @@ func copyModels(checkout string) error {
 		return err
 	}
 	return filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !isModel(path, d) {
+		if err != nil || !isShared(path, d) {
 			return err
 		}
 		text, err := os.ReadFile(path)
