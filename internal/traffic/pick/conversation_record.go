@@ -17,11 +17,9 @@ func (conv *conversation) record(s *search, a *core.Attempt, why core.Why) {
 		return
 	}
 	size := int64(s.key.Size)
-	besideAnother := conv.standing == onNode && s.keyLoad.InFlight > 0
-	isSmall := size>>10 <= conv.lastSize>>10 || size <= maxSideRequest && a.Node != conv.node
 	switch {
-	case besideAnother && isSmall:
-		// A small request beside another one does not carry the conversation's history.
+	case conv.standing == onNode && s.keyLoad.InFlight > 0 && size>>10 <= conv.lastSize>>10:
+		// A smaller request beside another one does not carry the conversation's history.
 	case why == core.WhyPanic || a.Try > 0:
 		s.request.binds = true // otherwise a short outage of all nodes would move every key
 	default:

@@ -174,7 +174,7 @@ func TestTurnWaitsBehindSideRequestsButNotBehindAParallelAgent(t *testing.T) {
 		waits    bool
 	}{
 		"title":                  {[]uint32{1}, 200, true},
-		"title and topic":        {[]uint32{1, 3}, 200, true},
+		"title and topic":        {[]uint32{3, 1}, 200, true},
 		"agent of the same size": {[]uint32{200}, 200, false},
 		"agent that just began":  {[]uint32{20}, 200, false},
 		"two short chats":        {[]uint32{2}, 6, false},
