@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// defaultSeeds is how many seeds an ordinary run plays. Every planted fault must be caught by one of them.
+// defaultSeeds is how many seeds an ordinary run plays. Every planted fault must be caught by one of them, or by its own seed.
 const defaultSeeds = 300
 
 var (
