@@ -18,7 +18,7 @@ func TestUntrustedNodeCertificateIsLoggedWithoutHealthChecks(t *testing.T) {
 	defer node.Close()
 	for _, protocol := range []string{"http", "tcp"} {
 		lb := start(t, fmt.Sprintf(`listeners: { web: { address: "127.0.0.1:0", protocol: %s } }
-pools: { fn: { nodes: [ %s ], tls: true, health: { probe: none } } }
+pools: { fn: { nodes: [ %s ], tls: true, health: { probe: none }, limits: { connect_timeout: 1m } } }
 `, protocol, node.Listener.Addr()), testOptions{})
 		if c, err := net.Dial("tcp", lb.addr("web")); err == nil { // a TCP client may be reset before Dial returns
 			defer c.Close()
