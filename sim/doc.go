@@ -32,7 +32,7 @@
 // tenant may move only if its node is silent for longer than both 3 s and the grace time, while another node
 // is reachable. It must then move soon.
 //
-// testdata/faults holds deliberate bugs, each of which its own seed or the default ones must find. Add a seed that
+// testdata/faults holds deliberate bugs, each of which the default or the replayed seeds must find. Add a seed that
 // finds a real bug to testdata/seeds, group-seeds or outage-seeds. It reproduces the same run until the
 // simulator's use of random numbers changes.
 //

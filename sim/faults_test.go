@@ -91,8 +91,8 @@ func parseFault(t *testing.T, name, text string) fault {
 	}
 	f := fault{name: name, file: file, old: strings.TrimSuffix(old, "\n"), instead: strings.TrimSuffix(instead, "\n")}
 	if _, number, found := strings.Cut(header, "\nseed "); found {
-		if f.seed, _ = strconv.Atoi(strings.TrimSpace(number)); f.seed < 1 || f.seed > defaultSeeds {
-			t.Fatalf("%s: seed %q is not between 1 and %d", name, number, defaultSeeds)
+		if f.seed, _ = strconv.Atoi(strings.TrimSpace(number)); f.seed < 1 || !f.hasOrdinarySeed(t) {
+			t.Fatalf("%s: seed %q is neither between 1 and %d nor in testdata/group-seeds", name, number, defaultSeeds)
 		}
 	}
 	return f
@@ -114,4 +114,14 @@ func firstFailure(t *testing.T, binary, fault, test string, from, n int) string 
 	}
 	report, _, _ = strings.Cut(report, "\n")
 	return "seed " + report
+}
+
+// hasOrdinarySeed reports whether an ordinary run of the tests plays the fault's seed, and so would catch the fault.
+func (f *fault) hasOrdinarySeed(t *testing.T) bool {
+	replayed, err := os.ReadFile("testdata/group-seeds")
+	if err != nil {
+		t.Fatal(err)
+	}
+	isReplayed := strings.HasPrefix(f.name, "groups/") && strings.Contains("\n"+string(replayed), "\n"+strconv.Itoa(f.seed)+" ")
+	return f.seed <= defaultSeeds || isReplayed
 }

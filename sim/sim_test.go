@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// defaultSeeds is how many seeds an ordinary run plays. Every planted fault must be caught by one of them, or by its own seed.
+// defaultSeeds is how many seeds an ordinary run plays. Every planted fault must be caught by one of them, or by a replayed one.
 const defaultSeeds = 300
 
 var (
