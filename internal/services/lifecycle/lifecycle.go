@@ -235,7 +235,6 @@ func (m *Machine) handleCommand(a Command) {
 	m.SpareAt = 0
 	switch a {
 	case Wake:
-		m.Held = false
 		switch m.State {
 		case Stopped, Paused:
 			m.Failures = 0
