@@ -352,3 +352,33 @@ func TestDrainThatWaitsForIdleRoomsCausesNoRebuilds(t *testing.T) {
 	s.do(editsOf(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": {Kind: core.Down}}}))
 	s.want("the node is closed once it is taken down", s.pool().Table.Roster[0].Closed, true)
 }
+
+func TestOnlyALeaderWithACurrentTablePlansSteps(t *testing.T) {
+	cfg := roomsConfig("ab", func(p *core.Pool) { p.Settings.Moves.Rate = 100 })
+	for name, s := range map[string]*stage{"a follower": ledBy(t, "p", cfg), "a leader whose store is slow": leaseHolder(t, cfg)} {
+		s.do(roomsCensus(), editsWithDrain("a", 1, 0))
+		s.run(time.Second)
+		s.rebuilds = 0
+		s.run(time.Second)
+		s.want("rebuilds of "+name, s.rebuilds, 0)
+	}
+}
+
+func TestRestartMovesNoRoomBeforeTheCensusIsComplete(t *testing.T) {
+	o := withTable(t, savedBy("me", "me"), roomsConfig("ab"))
+	s := joined(t, o, roomsConfig("Ab"), "")
+	s.do(roomsCensus())
+	s.rebuilds = 0
+	s.run(time.Second)
+	s.want("rebuilds", s.rebuilds, 0)
+}
+
+func TestMovesDoNotShortenTheBackoffAfterAFailedFirstProposal(t *testing.T) {
+	s := joined(t, withStore(savedBy("p", "me p")), roomsConfig("ab"), "p")
+	s.takeLease()
+	s.run(settledAfter)
+	s.crowd()
+	s.do(RebalanceAsked{Pool: "fn"}, ProposalFailed{s.proposals[0].Manifest.Epoch})
+	s.run(proposeRetry / 2)
+	s.want("proposals", len(s.proposals), 1)
+}

@@ -350,6 +350,7 @@ func TestRefusalsIncludeARemedy(t *testing.T) {
 		{cfg, nil, core.SetHold{Pool: "fn", Node: "a"}, core.CodeBadChange, `invalid hold: it must either drain the node or take it down`},
 		{cfg, nil, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Down, Deadline: 1}}, core.CodeBadChange, `cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain a`},
 		{cfg, nil, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining, Deadline: MaxDeadline + 1}}, core.CodeBadChange, `a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely`},
+		{cfg, nil, core.SetHold{Pool: "fn", Node: "a", Hold: core.Hold{Kind: core.Draining, Deadline: -1}}, core.CodeBadChange, `a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely`},
 		{cfg, nil, core.SetWeight{Pool: "fn", Node: "a", Weight: core.MaxWeight + 1}, core.CodeBadChange, `weight must be at most 1000`},
 		{cfg, nil, core.AddNode{Pool: "fn", Node: node("a=10.0.0.9:80")}, core.CodeNodeExists, `node "a" already exists at 10.0.0.1:80, listed by the configuration; use another name, or remove the existing node first`},
 		{cfg, nil, core.AddNode{Pool: "fn", Node: heavy}, core.CodeNodeExists, `node "a" already exists with another weight, listed by the configuration; to change the weight: roost nodes weight a WEIGHT`},

@@ -401,3 +401,24 @@ func TestSecondPinOfAKeyIsLeftOutWithANote(t *testing.T) {
 		t.Errorf("Merge gives the pins %v and the notes %q, want one of each", pins, notes)
 	}
 }
+
+func TestLinkLocalNodeNeedsTheConfigurationOrItsConsent(t *testing.T) {
+	for allowed, want := range map[bool]int{false: 2, true: 3} {
+		cfg := onePool("configured=169.254.1.1:80")
+		ofPeer := listing("file", "in-a-peers-file=169.254.1.3:80")
+		cfg.Pools[0].Settings.AllowLinkLocal = allowed
+		pools, _ := Merge(cfg, nil, []core.Listing{ofPeer, listing("consul", "listed=169.254.1.2:80")}, nil)
+		if nodes := pools[0].Intent.Nodes; len(nodes) != want || nodes[0].ID != "configured" {
+			t.Errorf("with AllowLinkLocal = %v, Merge gives %+v; want %d nodes, including the configured one", allowed, nodes, want)
+		}
+	}
+}
+
+func TestInvalidWeightOfASourceIsNoOverrideByTheOperator(t *testing.T) {
+	invalid := listing("lb_nodes", "b=b:80")
+	invalid.Nodes[0].Weight = 0
+	other := edits(core.PoolEdits{Nodes: listing("api", "c=c:80").Nodes})
+	if got := FindOverridden(onePool("a=a:80"), other, []core.Listing{invalid, listing("consul", "b=b:80")}); len(got) > 0 {
+		t.Errorf("FindOverridden = %+v, want none", got)
+	}
+}

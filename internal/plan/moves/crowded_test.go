@@ -145,10 +145,10 @@ func TestRebalanceFirstSeparatesConnectedGroupsFromSleepers(t *testing.T) {
 	}
 }
 
-// saturatedFleet returns a fleet whose table cannot grow, with sleeping groups in most slots of its first two nodes.
+// saturatedFleet returns a fleet whose table cannot grow, with sleeping groups in most slots of its nodes.
 // Those in the upper half of the hash space have been idle for longer. The third node has none.
-func saturatedFleet(t *testing.T) *fleet {
-	f := fleetWith(t, layout{{}, {}, {}})
+func saturatedFleet(t *testing.T, nodes int) *fleet {
+	f := fleetWith(t, make(layout, nodes))
 	f.OlderPeers = true
 	f.count()
 	idle := []IdleRanges{{For: time.Minute}, {For: 30 * time.Minute}}
@@ -162,7 +162,7 @@ func saturatedFleet(t *testing.T) *fleet {
 }
 
 func TestSaturatedPoolGivesItsOldestSleepersToASteadyNode(t *testing.T) {
-	f := saturatedFleet(t)
+	f := saturatedFleet(t, 3)
 	before := f.firstHomes()
 	taken := func() (older, newer int) {
 		for slot, home := range f.firstHomes() {
@@ -187,6 +187,28 @@ func TestSaturatedPoolGivesItsOldestSleepersToASteadyNode(t *testing.T) {
 	if older, newer := taken(); older < 850 || newer > 0 {
 		t.Errorf("the node took %d older and %d newer slots, want at least 850 and 0", older, newer)
 	}
+}
+
+func TestNodeInItsGraceKeepsItsSleepersInASaturatedPool(t *testing.T) {
+	f := saturatedFleet(t, 5)
+	f.Nodes[1].Unhealthy = core.UnhealthyInGrace
+	before := f.Table.HomeSlots()
+	f.wait(steadyAfter)
+	f.rebalance()
+	after := f.Table.HomeSlots()
+	want(t, "the node without groups gains slots", after[2] > before[2], true)
+	want(t, "slots of the node in its grace", after[1], before[1])
+}
+
+func TestSleepersStayWhileConnectedGroupsCanFillANewNode(t *testing.T) {
+	f := newFleet(t, 1, 3, times(60_000, 1)...)
+	f.OlderPeers = true
+	f.divide(core.CoarseRangeBits)
+	f.sleepAtOnce(2)
+	f.join(1)
+	f.count()
+	want(t, "Saturated", f.Saturated(), true)
+	want(t, "the new node needs sleepers", f.needsSleepers() != nil, false)
 }
 
 func TestSleepersStayWhileTheTableCanGrow(t *testing.T) {

@@ -120,3 +120,15 @@ func TestUnusedPoolRestsUntilItsFirstGroupExpires(t *testing.T) {
 	f.disconnect(f.added...)
 	want(t, "RestsUntil", f.RestsUntil(), expiry)
 }
+
+// The empty step during the pause would otherwise be taken for the last one.
+func TestLargeTableIsObservedBetweenItsSteps(t *testing.T) {
+	f := busyFleet(t)
+	f.divide(18)
+	f.Nodes[0].Outlier = true
+	f.oneStep()
+	f.count()
+	want(t, "MaySkip just after a step", f.MaySkip(f.now), false)
+	f.wait(f.stepEvery())
+	want(t, "MaySkip after the pause", f.MaySkip(f.now), true)
+}

@@ -67,3 +67,10 @@ func TestStuckClientsAreWatchedCloselyOnlyWhileACheckHasNoResponse(t *testing.T)
 		"no check":    {running(withCheck, Observed{Stuck: 1}), idleFor(4 * time.Second), does(0, Observe{})},
 	})
 }
+
+func TestNewProgramIsNotBlamedForTheClientsOfTheLastOne(t *testing.T) {
+	hung := running(withCheck, ignoresChecks, observations(stuckVisit, stuckVisit, stuckVisit))
+	if p := play(hung, Restart, drainsAndExits); p.State != Starting || p.Progress != (Progress{}) {
+		t.Errorf("after a restart, the program is %v with %+v; want it starting, without any record", p.State, p.Progress)
+	}
+}

@@ -232,3 +232,22 @@ func TestKeyThatGaveWayIsRefusedFirstForASecond(t *testing.T) {
 		t.Error("RefusedFirst = true for another key")
 	}
 }
+
+func TestKeyThatHasOutgrownItsRowWaitsForNoHome(t *testing.T) {
+	p, tag := pool(), keyload.Tag(key)
+	const requests = 100
+	var counter *keyload.Counter
+	for range requests {
+		counter, _ = p.Live.Keys.Add(tag)
+	}
+	var meter keyload.Meter
+	for range time.Minute / keyload.SampleEvery {
+		meter.Sample(&p.Live.Keys, keyload.Pool{Nodes: 50, Busy: true, Own: 2, All: 2, Balancers: 1})
+	}
+	for range requests {
+		counter.Remove(tag)
+	}
+	if got := admit.HomesOf(p, key, now); len(got.All()) > 0 {
+		t.Errorf("homes = %v with the load %+v, want none", got.All(), p.Live.Keys.Get(tag))
+	}
+}
