@@ -3,6 +3,7 @@ package group
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,6 +25,11 @@ const program = `sh -c "while :; do :; done" & (sleep 1000 &); (setsid sleep 100
 
 const processes = 4
 
+// groupName returns a name that no other test uses, even in another run on this machine.
+func groupName(t *testing.T) string {
+	return fmt.Sprintf("roost-test-%d-%s", os.Getpid(), strings.ReplaceAll(t.Name(), "/", "-"))
+}
+
 // each runs f with every kind of group that this process is allowed to create.
 func each(t *testing.T, f func(t *testing.T, kind Kind)) {
 	if _, err := exec.LookPath("setsid"); err != nil {
@@ -31,7 +37,7 @@ func each(t *testing.T, f func(t *testing.T, kind Kind)) {
 	}
 	for _, kind := range []Kind{Unified, Freezer, Signals} {
 		t.Run(kind.String(), func(t *testing.T) {
-			g, err := open("roost-test-probe", kind)
+			g, err := open(groupName(t), kind)
 			if err != nil {
 				t.Skip(err)
 			}
@@ -45,7 +51,7 @@ func each(t *testing.T, f func(t *testing.T, kind Kind)) {
 
 func start(t *testing.T, kind Kind, script string) (*Group, *exec.Cmd, *bufio.Reader) {
 	t.Helper()
-	g, err := open("roost-test-"+strings.ReplaceAll(t.Name(), "/", "-"), kind)
+	g, err := open(groupName(t), kind)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -346,7 +352,7 @@ func TestWithoutPrivileges(t *testing.T) {
 
 func TestBesideCreatesSiblingCgroup(t *testing.T) {
 	if os.Getenv("ROOST_TEST_BESIDE") == "" {
-		g, err := open("roost-test-within", Unified)
+		g, err := open(groupName(t), Unified)
 		if err != nil {
 			t.Skip(err)
 		}
@@ -363,7 +369,7 @@ func TestBesideCreatesSiblingCgroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := Beside("roost-test-beside")
+	dir := Beside(groupName(t))
 	if dir == nil {
 		t.Fatalf("Beside() = nil, want a sibling of the cgroup %s", own)
 	}
@@ -371,7 +377,7 @@ func TestBesideCreatesSiblingCgroup(t *testing.T) {
 		t.Fatalf("Beside() = %s, want a sibling of the cgroup %s", dir.Name(), own)
 	}
 	defer os.Remove(dir.Name())
-	c := exec.Command("grep", "roost-test-beside", "/proc/self/cgroup")
+	c := exec.Command("grep", groupName(t), "/proc/self/cgroup")
 	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(dir.Fd())}
 	if err := c.Run(); err != nil {
 		t.Errorf("the child did not find the new cgroup in /proc/self/cgroup: %v", err)
