@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -14,8 +15,11 @@ const (
 	// maxUnnoticed is the longest cut in which a node may stay healthy: an interval, and the timeouts of two checks. Such a
 	// cut of all nodes may count towards the absence of those that return later.
 	maxUnnoticed = 4 * time.Second
+	// checkLag is how long the checks may take to find that a node has returned. A node must be healthy again
+	// before its grace is over, so this time is part of the grace.
+	checkLag = 2500 * time.Millisecond
 	// maxFailover is how long an absent node may keep its keys beyond the tolerated time.
-	maxFailover = 15 * time.Second
+	maxFailover = 15*time.Second + checkLag
 )
 
 // absence is a period in which no balancer reaches a node, while they reach another one. Nothing else may move a key.
@@ -29,12 +33,12 @@ func (o *outages) tolerated() time.Duration {
 	if o.kind == plainRooms {
 		return harmlessSilence
 	}
-	return max(harmlessSilence, o.grace)
+	return max(harmlessSilence, o.grace-checkLag)
 }
 
 func (o *outages) mayLoseKeys(n *node) bool {
 	a := o.absences[n]
-	return min(a.lasts, o.now.Sub(a.from)) > o.tolerated()
+	return min(a.lasts, o.now.Sub(a.from)) > o.tolerated() || o.mayRebalance
 }
 
 // startChecks records the home of each key, and checks all further snapshots.
@@ -66,6 +70,8 @@ func (o *outages) checkNode(b *balancer, g *group, n *node) {
 func (o *outages) awaitAbsent(nodes []*node, from mono.Time, lasts time.Duration) {
 	for _, n := range nodes {
 		o.absences[n] = absence{from, o.now.Sub(from) + lasts}
+		isEmpty := !slices.ContainsFunc(o.keys, func(g *group) bool { return o.homes[g] == n })
+		o.mayRebalance = o.mayRebalance || isEmpty && o.kind == connectedRooms
 	}
 	if limit := o.tolerated() + maxFailover; lasts > limit {
 		o.after(limit, func() { o.checkFailedOver(limit) })

@@ -49,6 +49,8 @@ type outages struct {
 	homes    map[*group]*node // before the first cut
 	fault    string           // describes the latest cut
 	absences map[*node]absence
+
+	mayRebalance bool // a node without any room was absent, and gets its share when it returns
 }
 
 func (o *outages) run() {
