@@ -108,6 +108,7 @@ func (c *Cluster) forget(id core.MemberID) error {
 	}
 	for incarnation, p := range c.peers {
 		if p.member.ID == id && !p.reachable {
+			p.forgotten = true
 			c.topics.drop(incarnation)
 		}
 	}

@@ -364,8 +364,8 @@ func TestLastUpdateIsDeliveredBeforeLeaveEvent(t *testing.T) {
 	})
 }
 
-func TestUpdateThatTheLeaveHasOvertakenIsDeliveredUnlessTheMemberRestarted(t *testing.T) {
-	for restarts, want := range map[bool]int{false: 1, true: 0} {
+func TestUpdateThatTheLeaveHasOvertakenIsDeliveredUnlessItIsObsolete(t *testing.T) {
+	for then, want := range map[string]int{"stays away": 1, "restarts": 0, "is forgotten": 0} {
 		bubble(t, func(t *testing.T) {
 			quick := gossiptest.Link{Delay: lan.Delay}
 			n := gossiptest.New(18, quick)
@@ -383,12 +383,15 @@ func TestUpdateThatTheLeaveHasOvertakenIsDeliveredUnlessTheMemberRestarted(t *te
 			n.Set(b.ip, a.ip, quick)
 			b.stop()
 			timeUntil(t, time.Second, "b has left", func() bool { return a.names() == "a" })
-			if restarts {
+			switch then {
+			case "restarts":
 				start(t, n, "b", "10.0.0.3", seeds("10.0.0.1:7946"))
+			case "is forgotten":
+				a.Forget(t.Context(), "b")
 			}
 			time.Sleep(20 * time.Second)
 			if len(late) != want {
-				t.Errorf("restart %t: OnLateTopic was called %d times, want %d", restarts, len(late), want)
+				t.Errorf("member %s: OnLateTopic was called %d times, want %d", then, len(late), want)
 			}
 		})
 	}

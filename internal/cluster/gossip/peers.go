@@ -43,6 +43,7 @@ type peer struct {
 	wasReachable bool // has been reachable at some point
 	left         bool // sent a leave message
 	retired      bool // will not return after it exits
+	forgotten    bool // an operator has removed it, which no late topic may undo
 	since        time.Time
 	reported     bool // its duplicate name has been logged
 

@@ -147,7 +147,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 				}
 				if _, pending := c.unreported[k]; pending && p.left {
 					delete(c.unreported, k)
-					if p.verified && !c.hasSuccessor(p) {
+					if p.verified && !p.forgotten && !c.hasSuccessor(p) {
 						late = append(late, topicUpdate{p.member, e})
 					}
 				}
