@@ -314,6 +314,7 @@ func tcpInfo(b []byte) *unix.TCPInfo {
 
 // read is the fallback for kernels without sock_diag. dir is /proc/net.
 func read(dir string, port uint16) (c Connections, all []accepted, err error) {
+	seen := map[string]bool{} // the kernel repeats rows if its table changes between two reads
 	for _, name := range []string{"/tcp", "/tcp6"} {
 		f, err := os.Open(dir + name)
 		if errors.Is(err, fs.ErrNotExist) && name == "/tcp6" { // IPv6 is off
@@ -324,9 +325,10 @@ func read(dir string, port uint16) (c Connections, all []accepted, err error) {
 		local := fmt.Sprintf(":%04X", port)
 		for s := bufio.NewScanner(f); s.Scan() && len(all)+c.Waiting < maxConnections; {
 			w := strings.Fields(s.Text()) // number, local, remote, state, queues, timer, retransmits, user, timeout, inode
-			if len(w) < 10 || !strings.HasSuffix(w[1], local) {
+			if len(w) < 10 || !strings.HasSuffix(w[1], local) || seen[w[1]+w[2]] {
 				continue
 			}
+			seen[w[1]+w[2]] = true
 			state, _ := strconv.ParseUint(w[3], 16, 8)
 			inode, _ := strconv.ParseUint(w[9], 10, 32)
 			if 1<<state&wantedStates != 0 && c.add(uint8(state), uint32(inode)) {

@@ -421,3 +421,14 @@ func TestWithoutPrivileges(t *testing.T) {
 		t.Errorf("tests as user 65534: error %v, want success including TestWatcherWakesFrozenProgramOnActivity; output:\n%s", err, out)
 	}
 }
+
+func TestRepeatedRowOfProcCountsOnce(t *testing.T) {
+	const row = "1: 0100007F:0050 0100007F:9000 01 00000000:00000000 00:00000000 00000000 0 0 0\n"
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/tcp", []byte(row+row), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if c, _, err := read(dir, 80); c.Waiting != 1 || err != nil {
+		t.Errorf("read = %+v, %v; want 1 waiting connection", c, err)
+	}
+}
