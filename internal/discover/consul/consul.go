@@ -4,6 +4,7 @@ package consul
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -106,6 +107,10 @@ func (s *Source) ask(ctx context.Context, server rest.Server, client *rest.Clien
 	if err != nil {
 		return nil, 0, explain(server, err)
 	}
+	// A token may be meant to see only some instances, but not none.
+	if len(all) == 0 && header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
+		return nil, 0, explain(server, errAllFiltered)
+	}
 	if index, err = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64); err != nil {
 		return nil, 0, fmt.Errorf("query Consul at %s: the response has no X-Consul-Index header; check that CONSUL_HTTP_ADDR points to Consul", server.URL)
 	}
@@ -139,9 +144,11 @@ func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Cli
 	}
 }
 
+var errAllFiltered = errors.New("ACLs hide all instances of the service")
+
 func explain(server rest.Server, err error) error {
 	at := cmp.Or(server.Socket, server.URL)
-	if rest.HasStatus(err, http.StatusForbidden) {
+	if rest.HasStatus(err, http.StatusForbidden) || errors.Is(err, errAllFiltered) {
 		return fmt.Errorf("query Consul at %s: %w; set CONSUL_HTTP_TOKEN to a token with service:read and node:read", at, err)
 	}
 	return fmt.Errorf("query Consul at %s: %w; set CONSUL_HTTP_ADDR to its address", at, err)

@@ -15,6 +15,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/discover/discovertest"
+	"roost/internal/discover/rest"
 )
 
 // agent is a fake Consul agent that serves blocking queries for one service.
@@ -217,5 +218,22 @@ func TestManySourcesStayBelowTheConnectionLimitOfTheAgent(t *testing.T) {
 	defer mu.Unlock()
 	if most >= 200 {
 		t.Errorf("300 sources had %d connections open at once, want fewer than the agent's limit of 200", most)
+	}
+}
+
+func TestListThatACLsHaveEmptiedIsAnError(t *testing.T) {
+	t.Parallel()
+	for instances, fails := range map[string]bool{list(): true, list(instanceAt("10.0.0.2", 80, "")): false} {
+		filtering := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Consul-Index", "1")
+			w.Header().Set("X-Consul-Results-Filtered-By-ACLs", "true")
+			fmt.Fprint(w, instances)
+		}))
+		server := rest.Server{URL: filtering.URL}
+		_, _, err := New(core.NodeSource{Name: "api"}, NewLimits()).ask(t.Context(), server, rest.New(server), nil, answerTime)
+		if (err != nil) != fails || fails && !strings.Contains(err.Error(), "service:read") {
+			t.Errorf("ask with the visible instances %s = %v; want an error about the token: %v", instances, err, fails)
+		}
+		filtering.Close()
 	}
 }

@@ -27,6 +27,13 @@ const maxAnswer = 64 << 20
 // 1.5 MiB.
 const maxEvent = 4 << 20
 
+// A watch sends nothing, so only TCP keep-alives detect that its server's machine has died. These take 30 s.
+const (
+	keepAliveIdle     = 15 * time.Second
+	keepAliveInterval = 5 * time.Second
+	keepAliveCount    = 3
+)
+
 // Server describes how to reach an API.
 type Server struct {
 	URL    string // base URL, without a trailing slash
@@ -44,7 +51,8 @@ type Client struct {
 // New returns a client. It does not follow redirects, so that a token is never sent to another
 // server.
 func New(s Server) *Client {
-	d := net.Dialer{Timeout: 5 * time.Second}
+	d := net.Dialer{Timeout: 5 * time.Second,
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount}}
 	t := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: s.TLS, TLSHandshakeTimeout: 5 * time.Second, DialContext: d.DialContext}
 	if s.Socket != "" {
 		t.Proxy = nil
