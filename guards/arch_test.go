@@ -49,7 +49,7 @@ var (
 // A package that does I/O covers one technology. It imports pure packages, its parent package and the shared ones. Only the joining
 // packages import other packages that do I/O.
 var (
-	shared  = strings.Fields(`machine/atomicfile machine/idle machine/watch admin/logtag discover/rest`)
+	shared  = strings.Fields(`machine/atomicfile machine/idle machine/watch admin/logtag discover/rest store/dbtls`)
 	joining = strings.Fields(`traffic/kernel traffic/reactor plan/ledger plan/wire store/stores admin/view services services/supervisor cluster/peers cluster/seeds
 		cluster/peers/peerstest cluster/rates cluster/remember
 		discover discover/agent discover/announced serve serve/persist compat/fnlb compat/scrimplb cli cli/top`)

@@ -77,6 +77,11 @@ func (c *client) request(ctx context.Context, path string, question, answer any)
 	}
 	if isUnavailable(err) || isTimeout(err) {
 		c.mu.Lock()
+		// A token has the log index of its login, and etcd holds requests until it has reached that index. After
+		// a restore, it counts from the start again.
+		if isTimeout(err) && c.token == token {
+			c.token = ""
+		}
 		if c.current == at { // another call may have switched already
 			c.current = (at + 1) % len(c.endpoints)
 		}

@@ -127,15 +127,16 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 	}
 	h := &hosts{}
 	var names []string
+	query := strings.ReplaceAll(u.Query, "/", "%2F") // the driver takes the last slash for that before the database
 	for server := range strings.SplitSeq(where, ",") {
 		server = network + "(" + server + ")"
-		c, err := mysql.ParseDSN(server + u.Path + "?" + u.Query) // this DSN omits the password
+		c, err := mysql.ParseDSN(server + u.Path + "?" + query) // this DSN omits the password
 		if err != nil {
 			return fmt.Errorf("read the mysql URL for %s: %w: write %s", server, err, form)
 		}
 		mysqlSettings(c)
 		c.User, c.Passwd = u.User, u.Password
-		connector, err := mysql.NewConnector(c)
+		connector, err := mysqlConnector(c)
 		if err != nil {
 			return fmt.Errorf("read the mysql URL for %s: %w", server, err)
 		}
@@ -160,6 +161,7 @@ func mysqlSettings(c *mysql.Config) {
 		c.Params = map[string]string{}
 	}
 	for name, value := range map[string]string{
+		"autocommit":               "1",                   // a poll must leave no transaction open
 		"time_zone":                "'+00:00'",            // no daylight saving time
 		"sql_mode":                 "'STRICT_ALL_TABLES'", // reject values that are too long
 		"innodb_lock_wait_timeout": strconv.Itoa(int(lockWait.Seconds())),

@@ -1,0 +1,46 @@
+package etcdstore
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"roost/internal/machine/waittest"
+	"roost/internal/store/etcdtest"
+)
+
+func TestTokenFromBeforeARestoreIsReplaced(t *testing.T) {
+	t.Parallel()
+	a, err := parse(etcdtest.Start(t).URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.user, a.password = "root", "secret"
+	c := newClient(a)
+	defer c.http.CloseIdleConnections()
+	for _, call := range []struct {
+		path string
+		body map[string]string
+	}{
+		{"auth/user/add", map[string]string{"name": a.user, "password": a.password}},
+		{"auth/role/add", map[string]string{"name": "root"}},
+		{"auth/user/grant", map[string]string{"user": a.user, "role": "root"}},
+		{"auth/enable", map[string]string{}},
+	} {
+		if err := c.request(t.Context(), call.path, call.body, new(any)); err != nil {
+			t.Fatal(call.path, err)
+		}
+	}
+	c.token = "token.1000000" // with a log index that this etcd has not reached
+	read := func(timeout time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		return c.request(ctx, "kv/range", map[string][]byte{"key": []byte("a")}, new(any))
+	}
+	if err := read(firstTimeout); !isTimeout(err) {
+		t.Fatalf("request with the old token = %v, want a timeout", err)
+	}
+	if err := read(waittest.HangTimeout); err != nil {
+		t.Errorf("next request = %v, want nil", err)
+	}
+}
