@@ -48,19 +48,11 @@ func (m *Manager) order(ctx context.Context, client *client, s Settings, r *rene
 	if err != nil {
 		return nil, err
 	}
-	account, err := m.openAccount(ctx, client.Client, s.ACME)
-	if err != nil {
-		return nil, err
-	}
-	request := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: r.Name}}}
-	// Only the first attempt names the old certificate, because an authority may allow that once.
-	if old, err := r.Certificate(); err == nil && r.Account == account.Location && r.Attempts == 1 && directory.RenewalInfo != "" {
-		request.Replaces, _ = acme.ARIUniqueIdentifier(old.Leaf) // optional
-	}
 	client.orderURL = directory.NewOrder
-	order, err := client.NewOrder(ctx, account, request)
-	if problem, ok := errors.AsType[acme.Problem](err); ok && problem.Type == acme.ProblemTypeAccountDoesNotExist {
+	account, order, err := m.newOrder(ctx, client, s, r, directory)
+	if account.Location != "" && hasLostAccount(ctx, client.Client, account, err) {
 		m.dropAccount(account.Location)
+		account, order, err = m.newOrder(ctx, client, s, r, directory)
 	}
 	if err != nil {
 		return nil, err
@@ -84,6 +76,39 @@ func (m *Manager) order(ctx context.Context, client *client, s Settings, r *rene
 		return nil, fmt.Errorf("the authority sent a chain of %d bytes", len(file))
 	}
 	return r.Succeed(time.Now(), s.ACME.Directory, account.Location, cert.Leaf, file), nil
+}
+
+func (m *Manager) newOrder(ctx context.Context, client *client, s Settings, r *renewal.Record, directory acme.Directory) (acme.Account, acme.Order, error) {
+	account, err := m.openAccount(ctx, client.Client, s.ACME)
+	if err != nil {
+		return acme.Account{}, acme.Order{}, err
+	}
+	request := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: r.Name}}}
+	// Only the first attempt names the old certificate, because an authority may allow that once.
+	if old, err := r.Certificate(); err == nil && r.Account == account.Location && r.Attempts == 1 && directory.RenewalInfo != "" {
+		request.Replaces, _ = acme.ARIUniqueIdentifier(old.Leaf) // optional
+	}
+	order, err := client.NewOrder(ctx, account, request)
+	return account, order, err
+}
+
+// hasLostAccount reports whether an order has failed with err because its account is deleted or deactivated. Authorities
+// also use "unauthorized" for a name that they refuse, so the account is queried then.
+func hasLostAccount(ctx context.Context, client *acme.Client, account acme.Account, err error) bool {
+	if problemType(err) != acme.ProblemTypeUnauthorized {
+		return problemType(err) == acme.ProblemTypeAccountDoesNotExist
+	}
+	found, err := client.GetAccount(ctx, acme.Account{PrivateKey: account.PrivateKey})
+	if err == nil {
+		return found.Status == acme.StatusDeactivated || found.Status == acme.StatusRevoked
+	}
+	return problemType(err) == acme.ProblemTypeUnauthorized || problemType(err) == acme.ProblemTypeAccountDoesNotExist
+}
+
+// problemType returns "" unless err comes from the authority.
+func problemType(err error) string {
+	problem, _ := errors.AsType[acme.Problem](err)
+	return problem.Type
 }
 
 // finalize generates a key, and returns it with its certificate chain as PEM.
@@ -141,7 +166,7 @@ func (m *Manager) openAccount(ctx context.Context, client *acme.Client, conf *co
 		return account, err
 	}
 	m.o.Log.Info("registered an account for automatic certificates", "account", account.Location)
-	m.takeAccount(&renewal.Account{Directory: conf.Directory, URL: account.Location, Key: der})
+	m.takeAccount(&renewal.Account{Directory: conf.Directory, URL: account.Location, Key: der, Generation: m.nextGeneration()})
 	return account, nil
 }
 
@@ -158,6 +183,15 @@ func (m *Manager) currentAccount(directory string) (_ acme.Account, ok bool) {
 		m.dropAccount(a.URL)
 	}
 	return acme.Account{Location: a.URL, PrivateKey: key, Status: acme.StatusValid}, ok
+}
+
+func (m *Manager) nextGeneration() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.droppedAccount == nil {
+		return 0
+	}
+	return m.droppedAccount.Generation + 1
 }
 
 // dropAccount stops using an account that no longer works, so that the next attempt registers one.

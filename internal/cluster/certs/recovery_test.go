@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mholt/acmez/v3/acme"
+
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/core"
@@ -290,5 +292,28 @@ func TestPrivateNamesAreOrderedOnlyFromPrivateAuthorities(t *testing.T) {
 		if got := slices.Sorted(maps.Keys(s.Wants)); !slices.Equal(got, want) {
 			t.Errorf("names ordered from %s = %v, want %v", directory, got, want)
 		}
+	}
+}
+
+func TestOnlyADeactivatedAccountIsReplaced(t *testing.T) {
+	t.Parallel()
+	a := acmetest.Start(t, acmetest.Options{})
+	b, first := obtain(t, a, t.TempDir())
+	conf := b.current().ACME
+	client := b.newClient(conf)
+	defer client.close()
+	account, _ := b.currentAccount(conf.Directory)
+	if hasLostAccount(t.Context(), client.Client, account, acme.Problem{Type: acme.ProblemTypeUnauthorized}) {
+		t.Error("hasLostAccount = true for a valid account whose order is refused, want false")
+	}
+	account.Status = acme.StatusDeactivated
+	if _, err := client.UpdateAccount(t.Context(), account); err != nil {
+		t.Fatal(err)
+	}
+	b.Renew(t.Context(), name)
+	b.await(t, first)
+	ofPeer := &renewal.Account{URL: "a URL that sorts first"}
+	if stored := b.readAccount(conf.Directory); stored.URL == account.Location || ofPeer.Replaces(stored) {
+		t.Errorf("the stored account is %s, of generation %d; want a new one that earlier ones do not replace", stored.URL, stored.Generation)
 	}
 }

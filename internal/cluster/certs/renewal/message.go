@@ -27,11 +27,15 @@ type Account struct {
 	Directory string `json:"directory"`
 	URL       string `json:"url"`
 	Key       []byte `json:"key"` // PKCS #8
+	// Generation counts the accounts before this one that have stopped working.
+	Generation int `json:"generation,omitempty"`
 }
 
 // Replaces reports whether a is preferred to b, which may be nil. If a partition has produced two
 // accounts, all balancers settle on the same one.
-func (a *Account) Replaces(b *Account) bool { return b == nil || a.URL < b.URL }
+func (a *Account) Replaces(b *Account) bool {
+	return b == nil || a.Generation > b.Generation || a.Generation == b.Generation && a.URL < b.URL
+}
 
 // Challenge is a pending validation of a name.
 type Challenge struct {
