@@ -58,6 +58,11 @@ type balancer struct {
 	leaseUntil mono.Time  // when the balancer stops relying on its lease
 	storeEpoch core.Epoch // the store's epoch at the last read
 
+	callFailed    bool // the last call of the store got no response
+	writeFailed   bool // no write has succeeded since one failed
+	leaseFailed   bool // the store could not record a new lease
+	reportedFault bool // the last Condition had StoreFails
+
 	clockOrigin   time.Duration // how much its monotonic clock is ahead of the simulation's
 	clockError    time.Duration // of its time of day
 	clockWasWrong bool          // until its edits are mended
@@ -146,6 +151,7 @@ func (b *balancer) boot() {
 	b.snap, b.targets, b.reachableUntil, b.members, b.topics = nil, map[nodeKey]*target{}, map[core.MemberID]mono.Time{}, nil, map[topic]message{}
 	b.lives = map[core.MemberID]int{}
 	b.lease, b.leaseUntil, b.storeEpoch = store.Lease{}, 0, core.Epoch{}
+	b.callFailed, b.writeFailed, b.leaseFailed = false, false, false
 	b.schedule = catchup.Schedule{}
 	b.world = control.NewWorld(o)
 	sim.logf("%s starts, life %d, %s", b.id, b.life, b.member.Incarnation)
@@ -161,8 +167,9 @@ func (b *balancer) boot() {
 	b.every(tickEvery, 0, func() {
 		b.expireLease()
 		// Like control.Loop in an idle process, skip the ticks of a quiet world.
-		if b.hadRequest || b.diskFull || b.clock() >= b.world.QuietUntil() {
-			b.hadRequest = false
+		faultChanged := b.reportedFault != b.condition().StoreFails
+		if b.hadRequest || b.diskFull || faultChanged || b.clock() >= b.world.QuietUntil() {
+			b.hadRequest, b.reportedFault = false, b.condition().StoreFails
 			b.step(control.Tick{Condition: b.condition()})
 		}
 	})

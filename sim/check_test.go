@@ -85,7 +85,7 @@ func (c *checker) errorLogged(b *balancer, message, text string) {
 		c.storesDiffer = true
 		return
 	}
-	for _, known := range []string{"no node of the pool is healthy", "the store is behind", "this balancer has neither a majority nor the lease"} {
+	for _, known := range []string{"no node of the pool is healthy", "this balancer has neither a majority nor the lease"} {
 		if strings.HasPrefix(message, known) {
 			return
 		}

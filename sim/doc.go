@@ -32,6 +32,10 @@
 // tenant may move only if its node is silent for longer than both 3 s and the grace time, while another node
 // is reachable. It must then move soon.
 //
+// TestStoreOutages replaces the nodes of a registry while the shared store is down, full, or cut off from one
+// balancer, and restarts balancers meanwhile. All balancers must have the same listed node for each key. No session, room or
+// tenant may leave its own node while that is listed, not even when the store returns.
+//
 // testdata/faults holds deliberate bugs, each of which the default or the replayed seeds must find. Add a seed that
 // finds a real bug to testdata/seeds, group-seeds or outage-seeds. It reproduces the same run until the
 // simulator's use of random numbers changes.

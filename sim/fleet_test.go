@@ -23,6 +23,7 @@ type fleet struct {
 	sleepers []*group
 
 	adaptPool  func(*core.Pool)                // changes further settings, or is nil
+	onBoot     func(*balancer)                 // prepares a new process, or is nil
 	onSnapshot func(*balancer, *core.PoolView) // an additional check, or nil
 
 	disrupted  bool // the network broke, or a disk was lost: any group may move
@@ -125,6 +126,9 @@ func (f *fleet) adapt(c *core.Config) {
 func (f *fleet) balancerBooted(b *balancer) {
 	f.witnessChanged()
 	b.startEngine()
+	if f.onBoot != nil {
+		f.onBoot(b)
+	}
 	b.every(saveHistoryEvery, 0, func() {
 		if b.snap != nil {
 			b.disk.histories = b.world.Histories(b.clock())

@@ -241,7 +241,7 @@ func (b *balancer) giveUpSeat(patience time.Duration) {
 }
 
 func (b *balancer) condition() control.Condition {
-	return control.Condition{ReadOnly: b.diskFull || b.draining && b.store == nil, Draining: b.draining}
+	return control.Condition{ReadOnly: b.diskFull || b.draining && b.store == nil, Draining: b.draining, StoreFails: b.callFailed || b.writeFailed || b.leaseFailed}
 }
 
 // mayCastVoteOf reports whether the vote of an unreachable voter may be on b's side: the voter has lent it, or has a new name.

@@ -87,6 +87,7 @@ func TestSameSeedIsDeterministic(t *testing.T) {
 	testDigests(t, RunGroups)
 	testDigests(t, RunReplacements)
 	testDigests(t, RunOutages)
+	testDigests(t, RunStoreOutages)
 }
 
 func testDigests(t *testing.T, run history) {

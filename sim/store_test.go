@@ -16,6 +16,7 @@ type sharedStore struct {
 	id          core.StoreID
 	site        int
 	down        bool
+	full        bool          // like a full etcd, it only reads, and renews a lease
 	lostAnswers float64       // how often a call is carried out and its answer is lost
 	slow        time.Duration // of each call
 	lease       store.Lease
@@ -40,7 +41,7 @@ func (b *balancer) callStore(do func(), then func(ok bool)) {
 	answered := false
 	b.after(storeTimeout, func() {
 		if !answered {
-			answered = true
+			answered, b.callFailed = true, true
 			then(false)
 		}
 	})
@@ -54,7 +55,7 @@ func (b *balancer) callStore(do func(), then func(ok bool)) {
 		}
 		b.after(sim.latency(), func() {
 			if !answered {
-				answered = true
+				answered, b.callFailed = true, false
 				then(true)
 			}
 		})
@@ -69,7 +70,11 @@ func (b *balancer) renewLease() {
 	var epoch core.Epoch
 	bid := store.LeaseRequest{By: b.member.Incarnation, SeenTerm: b.maxTerm(), TTL: leaseFor}
 	b.callStore(func() {
-		if got, err = bid.Grant("store", s.lease, b.sim.now >= s.until); err == nil {
+		got, err = bid.Grant("store", s.lease, b.sim.now >= s.until)
+		if err == nil && s.full && got != s.lease {
+			err = errStoreDown
+		}
+		if err == nil {
 			changed := got != s.lease
 			s.lease, s.until = got, b.sim.now.Add(leaseFor)
 			if late := s.lateWrite; late != nil && changed {
@@ -84,6 +89,7 @@ func (b *balancer) renewLease() {
 		if !ok || !b.ready {
 			return
 		}
+		b.leaseFailed = err == errStoreDown
 		if err != nil {
 			b.leaseChanged(store.Lease{}, epoch)
 			return
@@ -150,6 +156,7 @@ func (b *balancer) readStore() {
 		if !ok {
 			return
 		}
+		b.writeFailed = b.writeFailed && s.full // stands for the retry in package persist
 		b.ledger.Check(rev)
 		if offer != nil {
 			b.step(*offer)
@@ -177,11 +184,19 @@ func (b *balancer) propose(p control.Propose) {
 			return
 		}
 		b.sim.logf("%s: epoch %s is not written: %v", b.id, p.Manifest.Epoch, err)
+		if !ok || err == errStoreDown {
+			b.writeFailed, b.reportedFault = true, true
+			b.step(control.ProposalInDoubt{Epoch: p.Manifest.Epoch})
+			return
+		}
 		b.step(control.ProposalFailed{Epoch: p.Manifest.Epoch})
 	})
 }
 
 func (s *sharedStore) publish(by store.Lease, p control.Propose) error {
+	if s.full {
+		return errStoreDown
+	}
 	given := map[core.Digest][]byte{}
 	for _, t := range p.Tables {
 		given[t.Digest] = []byte{}

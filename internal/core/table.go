@@ -434,8 +434,8 @@ type Manifest struct {
 	// voter lists it. Without a store's lease, Voters also defines the order of leader succession
 	// and the majority, neither of which depends on clocks.
 	Voters []MemberID
-	// Unreachable lists the voters that were unreachable when the manifest was made. The term rises
-	// whenever a voter is added to this list, so that any decisions it makes in isolation have an
+	// Unreachable lists the voters that were unreachable when the manifest was made. The term rises, or with
+	// a shared store Seq leaps, whenever a voter is added to this list, so that any decisions it makes in isolation have an
 	// earlier epoch. It also lists former voters that have shut down, while their node lists are valid.
 	Unreachable []MemberID
 	Tables      map[PoolID]Digest

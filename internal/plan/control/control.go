@@ -77,8 +77,11 @@ type LeaseChanged struct {
 	Epoch core.Epoch
 }
 
-// ProposalFailed reports that the store did not accept a proposal.
+// ProposalFailed reports that the store has rejected a proposal.
 type ProposalFailed struct{ core.Epoch }
+
+// ProposalInDoubt reports that the store has failed during a proposal, which it may have committed.
+type ProposalInDoubt struct{ core.Epoch }
 
 // MemberForgotten reports that an operator has removed a balancer permanently. The balancer loses
 // its vote.
@@ -109,6 +112,8 @@ type Tick struct{ Condition }
 type Condition struct {
 	ReadOnly bool `json:"Closed"` // accepts no changes: it is shutting down or cannot store them
 	Draining bool `json:"Drains"` // does not relay, and exits after its last connection
+
+	StoreFails bool `json:"StoreFails,omitempty"` // cannot read or write the shared store
 }
 
 func (Configured) event()        {}
@@ -124,6 +129,7 @@ func (AddressesReceived) event() {}
 func (HistoriesReceived) event() {}
 func (LeaseChanged) event()      {}
 func (ProposalFailed) event()    {}
+func (ProposalInDoubt) event()   {}
 func (MemberForgotten) event()   {}
 func (Counted) event()           {}
 func (RebalanceAsked) event()    {}
@@ -165,7 +171,7 @@ type SetMissing struct {
 }
 
 // Propose submits a manifest and its new tables to the store under this balancer's lease. Success
-// and failure both arrive as events. The manifest takes effect once the store has accepted it.
+// and failure both arrive as events. The manifest takes effect once the store has accepted it, or has failed.
 type Propose struct {
 	*core.Manifest
 	Tables []*core.Table

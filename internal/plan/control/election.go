@@ -12,8 +12,7 @@ import (
 // has a newer manifest, because tables built without that manifest would move keys.
 func (c *clusterState) leads(now mono.Time) bool {
 	if c.hasStore() {
-		at := c.epoch()
-		return c.leaseTerm != 0 && c.leaseTerm >= at.Term && c.storeEpoch.Compare(at) <= 0 && len(c.newerPeers()) == 0 && c.peersSynced(now)
+		return (c.interim || c.mayPropose(now)) && len(c.newerPeers()) == 0 && c.peersSynced(now)
 	}
 	if c.lacksFirstTables() && len(c.balancers) == 1 {
 		return false
@@ -21,7 +20,14 @@ func (c *clusterState) leads(now mono.Time) bool {
 	return len(c.newerPeers()) == 0 && c.leader() == c.self.ID && c.peersSynced(now)
 }
 
-// leader returns the balancer that may change tables when there is no shared store. That is the
+func (c *clusterState) mayPropose(now mono.Time) bool {
+	return c.holdsLease() && c.storeEpoch.Compare(c.epoch()) <= 0 && !c.awaitsHandBack(now)
+}
+
+// holdsLease reports whether this balancer has a lease, and knows of no later one.
+func (c *clusterState) holdsLease() bool { return c.leaseTerm != 0 && c.leaseTerm >= c.epoch().Term }
+
+// leader returns the balancer that may change tables when no shared store decides. That is the
 // author of the current manifest if it is reachable, otherwise the first reachable voter, otherwise
 // the first balancer. It skips balancers that must yield, and read-only balancers, whose tables
 // would lack new changes. No clock is involved, so balancers that can reach each other agree.
@@ -49,8 +55,11 @@ func (c *clusterState) leader() core.MemberID {
 	return candidates[0]
 }
 
-// readOnly reports whether a balancer accepts no changes.
+// readOnly reports whether a balancer accepts no changes. With a shared store, those that shut down do not report that.
 func (c *clusterState) readOnly(id core.MemberID) bool {
+	if c.hasStore() && c.isDraining(id) {
+		return true
+	}
 	return id == c.self.ID && c.condition.ReadOnly || id != c.self.ID && c.peers[id].state.ReadOnly
 }
 
@@ -84,10 +93,22 @@ func (c *clusterState) hasStore() bool { return c.store != (core.StoreID{}) }
 // leaseChanged records whether this balancer holds the store's lease.
 func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
 	c := &w.cluster
+	if e.Term != c.leaseTerm {
+		c.leasedAt = now
+	}
 	c.leaseTerm, c.storeEpoch, c.maxTerm, c.proposed, w.facts = e.Term, e.Epoch, max(c.maxTerm, e.Term, e.Epoch.Term), nil, nil
 	if c.storeBehind() {
-		w.log(slog.LevelError, "the store is behind the tables in use: a backup was restored; keeping the current tables and storing them again",
+		w.log(slog.LevelWarn, "the store is behind the tables in use: it was unavailable, or a backup was restored; keeping the current tables and storing them again",
 			slog.String("epoch", c.manifest.Epoch.String()), slog.String("store", e.Epoch.String()))
+	}
+	w.rebuildWithSameInputs(now)
+}
+
+// conditionChanged records a new Condition of this balancer, which may decide whether it leads.
+func (w *World) conditionChanged(now mono.Time, to Condition) {
+	w.cluster.condition, w.facts = to, nil
+	if to.StoreFails {
+		w.cluster.adoptUnconfirmed(now)
 	}
 	w.rebuildWithSameInputs(now)
 }

@@ -21,6 +21,8 @@ type Lists struct {
 	OwnListeners []string `json:"OwnListeners,omitempty"`
 	// KnowsScopes is true if the balancer uses only the newest listing of each core.Listing.Scope.
 	KnowsScopes bool `json:"KnowsScopes,omitempty"`
+	// KnowsInterim is true if the balancer follows the rules of interim.go.
+	KnowsInterim bool `json:"KnowsInterim,omitempty"`
 	// AgentNodes holds the nodes that the balancer has received from agents.
 	AgentNodes AgentNodes `json:"AgentNodes,omitempty"`
 
@@ -46,7 +48,7 @@ type PoolList struct {
 
 // ownLists returns the Lists for this balancer's configuration and node sources.
 func (c *clusterState) ownLists(cfg *core.Config, listings []core.Listing) Lists {
-	l := Lists{KnowsPorts: true, KnowsScopes: true, OwnListeners: slices.Sorted(maps.Keys(c.ownListeners)), AgentNodes: c.agentNodes}
+	l := Lists{KnowsPorts: true, KnowsScopes: true, KnowsInterim: true, OwnListeners: slices.Sorted(maps.Keys(c.ownListeners)), AgentNodes: c.agentNodes}
 	for i := range cfg.Pools {
 		in := cfg.Pools[i].Intent
 		in.Nodes = nodesFrom(in.Nodes, c.self.ID)

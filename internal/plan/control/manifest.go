@@ -21,7 +21,7 @@ import (
 //	install           the manifest takes effect here, and rebuild publishes it
 //	keepManifest      the manifest is stored for the next process
 //
-// While a shared store is unavailable, there is no leader and tables do not change. Node failures
+// While a shared store is unavailable, the rules of interim.go apply. Node failures
 // and recoveries need no new table; see deaths.go. Without a shared store, tables take effect
 // before they are stored, so a full disk blocks operators' changes but nothing else.
 
@@ -34,7 +34,7 @@ const (
 )
 
 // installOrPropose installs the planned tables if this balancer leads and they differ from the
-// current ones. With a shared store it only proposes them, and they arrive through receive once the
+// current ones. With a working shared store it only proposes them, and they arrive through receive once the
 // store has accepted them.
 func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 	w.plans = plans
@@ -67,8 +67,8 @@ func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 		tables[id] = &stamped
 		changed = append(changed, &stamped)
 	}
-	if c.hasStore() {
-		c.proposed = m
+	if c.hasStore() && !c.interim {
+		c.proposed, c.unconfirmed = m, &heldManifest{manifest: m, tables: tables}
 		w.do(Propose{m, changed})
 		return
 	}
@@ -89,6 +89,8 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 	}
 	newTerm := c.manifest == nil
 	switch {
+	case c.interim:
+		m.Unreachable = c.interimUnreachable()
 	case c.hasStore():
 		m.Voters, m.Unreachable = c.nextVoters(now, prev)
 		newTerm = m.Epoch.Term != c.leaseTerm
@@ -99,7 +101,8 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 		newTerm = newTerm || !slices.Equal(m.Voters, prev.Voters) || slices.ContainsFunc(m.Unreachable, func(id core.MemberID) bool { return !slices.Contains(prev.Unreachable, id) })
 	}
 	same := maps.Equal(m.Tables, prev.Tables) && slices.Equal(m.Voters, prev.Voters) && slices.Equal(m.Unreachable, prev.Unreachable)
-	if same && !newTerm && !c.storeBehind() {
+	refillsStore := c.storeBehind() && !c.interim
+	if same && !newTerm && !refillsStore {
 		return nil
 	}
 	if newTerm {
@@ -113,7 +116,10 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 			m.Epoch.Term = c.leaseTerm
 		}
 	}
-	m.Epoch.Seq++
+	if u := c.unconfirmed; u != nil && u.manifest.Epoch.Term == m.Epoch.Term {
+		m.Epoch.Seq = max(m.Epoch.Seq, u.manifest.Epoch.Seq) // that epoch may still take effect
+	}
+	m.Epoch.Seq += c.stride(m)
 	m.Epoch.Leader = c.self.Incarnation
 	return m
 }
@@ -133,18 +139,27 @@ func (c *clusterState) unusedTables(plan map[core.PoolID]*core.Table) []*core.Ta
 	return left[:min(len(left), maxUnusedTables)]
 }
 
-// proposalFailed drops a failed proposal. If this balancer still leads, it proposes again after
+// proposalFailed drops a rejected proposal. If this balancer still leads, it proposes again after
 // proposeRetry.
 func (w *World) proposalFailed(now mono.Time, e core.Epoch) {
 	c := &w.cluster
 	if c.proposed != nil && c.proposed.Epoch == e {
-		c.proposed = nil
+		c.proposed, c.unconfirmed = nil, nil
 		c.setTimer(now.Add(proposeRetry))
 	}
 }
 
+// proposalInDoubt puts a proposal into effect without the store's confirmation.
+func (w *World) proposalInDoubt(now mono.Time, e core.Epoch) {
+	c := &w.cluster
+	if c.unconfirmed != nil && c.unconfirmed.manifest.Epoch == e {
+		c.condition.StoreFails = true // the next Tick would report that too late to prevent another proposal
+		w.conditionChanged(now, c.condition)
+	}
+}
+
 // storeBehind reports whether the store's manifest is older than the one in effect, which means
-// that a backup was restored.
+// that it has missed interim tables, or that a backup was restored.
 func (c *clusterState) storeBehind() bool {
 	return c.leaseTerm != 0 && c.storeEpoch.Compare(c.epoch()) < 0
 }
@@ -179,7 +194,7 @@ func (c *clusterState) newerPeers() (newest []*peer) {
 func (w *World) receive(now mono.Time, m *core.Manifest, tables []*core.Table) {
 	c := &w.cluster
 	if c.proposed != nil && m.Epoch == c.proposed.Epoch {
-		c.proposed, c.storeEpoch = nil, m.Epoch
+		c.proposed, c.unconfirmed, c.storeEpoch = nil, nil, m.Epoch
 	}
 	if c.manifest != nil && m.Epoch.Compare(c.manifest.Epoch) <= 0 {
 		if m.Epoch == c.manifest.Epoch && !maps.Equal(m.Tables, c.manifest.Tables) {
@@ -218,7 +233,6 @@ func (w *World) install(m *core.Manifest, tables map[core.PoolID]*core.Table) {
 		}
 	}
 	c.manifest, c.tables, c.maxTerm, w.facts = m, tables, max(c.maxTerm, m.Epoch.Term), nil
-	c.strict = c.hasStrictOwners()
 }
 
 // keepManifest emits a Keep action if this step installed a manifest. If the step installed

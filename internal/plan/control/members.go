@@ -20,10 +20,11 @@ type State struct {
 	Edits   core.Digest  `json:"Edits"`  // digest of its edits, if there is no shared store
 	Leaving bool         `json:"Leaves"` // it will not return after it shuts down
 	Condition
-	Config            string `json:"Config"`           // short digest of its routes and pools, for display
-	UnreachableVoters uint64 `json:"Misses"`           // hash of the voters that it cannot reach; 0 if none
-	Lease             bool   `json:"Lease,omitempty"`  // it holds the store's lease
-	Behind            bool   `json:"Behind,omitempty"` // it has lacked newer tables or their addresses for some seconds
+	Config            string `json:"Config"`            // short digest of its routes and pools, for display
+	UnreachableVoters uint64 `json:"Misses"`            // hash of the voters that it cannot reach; 0 if none
+	Lease             bool   `json:"Lease,omitempty"`   // it holds the store's lease
+	Interim           bool   `json:"Interim,omitempty"` // it leads while the store fails; see interim.go
+	Behind            bool   `json:"Behind,omitempty"`  // it has lacked newer tables or their addresses for some seconds
 
 	Delegate   core.MemberID `json:"Heir,omitempty"`       // see Seat.Delegate
 	FormerName core.MemberID `json:"Formerly,omitempty"`   // Seat.Member, if that is not its own name
@@ -46,13 +47,17 @@ type clusterState struct {
 
 	manifest   *core.Manifest              // manifest in effect; nil if there is none yet
 	tables     map[core.PoolID]*core.Table // the tables of manifest
-	strict     bool                        // some table has strict owners; set by install
 	lastKept   *core.Manifest              // last manifest stored
 	maxTerm    uint64                      // highest term seen on any balancer
 	leaseTerm  uint64                      // term of the lease that we hold; 0 if none
 	storeEpoch core.Epoch                  // epoch in the store; valid only for the lease holder
 	proposed   *core.Manifest              // pending proposal to the store
 	held       *heldManifest               // received, but not yet installed
+
+	leasedAt    mono.Time     // when leaseTerm last changed
+	unconfirmed *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
+	interim     bool          // see State.Interim
+	interimTerm uint64        // of the last interim leader, until a balancer leads with the store
 
 	lastState   State // last State sent to peers
 	leaving     bool  // see State.Leaving
@@ -236,7 +241,8 @@ func (w *World) updateState(now mono.Time, p *peer, s State) {
 	synced := s.Edits != prev.Edits && now.Sub(p.since) < syncTimeout
 	roleChanged := s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName
 	mayChangeVoters := !confirmed && c.majorityConfirmed() || s.Epoch.Term != prev.Epoch.Term && c.hasApplicants()
-	if synced || roleChanged || mayChangeVoters {
+	claimChanged := s.Lease != prev.Lease || s.Interim != prev.Interim
+	if synced || roleChanged || claimChanged || mayChangeVoters {
 		w.rebuildWithSameInputs(now)
 	}
 }
@@ -291,7 +297,7 @@ func (w *World) sendToPeers(now mono.Time, tick bool) {
 	// this balancer as leader.
 	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
 	s.Behind = w.missingState.behind
-	s.Lease = c.leaseTerm != 0 && c.strict
+	s.Lease, s.Interim = c.leaseTerm != 0, c.interim
 	s.Delegate, s.FormerName, s.Retires = c.seat.Delegate, c.formerName(), true
 	if w.cfg != nil {
 		s.Config = w.cfg.ClusterDigest.String()

@@ -137,6 +137,11 @@ func (w *World) followRebalance(now mono.Time, p *pool) {
 			m.rebalance = r
 		}
 	}
+	if w.cluster.inInterim() { // nothing is kept for later, because the return of the store must move no group either
+		m.ForgetArrivals()
+		m.checkedAt = now
+		return
+	}
 	if now < w.cluster.settledAt || !w.isAuthoritative() {
 		return // the census may be incomplete
 	}
@@ -157,7 +162,7 @@ func (w *World) followRebalance(now mono.Time, p *pool) {
 
 // isAuthoritative reports whether the decisions of this side of a partition will prevail.
 func (w *World) isAuthoritative() bool {
-	return w.cluster.self.ID == "" || w.cluster.hasStore() || w.cluster.hasMajority()
+	return w.cluster.self.ID == "" || w.cluster.hasStore() && !w.cluster.interim || w.cluster.hasMajority()
 }
 
 // operatorRevs is added to Rebalance.Rev for an operator's request, so that the request wins over
@@ -202,7 +207,7 @@ func (w *World) takeStep(now mono.Time, p *pool) bool {
 	step, even := m.Keep(p.table), false
 	if now.Sub(m.pausedAt) >= moves.StepEvery/2 { // engines have had time to carry out the last step
 		all := w.isAuthoritative()
-		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running})
+		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running, NoRefill: c.interim})
 		m.planned = all && len(step.Slots)+len(step.Keys) == 0 && step.SlotBits == 0
 	}
 	if even {

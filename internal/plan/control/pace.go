@@ -1,7 +1,6 @@
 package control
 
 import (
-	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -61,15 +60,6 @@ func (w *World) pace(now mono.Time, p *pool) core.Pace {
 	return core.Pace{Rate: max(1, rate), Paused: paused}
 }
 
-func (c *clusterState) hasStrictOwners() bool {
-	for _, t := range c.tables {
-		if t.Policy.Owner == core.Strict {
-			return true
-		}
-	}
-	return false
-}
-
 // inMinority reports whether a pool has strict owners and the other side of a partition may be
 // routing its keys.
 func (w *World) inMinority(now mono.Time, p *pool) bool {
@@ -81,7 +71,7 @@ func (w *World) inMinority(now mono.Time, p *pool) bool {
 		return c.lacksFirstTables()
 	case !c.hasStore():
 		return !c.hasMajority()
-	case c.leaseTerm != 0 || slices.ContainsFunc(c.balancers, func(id core.MemberID) bool { return c.peers[id].state.Lease && c.peers[id].state.Store == c.store }):
+	case c.leaseTerm != 0 || c.peerThat(reportsLease) != "":
 		return false
 	}
 	// No reachable balancer holds the lease. If all voters are reachable, the store is unavailable

@@ -37,10 +37,8 @@ func TestStrictKeysAreRefusedOnlyIfAnUnreachableBalancerMayHaveTheLease(t *testi
 	s.want("Minority once a peer reports the lease", s.pool().Minority, false)
 }
 
-func TestLeaseIsReportedOnlyForStrictPools(t *testing.T) {
-	s := leaseHolder(t, cacheConfig("a"))
-	s.want("Lease with a cache", lastSent[State](s).Lease, false)
-	s = leaseHolder(t, cacheConfig("a", withStrictOwners))
+func TestHolderOfTheLeaseReportsItAndServesStrictPools(t *testing.T) {
+	s := leaseHolder(t, cacheConfig("a", withStrictOwners))
 	s.reach("")
 	s.want("Lease with strict owners", lastSent[State](s).Lease, true)
 	s.want("Minority of the isolated holder", s.pool().Minority, false)

@@ -12,6 +12,7 @@ import (
 	"roost/internal/plan/health"
 	"roost/internal/plan/outage"
 	"roost/internal/plan/outlier"
+	"roost/internal/plan/place"
 	"roost/internal/plan/rollout"
 )
 
@@ -34,7 +35,8 @@ type pool struct {
 	live           *core.PoolLive
 	outliers       outlier.Pool
 	rollout        rollout.State
-	gains          rollout.Gains // of table, until updateNodes has applied them
+	gains          rollout.Gains    // of table, until updateNodes has applied them
+	succession     place.Succession // empty unless the store fails
 	createdAt      mono.Time
 	others         outage.Others
 
@@ -132,6 +134,7 @@ func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes ma
 			t = plans[id].table
 		}
 		p.rollout = p.rollout.Expire(now)
+		w.followSuccession(p, t)
 		if t != p.table {
 			p.rollout, p.gains = p.rollout.Next(t, w.isInUse(now, p), now)
 			p.settleNewcomers(now)

@@ -152,6 +152,7 @@ func (w *World) rebuildWithSameInputs(now mono.Time) {
 // members' lists. All steps that can fail come first, so that an error changes nothing.
 func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings []core.Listing) error {
 	w.cluster.trackVoters(now)
+	w.noteInterim(now)
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)

@@ -109,9 +109,10 @@ func listsWith(nodes string) Lists {
 
 // meet introduces peers, such as "p, q draining gone". A name is followed by the traits of stateWith, or by these:
 //
-//	silent   has sent nothing
-//	no-pool  does not have the pool
-//	gone     is no longer reachable
+//	silent          has sent nothing
+//	no-pool         does not have the pool
+//	before-interim  has a release without interim leaders
+//	gone            is no longer reachable
 func (s *stage) meet(peers string) {
 	var all, remaining string
 	traits := map[core.MemberID]string{}
@@ -133,6 +134,7 @@ func (s *stage) meet(peers string) {
 			if s.disk.table("fn") == nil || strings.Contains(traits[id], "no-pool") {
 				lists.Pools = nil
 			}
+			lists.KnowsInterim = !strings.Contains(traits[id], "before-interim")
 			s.report(id, traits[id])
 			s.from(id, lists)
 		}
@@ -148,7 +150,7 @@ func (s *stage) stateWith(traits string) State {
 		Config: core.Digest{}.String(), Retires: true, FineRanges: true}
 	for trait := range strings.FieldsSeq(traits) {
 		switch name, value, _ := strings.Cut(trait, "="); name {
-		case "gone", "no-pool": // see meet
+		case "gone", "no-pool", "before-interim": // see meet
 		case "draining":
 			state.Condition = Condition{ReadOnly: true, Draining: true}
 		case "read-only":
@@ -175,6 +177,8 @@ func (s *stage) stateWith(traits string) State {
 			state.UnreachableVoters++
 		case "old-release":
 			state.Retires, state.FineRanges = false, false
+		case "interim":
+			state.Interim = true
 		case "lease":
 			state.Lease = true
 		case "lends-to":

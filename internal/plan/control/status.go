@@ -122,8 +122,10 @@ func (c *clusterState) status(config string, rev uint64, offset mono.Offset) cor
 	switch {
 	case shared:
 		s.Decides = "store"
-		if c.leaseTerm != 0 {
+		if c.leaseTerm != 0 || c.interim {
 			s.Leader = c.self.ID
+		} else if id := c.peerThat(reportsInterim); id != "" {
+			s.Leader = id
 		} else if c.manifest != nil {
 			for _, id := range c.balancers {
 				if id != c.self.ID && c.peers[id].member.Incarnation == c.manifest.Epoch.Leader {

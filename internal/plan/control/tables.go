@@ -15,8 +15,9 @@ import (
 
 // plan is the table that this balancer has built for a pool, together with its input.
 type plan struct {
-	intent core.Intent
-	table  *core.Table
+	intent     core.Intent
+	table      *core.Table
+	restricted bool // by a place.Succession
 }
 
 // planTables returns the table that each pool should have. The leader rebuilds a table when its
@@ -38,6 +39,8 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 			continue
 		}
 		base := w.tableBase(now, id, hash)
+		base.succession = w.successionFor(&pools[i], current)
+		base.fillsEmpty = i < own && pools[i].Settings.Moves.Rate == 0 // otherwise package moves does that
 		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
 			base.groups, base.prev = groups, prev
 		}
@@ -106,6 +109,8 @@ type tableBase struct {
 	handover    *place.Handover
 	due         bool // a reservation or vacancy has ended
 	removedAt   map[core.NodeID]mono.Time
+	succession  *place.Succession
+	fillsEmpty  bool
 }
 
 func (w *World) tableBase(now mono.Time, id core.PoolID, hash core.Hash) tableBase {
@@ -148,19 +153,28 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 	if b.groups != nil {
 		want.Nodes = b.groups.keepDraining(want.Nodes)
 	}
-	if last := &b.last; last.table != nil && !b.due && last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, &want) {
-		// Skip the build, which is slow and would delay probe results.
-		return &plan{intent: want, table: b.prev}, nil
+	if b.repeatsLast(&want) { // skip the build, which is slow and would delay probe results
+		return &plan{want, b.prev, b.last.restricted}, nil
 	}
 	t, err := ws.Build(b.prev, b.input(conf.ID, &want))
 	if err == nil && b.groups != nil {
 		t = b.groups.keepGroups(t)
 	}
-	return &plan{intent: want, table: t}, err
+	return &plan{want, t, b.succession != nil}, err
+}
+
+// repeatsLast reports whether the last plan is in effect, and had the same input.
+func (b *tableBase) repeatsLast(want *core.Intent) bool {
+	last := &b.last
+	if last.table == nil || b.due || last.restricted && b.succession == nil {
+		return false
+	}
+	return last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, want)
 }
 
 func (b *tableBase) input(id core.PoolID, want *core.Intent) place.Input {
-	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover, RemovedAt: b.removedAt}
+	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover, RemovedAt: b.removedAt,
+		Succession: b.succession, FillsEmpty: b.fillsEmpty}
 }
 
 // keepUnconfirmed adds the nodes of the current table that an unreachable member may still list.

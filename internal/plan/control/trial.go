@@ -111,7 +111,7 @@ func (f *fork) try() (*preview.Trial, error) {
 		t.Differs = err != nil || !own.explains(f.base.prev)
 		if !t.Differs {
 			// Mirror the leader, which does not rebuild while the intent is unchanged.
-			f.base.last = plan{own.intent, f.base.prev}
+			f.base.last = plan{intent: own.intent, table: f.base.prev}
 		}
 	}
 	after := f.merge(next)

@@ -64,9 +64,9 @@ func TestLeaderAdmitsAndRetiresVotersWithoutRiskingTheMajority(t *testing.T) {
 func TestLeaseHolderChangesVotersWithoutAMajority(t *testing.T) {
 	for _, c := range []struct{ voters, peers, want string }{
 		{"me", "p, q", "[me p q] []"},
-		{"me p q", "p gone, q gone", "[me p q] []"},
-		{"me p q", "p draining gone, q draining gone", "[me q] [p]"},
-		{"me p q", "p draining, q draining gone", "[me p q] []"},
+		{"me p q", "p gone, q gone", "[me p q] [p q]"},
+		{"me p q", "p draining gone, q draining gone", "[me q] [p q]"},
+		{"me p q", "p draining, q draining gone", "[me p q] [q]"},
 	} {
 		s := joined(t, withStore(savedBy("me", c.voters)), noPools(), c.peers)
 		s.takeLease()

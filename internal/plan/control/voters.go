@@ -198,12 +198,14 @@ func (c *clusterState) nextVoters(now mono.Time, prev *core.Manifest) (voters, u
 	if len(voters) == 0 { // an empty list would give every side a majority
 		return prev.Voters, prev.Unreachable
 	}
-	// With a store, the lease orders the manifests, so only the retired balancers are listed.
-	unreachable = slices.DeleteFunc(awaited, func(id core.MemberID) bool {
-		return slices.Contains(voters, id) && (c.isReachable(id) || c.hasStore())
-	})
+	return voters, c.unreachableOf(awaited, voters)
+}
+
+// unreachableOf returns those of the awaited balancers that are unreachable, or no voters. It modifies awaited.
+func (c *clusterState) unreachableOf(awaited, voters []core.MemberID) []core.MemberID {
+	unreachable := slices.DeleteFunc(awaited, func(id core.MemberID) bool { return slices.Contains(voters, id) && c.isReachable(id) })
 	slices.Sort(unreachable)
-	return voters, unreachable
+	return unreachable
 }
 
 // admit adds the balancers that may join to voters.

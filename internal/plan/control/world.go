@@ -143,6 +143,8 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.leaseChanged(now, e)
 	case ProposalFailed:
 		w.proposalFailed(now, e.Epoch)
+	case ProposalInDoubt:
+		w.proposalInDoubt(now, e.Epoch)
 	case MemberForgotten:
 		w.forgetMember(now, e.Member)
 	case Counted:
@@ -161,8 +163,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.stop(now, e.Seat)
 	case Tick:
 		if w.cluster.condition != e.Condition {
-			w.cluster.condition, w.facts = e.Condition, nil
-			w.rebuildWithSameInputs(now)
+			w.conditionChanged(now, e.Condition)
 		}
 		w.findBusyPools(now)
 		w.judgeNodes(now)

@@ -24,7 +24,7 @@ const minRefill = 16
 // counts, and sending them to the leader each happen twice a second.
 const censusLag = 1500 * time.Millisecond
 
-func (p *Planner) moveEmptySlots() {
+func (p *Planner) moveEmptySlots(scope Scope) {
 	t := p.pool.Table
 	fallback := p.leastLoaded((*node).receives)
 	if fallback == nil {
@@ -55,7 +55,7 @@ func (p *Planner) moveEmptySlots() {
 			p.divert(slot, first, fallback)
 		}
 	}
-	if len(p.step.Slots) == 0 {
+	if len(p.step.Slots) == 0 && !scope.NoRefill {
 		p.refill(empty)
 	}
 }

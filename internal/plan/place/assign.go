@@ -26,17 +26,21 @@ func (d *draft) rebalance(prev *core.Table) {
 		}
 	}
 	d.fillAll(needs)
-	for slot, home := range d.homes {
-		if home == core.NoNode {
-			d.changeHome(uint32(slot), d.nextHome(uint32(slot)))
-		}
-	}
+	d.assignHomeless()
 	if d.vacant && !d.shrinks {
 		for ref, share := range d.fairShare {
 			d.trimLimit[ref] += share * slackVacant / 100
 		}
 	}
 	d.trim(d.trimLimit)
+}
+
+func (d *draft) assignHomeless() {
+	for slot, home := range d.homes {
+		if home == core.NoNode {
+			d.changeHome(uint32(slot), d.nextHome(uint32(slot)))
+		}
+	}
 }
 
 // nextHome returns the highest-ranked node for a slot that is not full. Such a node always exists,

@@ -98,9 +98,7 @@ func (d *draft) handOver(prev *core.Table, h *Handover) {
 		}
 	}
 	inherit := func(ref core.NodeRef, v *Vacancy) {
-		for slot := range v.Slots(d.bits) {
-			d.changeHome(slot, ref)
-		}
+		d.takeVacancy(ref, v)
 		d.settled[ref] = d.roster[ref].Weight <= v.Weight
 		d.shrinks = d.shrinks || d.roster[ref].Weight < v.Weight
 	}

@@ -1,0 +1,159 @@
+package control
+
+import (
+	"log/slog"
+	"slices"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/plan/place"
+	"roost/internal/plan/rollout"
+)
+
+// While a shared store fails, pools must still follow their node sources. An interim leader then installs tables at once,
+// and its peers fetch them, as in a cluster without a store:
+//
+//  1. The holder of the lease is the interim leader if its writes fail. While no reachable balancer holds the lease,
+//     the usual choice without a store applies (see leader), provided that the store fails for that balancer.
+//  2. It first installs its own unconfirmed proposal, which the store may have committed.
+//  3. It keeps the term and the voters, so any later holder of the lease outranks it, and strict owners stay safe.
+//  4. It moves no session or room for a node that merely joins; see [place.Succession].
+//  5. The next holder of the lease waits until it has stopped, and stores its last tables.
+//
+// Both sides of a partition may then make manifests in one term; see stride.
+
+const (
+	// handBackTimeout is how long a new holder of the lease waits for the interim leader to stop.
+	handBackTimeout = 2 * time.Second
+
+	majorityStride = 1000
+	leaseStride    = 1000 * majorityStride
+)
+
+// isInterimLeader applies rule 1.
+func (c *clusterState) isInterimLeader(now mono.Time) bool {
+	switch {
+	case !c.condition.StoreFails || c.manifest == nil:
+		return false
+	case c.leaseTerm != 0:
+		return c.holdsLease()
+	case c.peerThat(reportsLease) != "" || c.isRejoining(now):
+		return false
+	}
+	return c.leader() == c.self.ID && !c.missesOlderRelease()
+}
+
+// missesOlderRelease reports whether an unreachable balancer might hold the lease without taking strides. Interim tables
+// would replace its own when the partition heals.
+func (c *clusterState) missesOlderRelease() bool {
+	return slices.ContainsFunc(c.manifest.Voters, func(id core.MemberID) bool {
+		p := c.peers[id]
+		isOlder := p != nil && p.lists != nil && !p.lists.KnowsInterim
+		return isOlder && !p.reachable && !c.willNotReturn(id)
+	})
+}
+
+// peerThat returns a reachable balancer with the same store whose State matches, or "".
+func (c *clusterState) peerThat(matches func(*State) bool) core.MemberID {
+	for _, id := range c.balancers {
+		if p := c.peers[id]; c.hasState(p) && matches(&p.state) {
+			return id
+		}
+	}
+	return ""
+}
+
+func reportsLease(s *State) bool   { return s.Lease }
+func reportsInterim(s *State) bool { return s.Interim }
+
+// inInterim reports whether this side of the cluster does without its store, also between two interim leaders.
+func (c *clusterState) inInterim() bool {
+	return c.interimTerm != 0 && c.interimTerm == c.epoch().Term || c.condition.StoreFails && c.peerThat(reportsLease) == ""
+}
+
+// adoptUnconfirmed applies rule 2. Otherwise that manifest could return with the store, and undo the interim tables.
+func (c *clusterState) adoptUnconfirmed(now mono.Time) {
+	if u := c.unconfirmed; u != nil && u.manifest.Epoch.Compare(c.epoch()) > 0 {
+		c.hold(now, u.manifest, u.tables)
+	}
+	c.proposed, c.unconfirmed = nil, nil
+}
+
+// awaitsHandBack applies rule 5.
+func (c *clusterState) awaitsHandBack(now mono.Time) bool {
+	until := c.leasedAt.Add(handBackTimeout)
+	if now >= until || c.peerThat(reportsInterim) == "" {
+		return false
+	}
+	c.setTimer(until)
+	return true
+}
+
+// interimUnreachable returns Manifest.Unreachable for an interim manifest. A minority leaves it as it is, so that
+// being cut off is no reason for a manifest.
+func (c *clusterState) interimUnreachable() []core.MemberID {
+	if c.leaseTerm == 0 && !c.majorityConfirmed() {
+		return c.manifest.Unreachable
+	}
+	return c.unreachableOf(votersAndRetired(c.manifest), c.manifest.Voters)
+}
+
+// stride returns by how much the sequence number of m grows. An unreachable balancer may be an interim leader, so
+// a side with a better claim takes longer strides, and its tables prevail when the partition heals. Without a store,
+// the term does that.
+func (c *clusterState) stride(m *core.Manifest) uint64 {
+	switch {
+	case !c.hasStore() || len(m.Unreachable) == 0:
+		return 1
+	case c.leaseTerm != 0:
+		return leaseStride
+	case c.majorityConfirmed():
+		return majorityStride
+	}
+	return 1
+}
+
+// noteInterim records and logs whether this balancer is the interim leader.
+func (w *World) noteInterim(now mono.Time) {
+	c := &w.cluster
+	was := c.interim
+	c.interim = c.isInterimLeader(now)
+	switch {
+	case c.interim || c.peerThat(reportsInterim) != "":
+		c.interimTerm = c.epoch().Term
+	case c.leaseTerm != 0 || c.peerThat(reportsLease) != "":
+		c.interimTerm = 0
+	}
+	switch {
+	case c.interim && !was:
+		w.log(slog.LevelWarn, "this balancer leads without the store; pools still follow their node sources")
+	case was && !c.interim:
+		w.log(slog.LevelInfo, "this balancer no longer leads without the store")
+	}
+}
+
+// tableHoldsState reports whether the keys of a pool lose something for good when their slots move.
+func tableHoldsState(conf *core.Pool) bool {
+	return conf.Intent.Policy.Owner != core.Shared || conf.Settings.Keeps == core.KeepsSessions && !placesSessions(conf)
+}
+
+// successionFor applies rule 4 to the table that follows current. It returns nil if that table may move any slot.
+func (w *World) successionFor(conf *core.Pool, current *core.Table) *place.Succession {
+	if !w.cluster.interim || !tableHoldsState(conf) || current == nil {
+		return nil
+	}
+	if p := w.poolOf(conf.ID); p != nil {
+		return new(rollout.NextSuccession(p.succession, p.table, current))
+	}
+	return &place.Succession{}
+}
+
+// followSuccession must be called before a pool adopts table t. All balancers do that, because any may lead next.
+func (w *World) followSuccession(p *pool, t *core.Table) {
+	if tableHoldsState(&p.conf) && w.cluster.inInterim() {
+		p.succession = rollout.NextSuccession(p.succession, p.table, t)
+	} else {
+		p.succession = place.Succession{}
+	}
+}

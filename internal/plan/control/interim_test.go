@@ -1,0 +1,138 @@
+package control
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+// withoutStore returns a balancer of the cluster me, p and q whose shared store has failed.
+func withoutStore(t *testing.T, leader core.MemberID, cfg *core.Config, peers string) *stage {
+	s := joined(t, withStore(withTable(t, savedBy(leader, "me p q"), cfg)), cfg, peers)
+	s.passChecks()
+	s.setStoreFails(true)
+	return s
+}
+
+func (s *stage) setStoreFails(fails bool) {
+	s.condition.StoreFails = fails
+	s.run(tickEvery)
+}
+
+func (s *stage) homeSlots() []int { return s.pool().Table.HomeSlots() }
+
+func TestOneBalancerLeadsWhileTheStoreFails(t *testing.T) {
+	for _, c := range []struct {
+		last  core.MemberID
+		peers string
+		leads bool
+	}{
+		{"me", "p, q", true},
+		{"me", "p gone, q gone", true},
+		{"me", "p before-interim, q", true},
+		{"me", "p before-interim gone, q", false},
+		{"me", "p lease, q", false},
+		{"p", "p, q", false},
+		{"p", "p gone, q", true},
+		{"p", "p draining, q", true},
+	} {
+		s := withoutStore(t, c.last, cacheConfig("a"), c.peers)
+		s.do(Configured{cacheConfig("ab")})
+		subject := fmt.Sprintf("after %s has led, with the peers %q: ", c.last, c.peers)
+		s.want(subject+"the new node is in the table", len(s.pool().Nodes) == 2, c.leads)
+		s.want(subject+"the status names this balancer as leader", s.Status().Members.Leader == "me", c.leads)
+		s.want(subject+"term", s.pool().Table.Epoch.Term, savedTerm)
+	}
+}
+
+func TestFollowerWithAWorkingStoreWaitsForTheLease(t *testing.T) {
+	s := joined(t, withStore(withTable(t, savedBy("me", "me"), cacheConfig("a"))), cacheConfig("ab"), "")
+	s.want("nodes in the table", len(s.pool().Nodes), 1)
+}
+
+func TestProposalThatTheStoreMayHaveCommittedTakesEffect(t *testing.T) {
+	for name, fail := range map[string]func(*stage){
+		"its write fails": func(s *stage) { s.do(ProposalInDoubt{s.proposals[0].Epoch}) },
+		"the lease expires": func(s *stage) {
+			s.do(LeaseChanged{})
+			s.setStoreFails(true)
+		},
+	} {
+		s := leaseHolder(t, cacheConfig("a"))
+		s.do(Configured{cacheConfig("ab")})
+		fail(s)
+		s.want("epoch after "+name, s.disk.manifest.Epoch, s.proposals[0].Epoch)
+		s.want("proposals after "+name, len(s.proposals), 1)
+	}
+}
+
+func TestNewLeaseHolderWaitsForTheInterimLeader(t *testing.T) {
+	for name, end := range map[string]func(*stage){
+		"has stopped":      func(s *stage) { s.report("p", "") },
+		"does not respond": func(s *stage) { s.run(handBackTimeout) },
+	} {
+		s := joined(t, withStore(withTable(t, savedBy("p", "me p"), cacheConfig("a"))), cacheConfig("a"), "p interim")
+		s.takeLease()
+		s.want("proposals while the interim leader leads", len(s.proposals), 0)
+		end(s)
+		s.want("proposals once it "+name, len(s.proposals), 1)
+	}
+}
+
+func TestLeaseOutranksAMajorityAndThatAMinority(t *testing.T) {
+	minority := withoutStore(t, "me", cacheConfig("a"), "p gone, q gone")
+	for _, nodes := range []string{"ab", "abc", "abcd"} {
+		minority.do(Configured{cacheConfig(nodes)})
+	}
+	majority := withoutStore(t, "me", cacheConfig("a"), "p, q gone")
+	holder := leaseHolder(t, cacheConfig("a"))
+	holder.reach("")
+	holder.commit()
+	if a, b, c := minority.disk.manifest.Epoch.Seq, majority.disk.manifest.Epoch.Seq, holder.disk.manifest.Epoch.Seq; a >= b || b >= c {
+		t.Errorf("a minority is at %d, a majority at %d, and the holder of the lease at %d; want rising numbers", a, b, c)
+	}
+}
+
+func TestNodeThatReplacesNoneGetsItsShareOnceTheStoreReturns(t *testing.T) {
+	for name, config := range map[string]func(string) *core.Config{
+		"rooms":               func(nodes string) *core.Config { return roomsConfig(nodes) },
+		"rooms without moves": func(nodes string) *core.Config { return cacheConfig(nodes, withOwners) },
+		"sessions": func(nodes string) *core.Config {
+			return cacheConfig(nodes, func(p *core.Pool) { p.Settings.Keeps = core.KeepsSessions })
+		},
+	} {
+		s := joined(t, withStore(withTable(t, savedBy("me", "me"), config("ab"))), config("ab"), "")
+		s.setStoreFails(true)
+		s.run(censusWait)
+		s.do(Configured{config("abc")})
+		s.passChecks()
+		s.run(time.Minute)
+		s.want(name+": slots of the new node in the outage", s.homeSlots()[2], 0)
+		s.setStoreFails(false)
+		s.takeLease()
+		for len(s.proposals) > 0 {
+			s.commit()
+			s.run(time.Second)
+		}
+		s.want(name+": the new node has its share afterwards", s.homeSlots()[2] > 1300, true)
+	}
+}
+
+func TestRoomsReturnToANodeThatRestartsWhileTheStoreFails(t *testing.T) {
+	s := withoutStore(t, "me", cacheConfig("abc", withOwners), "p, q")
+	before := s.pool().Table
+	s.do(Configured{cacheConfig("c", withOwners)}, Configured{cacheConfig("bc", withOwners)}, Configured{cacheConfig("abc", withOwners)})
+	for slot := range uint32(before.Slots()) {
+		if got, want := s.pool().Table.Row(slot)[0], before.Row(slot)[0]; got != want {
+			t.Fatalf("slot %d is on node %d, want it back on %d", slot, got, want)
+		}
+	}
+}
+
+func TestNewWeightAppliesWhileTheStoreFails(t *testing.T) {
+	s := withoutStore(t, "me", cacheConfig("ab", withOwners), "p, q")
+	s.do(Configured{cacheConfig("ab", withOwners, func(p *core.Pool) { p.Intent.Nodes[0].Weight *= 3 })})
+	s.want("slots", s.homeSlots(), []int{3072, 1024})
+}
