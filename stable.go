@@ -52,6 +52,7 @@ type (
 	AutoCertStatus  = core.AutoCertStatus
 	RateStatus      = core.RateStatus
 	ResolverStatus  = core.ResolverStatus
+	UnsavedFile     = core.UnsavedFile
 	PoolStatus      = core.PoolStatus
 	CheckFailure    = core.CheckFailure
 	Lag             = core.Lag

@@ -34,6 +34,8 @@ type Status struct {
 	WaitingFiles  []WaitingFile  `json:"waiting_files,omitempty"`
 
 	Resolver *ResolverStatus `json:"resolver,omitempty"` // nil unless the resolver is failing
+	// UnsavedFiles lists the files of the state directory whose last write has failed.
+	UnsavedFiles []UnsavedFile `json:"unsaved_files,omitempty"`
 
 	// Problems lists all current problems, worst first. It is empty if there are none, and nil if
 	// the balancer's release does not report them.
@@ -189,6 +191,13 @@ type RateStatus struct {
 	Uncounted uint64     `json:"uncounted"`           // checks that passed because the table had no room
 	LastFull  *time.Time `json:"last_full,omitempty"` // when the last of those happened
 	Unshared  uint64     `json:"unshared"`            // updates not exchanged with peers because too many buckets were busy
+}
+
+// UnsavedFile is a file that cannot be written.
+type UnsavedFile struct {
+	File  string    `json:"file"`
+	Since time.Time `json:"since"`
+	Error string    `json:"error"`
 }
 
 // ResolverStatus describes a failure of the system's resolver, during which the host names of nodes

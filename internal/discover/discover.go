@@ -49,6 +49,8 @@ type Options struct {
 	Pools func() []core.PoolStatus
 	// Open creates a source. If nil, the built-in sources are used.
 	Open func(core.NodeSource) (Source, error)
+	// Unsaved keeps the files that cannot be written. It may be nil.
+	Unsaved *atomicfile.Backlog
 }
 
 // Sources manages the node sources of one balancer's pools.
@@ -74,7 +76,7 @@ func New(o Options) *Sources {
 	if s.o.Open == nil {
 		s.o.Open = s.open
 	}
-	s.cache = &atomicfile.State{Dir: o.State, Name: answersName, Log: o.Log,
+	s.cache = &atomicfile.State{Dir: o.State, Name: answersName, Backlog: o.Unsaved, Log: o.Log,
 		LoadFailed: "failed to read the cache of discovered nodes; querying the sources again",
 		SaveFailed: "failed to cache discovered nodes for the next start"}
 	s.saved, _ = atomicfile.LoadJSON[[]core.Listing](s.cache)

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -25,6 +24,7 @@ import (
 	"roost/internal/machine/waittest"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
+	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
 )
 
@@ -98,7 +98,7 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 	}
 	open := persist.Open
 	if o.store != nil {
-		open = func(*core.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return o.store, nil, nil }
+		open = func(*core.Config, mirror.Options) (store.Store, *sqlstore.Claim, error) { return o.store, nil, nil }
 	}
 	var err error
 	lb.Balancer, err = openWith(cfg, o.Options, open)

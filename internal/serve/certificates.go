@@ -17,6 +17,7 @@ import (
 func (b *Balancer) newCertificates(cfg *core.Config) *certs.Manager {
 	return certs.New(certs.Options{Dir: filepath.Join(cfg.State, "certificates"), Cluster: cfg.Cluster, Version: b.o.Version, Log: b.log,
 		StoreSecret: func() []byte { return b.storeSecret },
+		Unsaved:     b.unsaved,
 		Leads:       b.leads,
 		Peers:       func() []core.MemberID { return b.peers.Balancers() },
 		Call: func(ctx context.Context, to core.MemberID, sealed []byte) ([]byte, error) {

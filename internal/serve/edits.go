@@ -66,7 +66,14 @@ func (b *Balancer) acceptsChanges() error {
 // condition returns the state that this balancer reports to its peers. With a shared store it is
 // never read-only, because it releases the lease instead.
 func (b *Balancer) condition() control.Condition {
-	return control.Condition{ReadOnly: !b.sharesStore && (b.acceptsChanges() != nil || b.storage.Status().Fault != ""), Draining: b.draining.Load()}
+	c := control.Condition{Draining: b.draining.Load()}
+	fails := b.storage.Status().Fault != ""
+	if b.sharesStore {
+		c.StoreFails = fails
+	} else {
+		c.ReadOnly = fails || b.acceptsChanges() != nil
+	}
+	return c
 }
 
 const (

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"roost/internal/plan/place"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
+	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
 )
 
@@ -289,7 +289,7 @@ func TestUnreadableStoreFailsStartup(t *testing.T) {
 	lb.write(fmt.Sprintf(onePool, "127.0.0.1:1"))
 	s := newFaultyStore()
 	s.fail(&store.Error{Kind: store.Locked, Store: "/x/roost.db", Err: errors.New("by process 7")})
-	_, err := openWith(lb.load(), Options{}, func(*core.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return s, nil, nil })
+	_, err := openWith(lb.load(), Options{}, func(*core.Config, mirror.Options) (store.Store, *sqlstore.Claim, error) { return s, nil, nil })
 	if err == nil || !strings.Contains(err.Error(), "by process 7") || !strings.Contains(err.Error(), store.Locked.Error()) {
 		t.Errorf("openWith a locked store = %v, want an error with %q and \"by process 7\"", err, store.Locked.Error())
 	}

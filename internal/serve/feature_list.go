@@ -14,7 +14,7 @@ import (
 func (b *Balancer) newFeatures() features {
 	limits := rates.New(rates.Options{Limiter: b.engine.rates, Memory: rateMemory(), Peers: b.peers, Log: b.log})
 	keys := remember.New(remember.Options{Snapshot: &b.snapshot, Peers: b.peers, Older: &b.older, ReachesAll: b.control.ReachesAllBalancers,
-		State: b.startConfig.State, Log: b.log, Activity: b.activity})
+		State: b.startConfig.State, Unsaved: b.unsaved, Log: b.log, Activity: b.activity})
 	b.engine.sessions.Keys = keys
 	b.older.Answer = keys.AnswerProcess
 	keyBytes := keyMemory()
@@ -37,6 +37,7 @@ func (b *Balancer) newFeatures() features {
 		{name: "render", installed: b.rendered.Configure, run: b.runRender, replaced: b.rendered.Stop,
 			describe: func(s *core.Status) { s.Render = b.rendered.Status() }},
 		b.certificatesFeature(),
+		b.unsavedFilesFeature(),
 		{name: "headroom", run: b.watchHeadroom},
 		{name: "memory", run: b.releaseMemory},
 	}

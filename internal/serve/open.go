@@ -35,6 +35,7 @@ import (
 	"roost/internal/serve/persist"
 	"roost/internal/services"
 	"roost/internal/store"
+	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
 	"roost/internal/traffic/accesslog"
 	"roost/internal/traffic/proxy"
@@ -53,7 +54,7 @@ func Open(cfg *core.Config, o Options) (*Balancer, error) {
 }
 
 // openStore is [persist.Open], except in tests.
-type openStore func(*core.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error)
+type openStore func(*core.Config, mirror.Options) (store.Store, *sqlstore.Claim, error)
 
 func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 	broken := make(chan error, 1)
@@ -76,10 +77,15 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 			return nil, fmt.Errorf("create the state directory: %w", err)
 		}
 	}
+	b.hostNames = hostnames.New()
+	inheritedTables, err := b.inheritState(cfg.State)
+	if err != nil {
+		return nil, err
+	}
 	b.certs = b.newCertificates(cfg)
 	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState,
 		Tolerant: true})
-	b.sources = discover.New(discover.Options{State: cfg.State, Log: b.log, Go: b.support.start, List: b.List,
+	b.sources = discover.New(discover.Options{State: cfg.State, Unsaved: b.unsaved, Log: b.log, Go: b.support.start, List: b.List,
 		Reach: func() (string, bool) { return b.peers.Reach() }, Pools: func() []core.PoolStatus { return b.control.Status().Pools }})
 	pending, problems := b.prepare(cfg, func(address string, n int, _ []net.Listener) (net.Listener, error) {
 		return o.Inherited.Open(address, n)
@@ -96,7 +102,7 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 		}
 	}
 	if len(errs) == 0 {
-		errs = append(errs, b.openStorage(cfg, open, pending))
+		errs = append(errs, b.openStorage(cfg, open, pending, inheritedTables))
 	}
 	if errors.Join(errs...) == nil && o.Parent == nil { // in an upgrade, the old process is still accepting
 		errs = append(errs, b.applyServices(pending))
@@ -125,8 +131,8 @@ func withoutRouting(cfg core.Config) *core.Config {
 
 // openStorage opens the store, loads the state saved by a previous process, and builds the
 // balancer's components from it. It does not run them yet.
-func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendingConfig) error {
-	s, claim, err := open(cfg, b.log)
+func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendingConfig, inheritedTables []byte) error {
+	s, claim, err := open(cfg, mirror.Options{Log: b.log, Unsaved: b.unsaved, Replacing: b.o.Parent != nil})
 	if err != nil {
 		return err
 	}
@@ -148,19 +154,16 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	if err != nil {
 		return err
 	}
-	b.history = history.New(history.Options{State: cfg.State, Log: b.log, Activity: b.activity, Replaced: b.replaced, Current: b.histories})
+	b.history = history.New(history.Options{State: cfg.State, Unsaved: b.unsaved, Log: b.log, Activity: b.activity, Replaced: b.replaced, Current: b.histories})
 	origin := control.Origin{Self: self, Replacing: b.o.Parent != nil, Histories: b.history.Load(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
 	b.seat = newSeatFile(cfg.State, b.log)
 	origin.Seat = b.seat.load()
-	origin.Manifest, origin.Tables, err = b.storage.Published()
+	origin.Manifest, origin.Tables, err = b.firstTables(inheritedTables)
 	if err != nil {
 		return err
 	}
-	if origin.Manifest != nil {
-		b.tables.Put(origin.Manifest, origin.Tables)
-	}
 	others := peers.Options{Config: b.startConfig, Self: self, Replacing: b.o.Parent != nil, Replaced: b.replaced, Tables: b.tables, Log: b.log,
-		Edits: b.ledger.Edits, Merge: b.ledger.Merge}
+		Edits: b.ledger.Edits, Merge: b.ledger.Merge, Unsaved: b.unsaved}
 	if b.sharesStore {
 		origin.Store, others.Store = s.ID(), s
 		secret := s.Secret()
@@ -172,7 +175,6 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 // join creates the balancer's components and connects them.
 func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	keys := warm.New()
-	b.hostNames = hostnames.New()
 	if err := b.openEngine(keys); err != nil {
 		return err
 	}

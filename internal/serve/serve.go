@@ -20,6 +20,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/hostnames"
 	"roost/internal/machine/idle"
 	"roost/internal/machine/listen"
@@ -133,6 +134,7 @@ type Balancer struct {
 	snapshot    atomic.Pointer[core.Snapshot]
 	control     *control.Loop
 	prober      *probe.Prober
+	unsaved     *atomicfile.Backlog
 	hostNames   *hostnames.Resolver // shared by the prober, the engine and the relay
 	engine      engine
 	tables      *tablecache.Cache

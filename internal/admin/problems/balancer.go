@@ -1,6 +1,8 @@
 package problems
 
 import (
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,10 +30,15 @@ func (f *finder) balancer() {
 		}
 		f.warnf("store_unavailable", self, "The store cannot accept changes: %s", s.Store.Fault).fix("%s", fix)
 	}
+	if len(s.UnsavedFiles) > 0 {
+		first := slices.MinFunc(s.UnsavedFiles, func(a, b core.UnsavedFile) int { return a.Since.Compare(b.Since) })
+		f.warnf("state_unsaved", self, "The state cannot be saved in %s%s", filepath.Dir(first.File), because(first.Error)).since(first.Since).
+			fix("Free space on that disk, or make it writable. Until then, a restart may move sessions and rooms; 'roost upgrade' does not.")
+	}
 	if r := s.Resolver; r != nil {
 		f.warnf("resolver_failing", self, "The resolver is failing, so %s last addresses%s",
 			human.Plural(r.Names, "host name keeps its", "host names keep their"), because(r.Error)).since(r.FailingSince).
-			fix("Check the name servers in this machine's /etc/resolv.conf. Until they respond, do not restart or upgrade this balancer: it would lose the addresses.")
+			fix("Check the name servers in this machine's /etc/resolv.conf. Until they respond, do not restart this balancer: it would lose the addresses.")
 	}
 	if r := &s.Reload; !r.OK {
 		p := f.warnf("reload_failed", self, "The reload triggered by %s failed, so the previous configuration is in use", r.By).since(r.At).

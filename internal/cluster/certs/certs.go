@@ -21,6 +21,7 @@ import (
 
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/catchup"
 )
 
@@ -47,6 +48,8 @@ type Options struct {
 	// Prepare waits until the other programs that serve this balancer's listeners can answer
 	// HTTP-01 challenges for the account; see Thumbprint. It may be nil.
 	Prepare func(ctx context.Context, thumbprint string) error
+	// Unsaved keeps the files that cannot be written. It may be nil.
+	Unsaved *atomicfile.Backlog
 }
 
 // Manager keeps the automatic certificates of one balancer. Call Configure before any handshake,

@@ -36,17 +36,14 @@ func accountFile(directory string) string { return "account-" + authorityID(dire
 // load reads all records and the log of orders. An unusable record is skipped, and so ordered or
 // fetched again. The caller holds mu.
 func (m *Manager) load() {
-	entries, err := os.ReadDir(m.o.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.o.Log.Error("cannot read the automatic certificates", "error", err)
-	}
-	all := make([]*renewal.Record, len(entries))
+	names := m.fileNames()
+	all := make([]*renewal.Record, len(names))
 	var readers sync.WaitGroup
 	count := runtime.GOMAXPROCS(0)
 	for first := range count {
 		readers.Go(func() {
-			for i := first; i < len(entries); i += count {
-				if name := entries[i].Name(); strings.HasSuffix(name, ".pem") || strings.HasSuffix(name, keptSuffix) {
+			for i := first; i < len(names); i += count {
+				if name := names[i]; strings.HasSuffix(name, ".pem") || strings.HasSuffix(name, keptSuffix) {
 					all[i] = m.readRecord(name)
 				}
 			}
@@ -59,7 +56,7 @@ func (m *Manager) load() {
 		if r == nil {
 			continue
 		}
-		if strings.HasSuffix(entries[i].Name(), keptSuffix) {
+		if strings.HasSuffix(names[i], keptSuffix) {
 			m.kept[keptIDOf(r)] = r
 			continue
 		}
@@ -71,9 +68,26 @@ func (m *Manager) load() {
 	m.orders, _ = atomicfile.LoadJSON[[]renewal.Order](m.file(ordersFile))
 }
 
+// fileNames lists the directory, and the files that the previous process could not write there.
+func (m *Manager) fileNames() (names []string) {
+	entries, err := os.ReadDir(m.o.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		m.o.Log.Error("cannot read the automatic certificates", "error", err)
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	for _, f := range m.o.Unsaved.Files() {
+		if filepath.Dir(f.Path) == m.o.Dir {
+			names = append(names, filepath.Base(f.Path))
+		}
+	}
+	return names
+}
+
 // readRecord returns nil if the file is missing or unusable.
 func (m *Manager) readRecord(file string) *renewal.Record {
-	stored := atomicfile.State{Dir: m.o.Dir, Name: file, Log: m.o.Log, LoadFailed: "a stored certificate cannot be used"}
+	stored := atomicfile.State{Dir: m.o.Dir, Name: file, Backlog: m.o.Unsaved, Log: m.o.Log, LoadFailed: "a stored certificate cannot be used"}
 	var r *renewal.Record
 	ok := stored.Load(func(text []byte) (err error) {
 		r, err = renewal.Decode(text)
@@ -94,7 +108,7 @@ func (m *Manager) readAccount(directory string) *renewal.Account {
 }
 
 func (m *Manager) file(name string) *atomicfile.State {
-	return &atomicfile.State{Dir: m.o.Dir, Name: name, MakeDir: true, Log: m.o.Log, LoadFailed: "a file of the automatic certificates cannot be used"}
+	return &atomicfile.State{Dir: m.o.Dir, Name: name, MakeDir: true, Backlog: m.o.Unsaved, Log: m.o.Log, LoadFailed: "a file of the automatic certificates cannot be used"}
 }
 
 // save writes a file with mode 0600. If that fails, retrySaves repeats it. The caller holds saving,

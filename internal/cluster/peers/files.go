@@ -32,10 +32,10 @@ type files struct {
 	listings  atomicfile.State
 }
 
-func newFiles(dir string, log *slog.Logger) *files {
+func newFiles(dir string, unsaved *atomicfile.Backlog, log *slog.Logger) *files {
 	return &files{
-		addresses: atomicfile.State{Dir: dir, Name: addressesName, Log: log, SaveFailed: "failed to save peers' addresses"},
-		listings: atomicfile.State{Dir: dir, Name: listingsName, Log: log,
+		addresses: atomicfile.State{Dir: dir, Name: addressesName, Backlog: unsaved, Log: log, SaveFailed: "failed to save peers' addresses"},
+		listings: atomicfile.State{Dir: dir, Name: listingsName, Backlog: unsaved, Log: log,
 			LoadFailed: "failed to read peers' saved node lists; peers will send them again",
 			SaveFailed: "failed to save peers' node lists for the next start"},
 	}

@@ -28,6 +28,7 @@ import (
 	"roost/internal/cluster/seeds"
 	"roost/internal/core"
 	"roost/internal/format/dburl"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
 	"roost/internal/plan/tablecache"
@@ -61,6 +62,8 @@ type Options struct {
 	// Store is the shared store, or nil if there is none. Balancers find each other's addresses in
 	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
+	// Unsaved keeps the files that cannot be written. It may be nil.
+	Unsaved *atomicfile.Backlog
 }
 
 // Peers manages communication with the other balancers. Call New, Register for each topic, Open,
@@ -86,7 +89,7 @@ type Peers struct {
 
 // New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
-	p := &Peers{o: o, files: newFiles(o.Config.State, o.Log), unsent: map[string][]byte{},
+	p := &Peers{o: o, files: newFiles(o.Config.State, o.Unsaved, o.Log), unsent: map[string][]byte{},
 		fetcher: fetcher{funcs: map[catchup.Kind]FetchFunc{}, wake: make(chan struct{}, 1)}}
 	p.Replicate(catchup.Tables, p.fetchTables)
 	p.Replicate(catchup.Addresses, p.fetchAddresses)

@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"math"
 	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -36,23 +35,20 @@ type files struct {
 	full    *atomicfile.State // one savedChoices with all keys
 	journal *atomicfile.State // one savedChoices a line, with later changes
 
-	mu         sync.Mutex // serializes writes, and guards incomplete
-	incomplete bool       // an append has failed, so some changes are in neither file
+	mu sync.Mutex // serializes writes
 }
 
-func newFiles(dir string, log *slog.Logger) *files {
+func newFiles(dir string, unsaved *atomicfile.Backlog, log *slog.Logger) *files {
 	file := func(name string) *atomicfile.State {
-		return &atomicfile.State{Dir: dir, Name: name, Log: log,
+		return &atomicfile.State{Dir: dir, Name: name, Backlog: unsaved, Log: log,
 			LoadFailed: "cannot read the remembered keys; they may move to other nodes",
 			SaveFailed: "cannot save the remembered keys for the next start"}
 	}
 	return &files{full: file("choices"), journal: file("choices.journal")}
 }
 
-func pathOf(s *atomicfile.State) string { return filepath.Join(s.Dir, s.Name) }
-
 func sizeOf(s *atomicfile.State) int64 {
-	info, err := os.Stat(pathOf(s))
+	info, err := os.Stat(s.Path())
 	if err != nil {
 		return 0
 	}
@@ -75,8 +71,7 @@ func (k *Keys) memoriesToSave() (all []choices.Memory) {
 
 // Save writes all keys that pools remember.
 func (k *Keys) Save(context.Context) {
-	memories := k.memoriesToSave()
-	if len(memories) == 0 {
+	if len(k.memoriesToSave()) == 0 {
 		return
 	}
 	k.mu.Lock()
@@ -84,7 +79,7 @@ func (k *Keys) Save(context.Context) {
 	k.mu.Unlock()
 	k.files.mu.Lock()
 	defer k.files.mu.Unlock()
-	k.files.compact(memories)
+	k.compact()
 }
 
 // keepJournal saves changes until ctx is done.
@@ -122,19 +117,16 @@ func (k *Keys) saveChanges() {
 	if changes.Pools == nil {
 		return
 	}
-	err := f.appendLine(changes)
-	f.journal.Report(err)
-	if err != nil {
-		f.incomplete = true
-	} else if f.incomplete || sizeOf(f.journal) > max(minJournal, sizeOf(f.full)) {
-		f.compact(memories)
+	// After a failed append, only the full file can get the changes.
+	if f.appendLine(changes) != nil || sizeOf(f.journal) > max(minJournal, sizeOf(f.full)) {
+		k.compact()
 	}
 }
 
 // appendLine writes the line break first, so that a partial write cannot damage the next line.
 func (f *files) appendLine(changes savedChoices) error {
 	line, _ := json.Marshal(changes) // bytes and the current time always marshal
-	file, err := os.OpenFile(pathOf(f.journal), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	file, err := os.OpenFile(f.journal.Path(), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
@@ -142,12 +134,12 @@ func (f *files) appendLine(changes savedChoices) error {
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// compact replaces the full file, and removes the journal. The caller holds mu.
-func (f *files) compact(memories []choices.Memory) {
-	err := atomicfile.ReplaceWith(pathOf(f.full), func(w io.Writer) error { return writeAll(w, memories) })
+// compact replaces the full file, and removes the journal. The caller holds files.mu.
+func (k *Keys) compact() {
+	f := k.files
+	err := f.full.WriteWith(func(w io.Writer) error { return writeAll(w, k.memoriesToSave()) })
 	if err == nil {
-		f.incomplete = false
-		if err = os.Remove(pathOf(f.journal)); errors.Is(err, fs.ErrNotExist) {
+		if err = os.Remove(f.journal.Path()); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
 	}
@@ -162,7 +154,9 @@ func writeAll(to io.Writer, memories []choices.Memory) error {
 	comma := ""
 	for _, m := range memories {
 		for b := range m.Batches(mono.Of(now)) {
-			fmt.Fprintf(w, `%s"%s"`, comma, base64.StdEncoding.EncodeToString(b.Encode()))
+			if _, err := fmt.Fprintf(w, `%s"%s"`, comma, base64.StdEncoding.EncodeToString(b.Encode())); err != nil {
+				return err
+			}
 			comma = ","
 		}
 	}

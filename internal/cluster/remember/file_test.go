@@ -14,6 +14,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/core/mono"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/clocktest"
 	"roost/internal/machine/upgrade"
 )
@@ -93,7 +94,7 @@ func TestTornLineLosesNoOtherChanges(t *testing.T) {
 	k.saveChanges()
 	learn(m, 10)
 	k.saveChanges()
-	if err := os.Truncate(pathOf(k.files.journal), sizeOf(k.files.journal)-20); err != nil {
+	if err := os.Truncate(k.files.journal.Path(), sizeOf(k.files.journal)-20); err != nil {
 		t.Fatal(err)
 	}
 	k, m = startIn(t, state)
@@ -105,6 +106,7 @@ func TestTornLineLosesNoOtherChanges(t *testing.T) {
 func TestChangesOfAFailedWriteAreSavedLater(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "missing")
 	k, m := startIn(t, state)
+	k.files.full.Backlog = atomicfile.NewBacklog(nil)
 	keys := learn(m, 10)
 	k.saveChanges()
 	if err := os.Mkdir(state, 0o700); err != nil {
@@ -112,6 +114,7 @@ func TestChangesOfAFailedWriteAreSavedLater(t *testing.T) {
 	}
 	keys = append(keys, learn(m, 10)...)
 	k.saveChanges()
+	k.files.full.Backlog.Retry()
 	wantSaved(t, state, keys)
 }
 

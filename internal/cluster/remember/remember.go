@@ -14,6 +14,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/core/mono"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/idle"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/catchup"
@@ -30,6 +31,8 @@ type Options struct {
 	Log        *slog.Logger
 	Activity   *idle.Activity   // may be nil
 	Now        func() mono.Time // for the ages of keys; nil means mono.Now
+	// Unsaved keeps the files that cannot be written. It may be nil.
+	Unsaved *atomicfile.Backlog
 }
 
 // Gossip carries the messages of Keys. The methods are those of [peers.Sender] and [peers.Peers].
@@ -86,7 +89,7 @@ func NewStepped(o Options, g Gossip) (*Keys, peers.Topic) {
 	if o.Now == nil {
 		o.Now = mono.Now
 	}
-	k := &Keys{o: o, sender: g, files: newFiles(o.State, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
+	k := &Keys{o: o, sender: g, files: newFiles(o.State, o.Unsaved, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
 		replaced: make(chan struct{}), warned: map[core.PoolID]bool{}}
 	k.upgradeAt.Store(new(time.Now()))
 	return k, peers.Topic{Name: choices.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 )
 
+const dirMode = 0o700
+
 // State is a file that passes state to the next process. Its loss is never fatal, so Load and Save
 // log their errors instead of returning them. Its methods may be called concurrently; the caller
 // must order writes whose order matters.
@@ -19,6 +21,8 @@ type State struct {
 	Name string
 	// MakeDir creates Dir, with access for the owner only, if it is missing at a write.
 	MakeDir bool
+	// Backlog, if not nil, keeps the contents while they cannot be written.
+	Backlog *Backlog
 
 	Log        *slog.Logger
 	LoadFailed string // the warning for a file that is unreadable or damaged; "" logs nothing
@@ -30,33 +34,32 @@ type State struct {
 // Load passes the file's contents to decode, and reports whether that succeeded. A missing file is
 // normal at the first start, and is not logged.
 func (s *State) Load(decode func([]byte) error) bool {
-	if s.Dir == "" {
-		return false
-	}
-	file := filepath.Join(s.Dir, s.Name)
-	ok, err := Read(file, decode)
-	s.reportLoad(file, err)
-	return ok
+	return s.Stream(func(r io.Reader) error {
+		text, err := io.ReadAll(r)
+		if err != nil {
+			return err
+		}
+		return decode(text)
+	})
 }
 
 // Stream is like Load for contents that are too large to hold in memory.
-func (s *State) Stream(decode func(io.Reader) error) {
+func (s *State) Stream(decode func(io.Reader) error) bool {
 	if s.Dir == "" {
-		return
+		return false
 	}
-	file := filepath.Join(s.Dir, s.Name)
-	f, err := os.Open(file)
+	f, err := s.Backlog.open(s.Path())
 	if err == nil {
 		err = errors.Join(decode(f), f.Close())
 	}
-	s.reportLoad(file, err)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.LoadFailed != "" {
+		s.Log.Warn(s.LoadFailed, "file", s.Path(), "error", err)
+	}
+	return err == nil
 }
 
-func (s *State) reportLoad(file string, err error) {
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && s.LoadFailed != "" {
-		s.Log.Warn(s.LoadFailed, "file", file, "error", err)
-	}
-}
+// Path returns the path of the file.
+func (s *State) Path() string { return filepath.Join(s.Dir, s.Name) }
 
 // LoadJSON returns the value in a file of JSON. If there is no usable file, it returns the zero
 // value and false, never a partly decoded value.
@@ -92,14 +95,23 @@ func (s *State) Write(text []byte) error {
 	if s.Dir == "" {
 		return errors.New("there is no state directory")
 	}
-	file := filepath.Join(s.Dir, s.Name)
+	return s.Backlog.attempt(s.Path(), Text(text), func() error { return s.replace(text) })
+}
+
+// WriteWith is like Write for contents that are too large to hold in memory. Dir must exist.
+func (s *State) WriteWith(contents Contents) error {
+	return s.Backlog.attempt(s.Path(), contents, func() error { return ReplaceWith(s.Path(), contents) })
+}
+
+func (s *State) replace(text []byte) error {
+	file := s.Path()
 	if len(text) == 0 {
 		if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 	}
 	if s.MakeDir {
-		if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+		if err := os.MkdirAll(s.Dir, dirMode); err != nil {
 			return err
 		}
 	}

@@ -155,6 +155,24 @@ func (r *Resolver) refresh(host string, n *name) {
 	n.pending = nil
 }
 
+// Addresses returns the last addresses of all names, for the next process.
+func (r *Resolver) Addresses() map[string][]netip.Addr {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := make(map[string][]netip.Addr, len(r.names))
+	for host, n := range r.names {
+		all[host] = n.addrs
+	}
+	return all
+}
+
+// Restore takes over the Addresses of the previous process.
+func (r *Resolver) Restore(all map[string][]netip.Addr) {
+	for host, addrs := range all {
+		r.add(host, addrs)
+	}
+}
+
 // add stores the first addresses of host.
 func (r *Resolver) add(host string, addrs []netip.Addr) {
 	r.mu.Lock()

@@ -28,6 +28,7 @@ type pipes struct {
 	Stderr int `json:"stderr"` // becomes stderr once the child is ready; until then the parent copies its stderr
 
 	Links []int `json:"links,omitempty"` // to the parent, then to older processes
+	State int   `json:"state,omitempty"` // the child reads the parent's State here
 }
 
 // report is the child's only message.
@@ -37,6 +38,8 @@ type report struct {
 	Error   string `json:"error,omitempty"`
 	// Waits is true if the child makes requests for strict keys wait until it has joined gossip.
 	Waits bool `json:"waits,omitempty"`
+	// HasState is true if the child has read the parent's State.
+	HasState bool `json:"has_state,omitempty"`
 }
 
 const (
@@ -79,6 +82,8 @@ func readReport(from io.Reader) (report, error) {
 // nothing.
 type Parent struct {
 	report, answer, stderr *os.File
+	state                  *os.File // may be nil
+	hasState               bool
 	links                  []*Link
 	intermediate           int // see reparent.go
 }
@@ -101,6 +106,9 @@ func FromParent() *Parent {
 		return os.NewFile(uintptr(fd), Variable)
 	}
 	parent := &Parent{report: open(p.Report), answer: open(p.Answer), stderr: open(p.Stderr), intermediate: intermediate}
+	if isPipe(p.State) {
+		parent.state = open(p.State)
+	}
 	for _, fd := range p.Links {
 		if !isSocket(fd) {
 			break // do not skip a link: their order must match Message.Older
@@ -146,7 +154,7 @@ func (p *Parent) Ready(version string) error {
 	if err := replaceStderr(p.stderr); err != nil {
 		return err
 	}
-	p.sendReport(report{Version: version, PID: os.Getpid(), Waits: true}) // the reply shows whether the report arrived
+	p.sendReport(report{Version: version, PID: os.Getpid(), Waits: true, HasState: p.hasState}) // the reply shows whether the report arrived
 	word, err := bufio.NewReader(p.answer).ReadString('\n')
 	if word == wordServe || word == "" && errors.Is(err, io.EOF) {
 		return nil
@@ -175,7 +183,7 @@ func (p *Parent) sendReport(r report) error {
 }
 
 func (p *Parent) close() {
-	for _, f := range []*os.File{p.report, p.answer, p.stderr} {
+	for _, f := range []*os.File{p.report, p.answer, p.stderr, p.state} {
 		f.Close()
 	}
 }

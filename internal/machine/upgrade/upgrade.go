@@ -19,6 +19,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -45,6 +46,9 @@ type Options struct {
 	// BeforeOldRelease, if not nil, is called when the child is ready, if its release refuses strict
 	// keys until it has joined gossip. The child serves only after the call has returned.
 	BeforeOldRelease func()
+
+	State      State // for [Parent.State]
+	NeedsState bool  // a child that does not read State must not serve
 }
 
 // Child is the new process, which is now serving.
@@ -99,6 +103,7 @@ func start(ctx context.Context, o Options) (*Child, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer r.sendState(o.State)()
 	ctx, cancel := context.WithTimeoutCause(ctx, o.Timeout, fmt.Errorf("not ready after %v", o.Timeout))
 	defer cancel()
 	c, err := r.waitReady(ctx, &o)
@@ -134,6 +139,7 @@ type childProcess struct {
 	link    *Link
 	report  *os.File // carries the child's report; see protocol.go
 	answer  *os.File
+	state   *os.File
 	stderr  *os.File
 
 	ended       chan struct{} // closed when the process has been reaped
@@ -146,13 +152,14 @@ type childProcess struct {
 // Both run until the child or this process exits.
 func launch(o Options) (*childProcess, error) {
 	r := &childProcess{ended: make(chan struct{}), stderrEnded: make(chan struct{})}
-	var theirs [4]*os.File // the child's ends: report, answer, stderr, link
+	var theirs [5]*os.File // the child's ends: report, answer, stderr, link, state
 	var err error
 	for i, make := range []func() error{
 		func() (err error) { r.report, theirs[0], err = os.Pipe(); return },
 		func() (err error) { theirs[1], r.answer, err = os.Pipe(); return },
 		func() (err error) { r.stderr, theirs[2], err = os.Pipe(); return },
 		func() (err error) { r.link, theirs[3], err = newLinkPair(); return },
+		func() (err error) { theirs[4], r.state, err = os.Pipe(); return },
 	} {
 		if err = make(); err != nil {
 			break
@@ -175,7 +182,7 @@ func launch(o Options) (*childProcess, error) {
 		return nil, err
 	}
 	first := 3 + len(o.Files)
-	fds := pipes{Report: first, Answer: first + 1, Stderr: first + 2}
+	fds := pipes{Report: first, Answer: first + 1, Stderr: first + 2, State: first + 3 + len(links)}
 	for i := range links {
 		fds.Links = append(fds.Links, first+3+i)
 	}
@@ -190,7 +197,7 @@ func launch(o Options) (*childProcess, error) {
 		Stdin:      os.Stdin,
 		Stdout:     os.Stdout,
 		Stderr:     theirs[2],
-		ExtraFiles: slices.Concat(o.Files, []*os.File{theirs[0], theirs[1], os.Stderr}, links),
+		ExtraFiles: slices.Concat(o.Files, []*os.File{theirs[0], theirs[1], os.Stderr}, links, theirs[4:]),
 		// Use a separate process group, so that a kill also reaches processes started by a wrapper,
 		// and signals from our terminal do not reach the child.
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true},
@@ -213,11 +220,24 @@ func launch(o Options) (*childProcess, error) {
 }
 
 func (r *childProcess) close() {
-	for _, f := range []*os.File{r.report, r.answer, r.stderr} {
+	for _, f := range []*os.File{r.report, r.answer, r.stderr, r.state} {
 		f.Close() // safe on a nil file
 	}
 	if r.link != nil {
 		r.link.Close()
+	}
+}
+
+// sendState writes state in the background, until stop is called.
+func (r *childProcess) sendState(state State) (stop func()) {
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		state.write(r.state) // the child reports an incomplete stream
+		r.state.Close()
+	})
+	return func() {
+		r.state.Close()
+		writer.Wait()
 	}
 }
 
@@ -239,6 +259,8 @@ func (r *childProcess) waitReady(ctx context.Context, o *Options) (*Child, error
 		return nil, fmt.Errorf("invalid readiness report: %w", err)
 	case rep.Error != "":
 		return nil, childError(rep.Error)
+	case o.NeedsState && !rep.HasState:
+		return nil, childError("this release would lose the state that cannot be saved; first remove the cause, which 'roost status' shows")
 	}
 	if !rep.Waits && o.BeforeOldRelease != nil {
 		o.BeforeOldRelease()

@@ -28,6 +28,8 @@ type Options struct {
 	Replaced <-chan struct{} // closed when another process takes over the file
 	// Current returns the histories to save. After an error the file stays as it is.
 	Current func(context.Context) ([]moves.History, error)
+	// Unsaved keeps the files that cannot be written. It may be nil.
+	Unsaved *atomicfile.Backlog
 }
 
 // File stores the histories of all pools.
@@ -39,7 +41,7 @@ type File struct {
 
 // New returns a File without reading it.
 func New(o Options) *File {
-	return &File{o: o, file: atomicfile.State{Dir: o.State, Name: fileName, Log: o.Log,
+	return &File{o: o, file: atomicfile.State{Dir: o.State, Name: fileName, Backlog: o.Unsaved, Log: o.Log,
 		LoadFailed: "cannot read the saved groups; groups without connections may move",
 		SaveFailed: "cannot save the groups for the next start"}}
 }

@@ -71,7 +71,7 @@ func (l *Local) check() {
 	err := l.call(func(ctx context.Context) (err error) {
 		now, err = l.store.Peek(ctx)
 		if err == nil && failing && !waits {
-			_, err = l.store.RegisterMember(ctx, core.Member{ID: "self"}) // the smallest possible write
+			err = store.CheckWrite(ctx, l.store)
 		}
 		return err
 	})

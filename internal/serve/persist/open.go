@@ -41,8 +41,8 @@ const copyName = "store.copy"
 func isShared(cfg *core.Config) bool { return strings.Contains(cfg.Store, "://") }
 
 // Open opens the store that cfg names. Pass the results to New.
-func Open(cfg *core.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, error) {
-	path, claim, err := claimFile(cfg, log)
+func Open(cfg *core.Config, o mirror.Options) (store.Store, *sqlstore.Claim, error) {
+	path, claim, err := claimFile(cfg, o.Log)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -51,7 +51,7 @@ func Open(cfg *core.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, err
 	var s store.Store
 	open := func(ctx context.Context, as store.Identity) (store.Store, error) { return stores.OpenAs(ctx, path, as) }
 	if isShared(cfg) && cfg.State != "" {
-		s, err = mirror.Open(ctx, filepath.Join(cfg.State, copyName), path, open, log)
+		s, err = mirror.Open(ctx, filepath.Join(cfg.State, copyName), path, open, o)
 	} else {
 		s, err = stores.Open(ctx, path)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/store"
+	"roost/internal/store/mirror"
 )
 
 // listeningOn returns the configuration of a balancer with one listener and its state in dir.
@@ -25,7 +26,7 @@ func TestBalancersInOneStateDirectoryGetSeparateDatabases(t *testing.T) {
 	var log bytes.Buffer
 	open := func(address string) Storage {
 		t.Helper()
-		s, claim, err := Open(listeningOn(address, dir), slog.New(slog.NewTextHandler(&log, nil)))
+		s, claim, err := Open(listeningOn(address, dir), mirror.Options{Log: slog.New(slog.NewTextHandler(&log, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,18 +73,18 @@ func TestExplicitlyConfiguredDatabaseIsNotShared(t *testing.T) {
 	a, b := named("127.0.0.1:80"), named("127.0.0.1:81")
 	b.Store = a.Store
 	log := slog.New(slog.DiscardHandler)
-	s, claim, err := Open(a, log)
+	s, claim, err := Open(a, mirror.Options{Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = Open(b, log)
+	_, _, err = Open(b, mirror.Options{Log: log})
 	if !errors.Is(err, store.Locked) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid(), " on ")) ||
 		!strings.Contains(err.Error(), " that listens on 127.0.0.1:80") || !strings.Contains(err.Error(), "--state") {
 		t.Errorf("Open of a claimed database = %v, want store.Locked with the owner's PID and address, and a hint at --state", err)
 	}
 	s.Close()
 	claim.Release()
-	s, claim, err = Open(b, log)
+	s, claim, err = Open(b, mirror.Options{Log: log})
 	if err != nil {
 		t.Fatalf("Open after the first balancer released the database: %v", err)
 	}

@@ -4,7 +4,7 @@
 // There are two kinds of store. A [Local] store belongs to one balancer, which uses new tables
 // immediately and stores them afterwards. A [Shared] store is used by several balancers and is
 // authoritative: the leader's proposal takes effect only once it is stored under the leader's
-// lease.
+// lease, unless the store fails.
 //
 // Every call to the store has a timeout, and the control loop never waits for one. A failing store
 // is detected even when nothing changes.
@@ -78,7 +78,7 @@ type Options struct {
 	// Only a shared store uses these.
 	Self    core.Incarnation
 	MayLead func() bool
-	Handle  func(control.Event) // receives ManifestReceived, ProposalFailed and LeaseChanged
+	Handle  func(control.Event) // receives ManifestReceived, LeaseChanged and the failures of proposals
 }
 
 // New returns a [Local] or a [Shared]. claim, which may be nil, keeps other balancers from using
@@ -96,13 +96,14 @@ type writer struct {
 	store store.Store
 	wake  chan struct{} // signals that there is work for Run
 
-	mu      sync.Mutex           // guards the fields below
-	waiting *core.Manifest       // latest manifest not yet stored; earlier ones are dropped
-	stored  map[core.Digest]bool // tables that are in the store
-	paused  bool                 // another process has taken over writing
-	fault   string               // why the store is unusable; empty if it works
-	faultAt time.Time            // when a call last failed
-	tried   chan struct{}        // closed and replaced when waiting is attempted or dropped
+	mu          sync.Mutex           // guards the fields below
+	waiting     *core.Manifest       // latest manifest not yet stored; earlier ones are dropped
+	stored      map[core.Digest]bool // tables that are in the store
+	paused      bool                 // another process has taken over writing
+	fault       string               // why the store is unusable; empty if it works
+	writeFailed bool                 // the last write has failed, so no successful read ends the fault
+	faultAt     time.Time            // when a call last failed
+	tried       chan struct{}        // closed and replaced when waiting is attempted or dropped
 }
 
 func newWriter(s store.Store, o Options) writer {
@@ -310,6 +311,9 @@ func declined(err error) bool {
 func (w *writer) do(f func(context.Context) error) error {
 	began := time.Now()
 	err := w.call(f)
+	w.mu.Lock()
+	w.writeFailed = err != nil && !declined(err) || w.writeFailed && began.Before(w.faultAt)
+	w.mu.Unlock()
 	w.note(began, err)
 	return err
 }
@@ -335,6 +339,7 @@ func (w *writer) note(began time.Time, err error) {
 		w.o.Activity.Note()
 		w.o.Log.Error("the store is failing; changes are refused, but traffic is unaffected", "error", err)
 	case fault == "" && before != "":
+		w.o.Activity.Note()
 		w.o.Log.Info("the store works again", "store", name(w.store))
 		w.wakeRun() // write pending tables without waiting for the next check
 	}

@@ -57,6 +57,13 @@ func (f *faulty) Publish(ctx context.Context, l store.Lease, m *core.Manifest, t
 	return f.Store.Publish(ctx, l, m, tables)
 }
 
+func (f *faulty) RegisterMember(ctx context.Context, m core.Member) ([]core.Member, error) {
+	if err := f.fault(); err != nil {
+		return nil, err
+	}
+	return f.Store.RegisterMember(ctx, m)
+}
+
 func options() Options {
 	return Options{Tables: &tablecache.Cache{}, Log: slog.New(slog.DiscardHandler), Found: func(uint64) {}, Self: core.Incarnation{1},
 		MayLead: func() bool { return true }, Handle: func(control.Event) {}}
@@ -268,38 +275,37 @@ func TestLeaderDetectsStoreRollback(t *testing.T) {
 	}
 }
 
-func TestFailedProposalIsNotStoredLater(t *testing.T) {
+func TestFailedWriteIsAFaultUntilItsTablesAreStored(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
 		f := &faulty{Store: store.NewMemory(), shared: true}
 		s, events := leader(t, f)
-		end := run(t, s)
+		defer run(t, s)()
 		m, tables := newManifest(t, 1, "fn")
-		f.fail(errors.New("away"))
+		f.fail(errors.New("full"))
 		s.Propose(m, tables)
 		synctest.Wait()
-		if failedProposals(*events) != 1 {
-			t.Fatalf("events after a failed write = %v, want one ProposalFailed", *events)
+		if len(*events) != 1 || (*events)[0] != (control.ProposalInDoubt{Epoch: m.Epoch}) {
+			t.Fatalf("events after a failed write = %v, want one ProposalInDoubt", *events)
 		}
-		look := func() core.Epoch {
-			s.note(time.Now(), nil)
+		interim, tables := newManifest(t, 2, "fn", "ws")
+		s.Keep(interim, tables)
+		poll := func() (fault string) {
+			s.notePoll(time.Now(), nil)
+			fault = s.Status().Fault
 			s.handleCheck(store.Peek{})
 			synctest.Wait()
-			e, _ := stored(t, f)
-			return e
+			return fault
+		}
+		for range 3 {
+			if fault := poll(); fault != "full" {
+				t.Errorf("fault after a successful read = %q, want that of the write", fault)
+			}
 		}
 		f.fail(nil)
-		if e := look(); e != (core.Epoch{}) { // control may have changed its decision by now
-			t.Errorf("the failed proposal was stored later as epoch %v, want nothing stored", e)
+		poll()
+		if e, n := stored(t, f); e != interim.Epoch || n != 2 || s.Status().Fault != "" {
+			t.Errorf("the store has %d tables of epoch %v, and the fault is %q; want 2 of %v, and none", n, e, s.Status().Fault, interim.Epoch)
 		}
-		f.fail(errors.New("away"))
-		s.note(time.Now(), errors.New("away"))
-		s.Propose(m, nil)
-		synctest.Wait()
-		f.fail(nil)
-		if e := look(); e != m.Epoch {
-			t.Errorf("stored epoch = %v, want %v, which was proposed during the outage", e, m.Epoch)
-		}
-		end()
 	})
 }
 
@@ -397,7 +403,7 @@ func TestBalancerThatCannotReadTablesDoesNotLead(t *testing.T) {
 
 func TestPausedProcessDoesNotWriteTheLocalCopy(t *testing.T) {
 	file := filepath.Join(t.TempDir(), copyName)
-	m, err := mirror.Open(t.Context(), file, "address", func(context.Context, store.Identity) (store.Store, error) { return store.NewMemory(), nil }, slog.New(slog.DiscardHandler))
+	m, err := mirror.Open(t.Context(), file, "address", func(context.Context, store.Identity) (store.Store, error) { return store.NewMemory(), nil }, mirror.Options{Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package persist
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/plan/control"
@@ -21,13 +22,24 @@ type Shared struct {
 	toCopy     *core.Manifest // not yet written to the local copy
 	lease      store.Lease    // zero unless this balancer is the leader
 	minEpoch   core.Epoch     // minimum epoch of the store as of the last check
+	mayRetry   bool           // a check has succeeded since the last write failed
 	unreadable string         // why the store's current tables are unreadable; empty if readable
 }
 
 func newShared(db store.Store, o Options) *Shared {
 	s := &Shared{writer: newWriter(db, o)}
-	s.watch = lease.New(lease.Options{Store: db, Self: o.Self, Log: o.Log, MayLead: s.mayLead, Peeked: s.handleCheck, LeaseChanged: s.setLease, Failed: s.note})
+	s.watch = lease.New(lease.Options{Store: db, Self: o.Self, Log: o.Log, MayLead: s.mayLead, Peeked: s.handleCheck, LeaseChanged: s.setLease, Failed: s.notePoll})
 	return s
+}
+
+// notePoll records the result of a read, or of a request for the lease. A full etcd still grants both.
+func (s *Shared) notePoll(began time.Time, err error) {
+	s.mu.Lock()
+	provesNothing := err == nil && s.writeFailed
+	s.mu.Unlock()
+	if !provesNothing {
+		s.note(began, err)
+	}
 }
 
 // mayLead reports whether this balancer may become the leader, and returns the latest known term. A
@@ -45,8 +57,8 @@ func (s *Shared) mayLead() (term uint64, ok bool) {
 	return term, true
 }
 
-// Keep only updates the local copy, which allows startup while the store is unreachable. The tables
-// came from the store, so they need not be written there.
+// Keep only updates the local copy, which allows startup while the store is unreachable. If the store
+// lacks the tables, the next holder of the lease proposes them.
 func (s *Shared) Keep(m *core.Manifest, tables []*core.Table) {
 	s.o.Tables.Put(m, tables)
 	s.mu.Lock()
@@ -64,10 +76,12 @@ func (s *Shared) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-s.wake:
-			if s.Status().Fault == "" { // otherwise retried after the next check
-				s.write()
-			}
 			s.copy()
+			if s.Status().Fault == "" {
+				s.write()
+			} else {
+				s.retry()
+			}
 		case <-ctx.Done():
 			s.write()
 			s.copy()
@@ -97,7 +111,31 @@ func (s *Shared) copy() {
 	}
 }
 
-// write stores the pending proposal. If that fails, control proposes the tables again if it still
+// retry finds out whether writes work again, at most once for each check. A leader tries the tables that the store
+// lacks, because a smaller write may succeed where they do not fit.
+func (s *Shared) retry() {
+	s.mu.Lock()
+	due, hasTables := s.mayRetry && !s.paused, s.waiting != nil
+	s.mayRetry = false
+	s.mu.Unlock()
+	switch {
+	case due && hasTables:
+		s.write()
+	case due:
+		s.do(func(ctx context.Context) error { return store.CheckWrite(ctx, s.store) }) // the status reports a failure
+	}
+}
+
+// scheduleRetry follows a successful check while the last write has failed. The caller holds mu.
+func (s *Shared) scheduleRetry(inForce *core.Manifest, stored core.Epoch) {
+	s.mayRetry = true
+	if inForce != nil && inForce.Epoch.Term == s.lease.Term && inForce.Epoch.Compare(stored) > 0 {
+		s.waiting = inForce
+	}
+	s.wakeRun()
+}
+
+// write stores the pending proposal. If the store rejects it, control proposes the tables again if it still
 // needs them.
 func (s *Shared) write() {
 	m, sent, err := s.publish(func(m *core.Manifest) store.Lease {
@@ -108,6 +146,8 @@ func (s *Shared) write() {
 	}, func(error) bool { return false })
 	switch {
 	case m == nil:
+	case err != nil && !declined(err):
+		s.o.Handle(control.ProposalInDoubt{Epoch: m.Epoch})
 	case err != nil:
 		s.o.Log.Debug("failed to store the proposed tables; retrying", "error", err)
 		s.o.Handle(control.ProposalFailed{Epoch: m.Epoch})
@@ -128,7 +168,11 @@ func (s *Shared) handleCheck(now store.Peek) {
 	inForce := s.o.Tables.InForce()
 	s.mu.Lock()
 	waits, lease, minEpoch := s.waiting != nil, s.lease, s.minEpoch
-	if inForce != nil { // it came from the store, so the next check must find at least this epoch
+	switch {
+	case s.writeFailed:
+		minEpoch = core.Epoch{}
+		s.scheduleRetry(inForce, now.Epoch)
+	case inForce != nil: // the next check must find at least this epoch
 		s.minEpoch = inForce.Epoch
 	}
 	s.mu.Unlock()

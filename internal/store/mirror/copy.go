@@ -3,6 +3,7 @@ package mirror
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -37,14 +38,13 @@ func newCopy(s store.Store) storeCopy {
 // addressDigest hashes an address, which may contain a password.
 func addressDigest(address string) string { return core.Secret(address).Fingerprint() }
 
-// readCopy reads the copy in file. It returns nil if the file does not exist.
-func readCopy(file string) (*storeCopy, error) {
+// readCopy reads the copy in file. It returns nil if the file is missing or unusable.
+func readCopy(file *atomicfile.State) *storeCopy {
 	var c storeCopy
-	ok, err := atomicfile.Read(file, func(text []byte) error { return c.decode(file, text) })
-	if !ok {
-		return nil, err
+	if !file.Load(func(text []byte) error { return c.decode(file.Path(), text) }) {
+		return nil
 	}
-	return &c, nil
+	return &c
 }
 
 func (c *storeCopy) decode(file string, text []byte) (err error) {
@@ -60,6 +60,16 @@ func (c *storeCopy) decode(file string, text []byte) (err error) {
 	return err
 }
 
+func (c *storeCopy) isAheadOf(stored *core.Manifest) bool {
+	return c.Manifest != nil && (stored == nil || c.Manifest.Epoch.Compare(stored.Epoch) > 0)
+}
+
+func (c *storeCopy) tablesWithout(have func(core.Digest) bool) map[core.Digest][]byte {
+	tables := maps.Clone(c.Tables)
+	maps.DeleteFunc(tables, func(d core.Digest, _ []byte) bool { return have(d) })
+	return tables
+}
+
 // differs reports whether c and d have different contents.
 func (c *storeCopy) differs(d *storeCopy) bool {
 	epoch := func(m *core.Manifest) core.Epoch {
@@ -73,7 +83,7 @@ func (c *storeCopy) differs(d *storeCopy) bool {
 
 // write replaces the file atomically. Only the owner can read the file, because it contains the
 // store's secret.
-func (c *storeCopy) write(file string) error {
+func (c *storeCopy) write(file *atomicfile.State) error {
 	if c.Manifest != nil {
 		encoded, err := store.EncodeManifest(c.Manifest)
 		if err != nil {
@@ -85,5 +95,5 @@ func (c *storeCopy) write(file string) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.Replace(file, text)
+	return file.Write(text)
 }

@@ -28,11 +28,11 @@ func TestCopyFormatMatchesReleasedVersion(t *testing.T) {
 	if *update {
 		written = file
 	}
-	if err := c.write(written); err != nil {
+	if err := c.write(stateFile(written)); err != nil {
 		t.Fatal(err)
 	}
-	if back, err := readCopy(file); err != nil || !reflect.DeepEqual(back, c) {
-		t.Errorf("readCopy = %+v, %v; want %+v", back, err, c)
+	if back := readCopy(stateFile(file)); !reflect.DeepEqual(back, c) {
+		t.Errorf("readCopy = %+v, want %+v", back, c)
 	}
 	got, err1 := os.ReadFile(written)
 	want, err2 := os.ReadFile(file)

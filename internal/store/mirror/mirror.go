@@ -16,31 +16,44 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
+	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/store"
 )
 
 // connectTimeout is how long startup waits for the store if there is a copy to fall back on.
 const connectTimeout = 3 * time.Second
 
+// newAddressTimeout is how long an upgrade waits for the store at a changed address.
+const newAddressTimeout = 10 * time.Second
+
 var errOtherStore = errors.New("replaced by a different store")
 
 // OpenFunc opens the store. If there is none, it creates one with the given identity.
 type OpenFunc func(context.Context, store.Identity) (store.Store, error)
 
+// Options configures a Mirror.
+type Options struct {
+	Log     *slog.Logger
+	Unsaved *atomicfile.Backlog // keeps the copy while it cannot be written; may be nil
+	// Replacing is set if another process is serving. An address other than its own must then work.
+	Replacing bool
+}
+
 // Open opens the store at address by calling open, and keeps a copy of the data read from it in file. If the
 // store is unreachable and a copy exists, Open falls back on the copy, and each later call tries to
 // open the store again.
-func Open(ctx context.Context, file, address string, open OpenFunc, log *slog.Logger) (*Mirror, error) {
-	m := &Mirror{file: file, address: addressDigest(address), open: open, log: log}
-	old, err := readCopy(file)
-	if err != nil {
-		log.Warn("the copy of the store cannot be used", "file", file, "error", err)
-	}
+func Open(ctx context.Context, file, address string, open OpenFunc, o Options) (m *Mirror, err error) {
+	m = &Mirror{address: addressDigest(address), open: open, log: o.Log}
+	m.file = stateFile(file)
+	m.file.Backlog, m.file.Log = o.Unsaved, o.Log
+	m.file.LoadFailed, m.file.SaveFailed = "the copy of the store cannot be used", "the copy of the store cannot be written"
+	old := readCopy(m.file)
 	if old == nil {
 		m.store, err = open(ctx, store.NewIdentity())
 		if err != nil {
@@ -50,29 +63,45 @@ func Open(ctx context.Context, file, address string, open OpenFunc, log *slog.Lo
 		return m, nil
 	}
 	m.copy = *old
+	if o.Replacing && old.Address != "" && old.Address != m.address {
+		if err := m.checkAddress(ctx); err != nil {
+			m.Close()
+			return nil, fmt.Errorf("the URL of the store has changed, and the new one does not work: %w", err)
+		}
+	}
 	short, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if _, err := m.connect(short); err != nil {
 		if store.KindOf(err) != store.Unavailable || errors.Is(err, errOtherStore) {
 			return nil, err // the store is reachable but needs an operator's attention
 		}
-		log.Error("the store cannot be reached; starting from the local copy and refusing changes until the store is back", "copied", old.At, "error", err)
+		m.log.Error("the store cannot be reached; starting from the local copy and refusing changes until the store is back", "copied", old.At, "error", err)
 	}
 	return m, nil
 }
 
+func (m *Mirror) checkAddress(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, newAddressTimeout)
+	defer cancel()
+	return store.CheckWrite(ctx, m)
+}
+
 // HasCopy reports whether file holds a copy that Open can fall back on.
 func HasCopy(file string) bool {
-	old, err := readCopy(file)
-	return old != nil && err == nil
+	return readCopy(stateFile(file)) != nil
+}
+
+func stateFile(path string) *atomicfile.State {
+	return &atomicfile.State{Dir: filepath.Dir(path), Name: filepath.Base(path)}
 }
 
 // Mirror is a store with a copy on disk.
 type Mirror struct {
-	file    string
+	file    *atomicfile.State
 	address string // digest of the store's address
 	open    OpenFunc
 	log     *slog.Logger
+	started atomic.Bool // Published has been called
 
 	mu     sync.Mutex  // guards the fields below; held while opening the store
 	store  store.Store // nil until the store has been reached
@@ -102,7 +131,7 @@ func (m *Mirror) connect(ctx context.Context) (store.Store, error) {
 	if s.ID() != m.copy.ID {
 		s.Close()
 		return nil, &store.Error{Kind: store.Unavailable, Store: s.Kind() + " store",
-			Err: fmt.Errorf("%w: put the old one back, or remove %s to use the new one", errOtherStore, m.file)}
+			Err: fmt.Errorf("%w: put the old one back, or remove %s to use the new one", errOtherStore, m.file.Path())}
 	}
 	if err := m.refill(ctx, s); err != nil {
 		s.Close()
@@ -127,7 +156,7 @@ func (m *Mirror) refill(ctx context.Context, s store.Store) error {
 	}
 	m.log.Error("the store has lost its data; writing the local copy back", "copied", c.At, "revision", c.Rev)
 	if lostEdits {
-		edits, err := store.Decode(m.file, c.Rev, c.Edits)
+		edits, err := store.Decode(m.file.Path(), c.Rev, c.Edits)
 		if err == nil {
 			err = s.Save(ctx, nil, edits)
 		}
@@ -161,7 +190,7 @@ func (m *Mirror) Load(ctx context.Context) (*core.Edits, error) {
 	s, err := m.connect(ctx)
 	if err != nil {
 		if c, offline := m.offlineCopy(); offline && store.KindOf(err) == store.Unavailable {
-			return store.Decode(m.file, c.Rev, c.Edits)
+			return store.Decode(m.file.Path(), c.Rev, c.Edits)
 		}
 		return nil, err
 	}
@@ -199,17 +228,22 @@ func (m *Mirror) Peek(ctx context.Context) (store.Peek, error) {
 	return s.Peek(ctx)
 }
 
+// Published returns the store's tables. The first call returns those of the copy if they are newer.
 func (m *Mirror) Published(ctx context.Context, have func(core.Digest) bool) (*core.Manifest, map[core.Digest][]byte, error) {
+	isFirst := !m.started.Swap(true)
 	s, err := m.connect(ctx)
 	if c, offline := m.offlineCopy(); err != nil && offline && store.KindOf(err) == store.Unavailable {
-		tables := maps.Clone(c.Tables)
-		maps.DeleteFunc(tables, func(d core.Digest, _ []byte) bool { return have(d) })
-		return c.Manifest, tables, nil
+		return c.Manifest, c.tablesWithout(have), nil
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	return s.Published(ctx, have)
+	stored, tables, err := s.Published(ctx, have)
+	c, _ := m.offlineCopy()
+	if isFirst && err == nil && c.isAheadOf(stored) { // the previous process has made or fetched tables during an outage
+		return c.Manifest, c.tablesWithout(have), nil
+	}
+	return stored, tables, err
 }
 
 func (m *Mirror) Publish(ctx context.Context, l store.Lease, manifest *core.Manifest, tables map[core.Digest][]byte) error {
@@ -295,7 +329,5 @@ func (m *Mirror) updateCopy(change func(*storeCopy)) {
 		return
 	}
 	m.copy.At = time.Now()
-	if err := m.copy.write(m.file); err != nil {
-		m.log.Warn("the copy of the store cannot be written", "file", m.file, "error", err)
-	}
+	m.file.Report(m.copy.write(m.file))
 }

@@ -19,7 +19,7 @@ var quiet = slog.New(slog.DiscardHandler)
 func TestMirrorKeepsTheContract(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) store.Store {
 		s := store.NewMemory()
-		m, err := Open(t.Context(), filepath.Join(t.TempDir(), "copy"), "address", func(context.Context, store.Identity) (store.Store, error) { return s, nil }, quiet)
+		m, err := Open(t.Context(), filepath.Join(t.TempDir(), "copy"), "address", func(context.Context, store.Identity) (store.Store, error) { return s, nil }, Options{Log: quiet})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,11 +44,11 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	down := &store.Error{Kind: store.Unavailable, Store: "it", Err: errors.New("down")}
 
 	openErr = down
-	if _, err := Open(t.Context(), file, "address", open, quiet); !errors.Is(err, store.Unavailable) {
+	if _, err := Open(t.Context(), file, "address", open, Options{Log: quiet}); !errors.Is(err, store.Unavailable) {
 		t.Errorf("Open without a store or a copy = %v, want Unavailable", err)
 	}
 	openErr = nil
-	first, err := Open(t.Context(), file, "address", open, quiet)
+	first, err := Open(t.Context(), file, "address", open, Options{Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	}
 
 	openErr = down
-	second, err := Open(t.Context(), file, "address", open, quiet)
+	second, err := Open(t.Context(), file, "address", open, Options{Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 
 	// A different store at the same address is rejected, even by a balancer that started from the copy.
 	openErr = down
-	third, err := Open(t.Context(), file, "address", open, quiet)
+	third, err := Open(t.Context(), file, "address", open, Options{Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	if _, err := third.Peek(t.Context()); store.KindOf(err) != store.Unavailable { // Conflict would imply a working store
 		t.Errorf("Peek of a different store = %v, want Unavailable", err)
 	}
-	if _, err := Open(t.Context(), file, "address", open, quiet); !errors.Is(err, errOtherStore) {
+	if _, err := Open(t.Context(), file, "address", open, Options{Log: quiet}); !errors.Is(err, errOtherStore) {
 		t.Errorf("Open of a different store = %v, want %v", err, errOtherStore)
 	}
 }
@@ -126,7 +126,7 @@ func TestUnreadableCopyIsHarmlessWhileStoreIsReachable(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"Version":1,"Encoded":{"epo`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m, err := Open(t.Context(), file, "address", func(context.Context, store.Identity) (store.Store, error) { return store.NewMemory(), nil }, quiet)
+	m, err := Open(t.Context(), file, "address", func(context.Context, store.Identity) (store.Store, error) { return store.NewMemory(), nil }, Options{Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +150,7 @@ func TestLostStoreIsRecreatedOnlyAtTheSameAddress(t *testing.T) {
 	empty := func(_ context.Context, as store.Identity) (store.Store, error) {
 		return created{store.NewMemory(), as}, nil
 	}
-	first, err := Open(t.Context(), file, "address", empty, quiet)
+	first, err := Open(t.Context(), file, "address", empty, Options{Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,10 +161,10 @@ func TestLostStoreIsRecreatedOnlyAtTheSameAddress(t *testing.T) {
 	m := &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3}, Tables: map[core.PoolID]core.Digest{"fn": {1}}}
 	first.Remember(m, func(func(core.Digest) bool) map[core.Digest][]byte { return map[core.Digest][]byte{{1}: []byte("one")} })
 
-	if _, err := Open(t.Context(), file, "another address", empty, quiet); !errors.Is(err, errOtherStore) {
+	if _, err := Open(t.Context(), file, "another address", empty, Options{Log: quiet}); !errors.Is(err, errOtherStore) {
 		t.Errorf("Open at another address = %v, want %v", err, errOtherStore)
 	}
-	second, err := Open(t.Context(), file, "address", empty, quiet)
+	second, err := Open(t.Context(), file, "address", empty, Options{Log: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,5 +177,49 @@ func TestLostStoreIsRecreatedOnlyAtTheSameAddress(t *testing.T) {
 	got, tables, err := second.Published(t.Context(), func(core.Digest) bool { return false })
 	if err != nil || got == nil || got.Epoch != m.Epoch || string(tables[core.Digest{1}]) != "one" {
 		t.Errorf("Published from the recreated store = %+v, %q, %v; want %+v and table one", got, tables, err, m)
+	}
+}
+
+func TestUpgradeNeedsTheStoreOnlyAtANewAddress(t *testing.T) {
+	file, s := filepath.Join(t.TempDir(), "copy"), unclosable{store.NewMemory()}
+	up := func(context.Context, store.Identity) (store.Store, error) { return s, nil }
+	down := func(context.Context, store.Identity) (store.Store, error) {
+		return nil, &store.Error{Kind: store.Unavailable, Err: errors.New("wrong password")}
+	}
+	first, err := Open(t.Context(), file, "old", up, Options{Log: quiet})
+	if err != nil {
+		t.Fatal(err)
+	}
+	first.RememberEdits(&core.Edits{})
+	for _, c := range []struct {
+		address          string
+		open             OpenFunc
+		replacing, works bool
+	}{{"old", down, true, true}, {"new", down, false, true}, {"new", down, true, false}, {"new", up, true, true}} {
+		if _, err := Open(t.Context(), file, c.address, c.open, Options{Log: quiet, Replacing: c.replacing}); (err == nil) != c.works {
+			t.Errorf("Open at the %s address with Replacing %v = %v, want success: %v", c.address, c.replacing, err, c.works)
+		}
+	}
+}
+
+func TestTablesOfAnOutageSurviveAStartAfterIt(t *testing.T) {
+	file, s := filepath.Join(t.TempDir(), "copy"), unclosable{store.NewMemory()}
+	start := func() *Mirror {
+		m, err := Open(t.Context(), file, "address", func(context.Context, store.Identity) (store.Store, error) { return s, nil }, Options{Log: quiet})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	stored, interim := &core.Manifest{Epoch: core.Epoch{Era: 1, Seq: 1}}, &core.Manifest{Epoch: core.Epoch{Era: 1, Seq: 2}}
+	if err := s.Publish(t.Context(), store.Lease{}, stored, nil); err != nil {
+		t.Fatal(err)
+	}
+	start().Remember(interim, func(func(core.Digest) bool) map[core.Digest][]byte { return nil })
+	next := start()
+	for _, want := range []*core.Manifest{interim, stored} {
+		if got, _, err := next.Published(t.Context(), func(core.Digest) bool { return false }); err != nil || got.Epoch != want.Epoch {
+			t.Errorf("Published = %v, %v; want the epoch %v", got, err, want.Epoch)
+		}
 	}
 }
