@@ -22,7 +22,9 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/waittest"
+	"roost/internal/store"
 	"roost/internal/store/etcdtest"
+	"roost/internal/store/stores"
 )
 
 // The functions in this file cause the problems of problemScenarios. Each problem must last for the
@@ -370,21 +372,33 @@ func isolateCertificates(t *testing.T) (leader *balancer) {
 	return leader
 }
 
-func loseSharedStore(t *testing.T) *balancer {
-	etcd := etcdtest.Start(t)
+// withholdLease returns a balancer whose store is leased to a process that it does not reach. Its only peer has another store.
+func withholdLease(t *testing.T) *balancer {
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))[:2]
-	ms[0].store = etcd.URL()
-	for _, m := range []*member{ms[1], ms[0]} { // in turn, so that each makes its own tables
-		boot(t, m)
-		waittest.Until(t, func() string {
-			if m.status(t).Members.Epoch == (core.Epoch{}).String() {
-				return m.name + " has not computed its tables yet"
-			}
-			return ""
-		})
+	ms[0].store = etcdtest.Start(t).URL()
+	s, err := stores.Open(t.Context(), ms[0].store)
+	if err != nil {
+		t.Fatal(err)
 	}
-	etcd.Kill()
+	defer s.Close()
+	if _, err := s.AcquireLease(t.Context(), store.LeaseRequest{By: core.Incarnation{1}, TTL: 10 * time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	boot(t, ms[1])
+	agree(t, ms[1:])
+	boot(t, ms[0])
 	return ms[0].balancer
+}
+
+// fillStateDisk returns a balancer that cannot save a session.
+func fillStateDisk(t *testing.T) *balancer {
+	state, setFull := smallDisk(t)
+	admin := porttest.Free(t)
+	b := launchIn(t, 1, state, admin, "--admin", admin, "--listen", "127.0.0.1:0", "--store", "memory", "--keeps", "sessions", "--key", "path",
+		"--nodes", nodeList(echoes(t, 1)...))
+	setFull(true)
+	get(t, newClient(t, false), b.url("/session"))
+	return b
 }
 
 func beginShutdown(t *testing.T) *balancer {

@@ -138,7 +138,10 @@ func problemScenarios() map[string]problemScenario {
 			{"node_relayed", "warn", "pool default n1", "Node n1 in pool default is unreachable from here, so its traffic is relayed through lb2: ...."},
 			{"config_differs", "warn", "member lb2", "Member lb2 has different routes or pools."},
 		}},
-		"shared store": {loseSharedStore, []wantedProblem{
+		"full disk": {fillStateDisk, []wantedProblem{
+			{"state_unsaved", "warn", "balancer", "The state cannot be saved in ...: no space left on device."},
+		}},
+		"shared store": {withholdLease, []wantedProblem{
 			{"no_leader", "warn", "balancer", "The cluster has no leader, so tables cannot change."},
 			{"store_differs", "warn", "member lb2", "Member lb2 uses a different store, so its data is ignored."},
 			{"tables_differ", "warn", "member lb2", "Member lb2 has a different table version."},

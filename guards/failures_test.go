@@ -18,8 +18,8 @@ func TestEachRowOfTheFailureTableIsAsserted(t *testing.T) {
 		{"a node", "", "TestKilledNodeFailsOnlyWhatWasInFlightOnIt TestAllBalancersAgreeOnTheHomesOfADeadNodesKeys BenchmarkAgreementOnDeadNode"},
 		{"the network between a balancer and a node", "", "TestRequestsToAnUnreachableNodeAreRetriedElsewhere " +
 			"TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer BenchmarkRetryAfterSilentCut BenchmarkSingleFaults"},
-		{"the disk of a balancer", "", "TestLeadershipLeavesAReadOnlyBalancer TestClusterKeepsItsPromisesUnderFaults BenchmarkSingleFaults"},
-		{"the shared database", "", "TestStoreOutageStopsOnlyChanges TestEachProblemIsReportedEverywhere BenchmarkSingleFaults"},
+		{"the disk of a balancer", "", "TestLeadershipLeavesAReadOnlyBalancer TestUpgradeOnAFullDiskMovesNoKey TestClusterKeepsItsPromisesUnderFaults BenchmarkSingleFaults"},
+		{"the shared database", "", "TestStoreOutageStopsOnlyChanges TestNodesAreReplacedWhileTheStoreIsDown TestEachProblemIsReportedEverywhere BenchmarkSingleFaults"},
 		{"the network between a balancer and the database", "", "BenchmarkSingleFaults"},
 		{"the primary of a database, if the URL names all hosts", "10 s", "TestThePrimaryIsFollowedAfterAFailOver BenchmarkPrimaryFailover"},
 		{"the clock of a balancer, if it is more than 5 minutes ahead and there is no shared database", "",
