@@ -23,6 +23,7 @@ type balancer struct {
 	site          int
 	life          int // number of processes started so far
 	up            bool
+	endedAt       mono.Time // of its last process that had a snapshot
 	paused        bool
 	diskFull      bool // writes to its disk fail
 	draining      bool
@@ -190,6 +191,9 @@ func (b *balancer) boot() {
 // end stops the process. If graceful is set, it notifies its peers; otherwise it crashes.
 func (b *balancer) end(graceful bool) {
 	b.sim.logf("%s ends", b.id)
+	if b.snap != nil {
+		b.endedAt = b.sim.now
+	}
 	b.up, b.ready, b.snap = false, false, nil
 	if b.sim.fleet != nil {
 		b.sim.fleet.balancerEnded(b)

@@ -127,7 +127,8 @@ func (f *fleet) checkOwners(b *balancer, next *core.Snapshot) {
 	f.watchNodes()
 	for _, g := range f.allGroups() {
 		from, to := f.ownerIn(was, g), f.ownerIn(is, g)
-		if from == to || from == nil || to == nil {
+		addedMeanwhile := b.snap == nil && g.addedAt > b.endedAt // the earlier process never routed it
+		if from == to || from == nil || to == nil || addedMeanwhile {
 			continue
 		}
 		// While the owner in the table is dead, the next node only stands in, and may change with the table.

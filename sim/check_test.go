@@ -296,7 +296,8 @@ func (c *checker) checkVerdict(b *balancer, key nodeKey, dead bool) {
 	if key.pool == devices {
 		bound += time.Minute // a minority is frozen that long
 	}
-	if since := r.wronglyAlive.update(key, sim.now, !dead && !maybe && !n.full); since > bound {
+	keepsRooms := n.full || key.pool == devices && b.snap.Pool(devices).ActiveNodes == 0 // no other node could take them
+	if since := r.wronglyAlive.update(key, sim.now, !dead && !maybe && !keepsRooms); since > bound {
 		c.fail("%s has considered the unreachable node %v alive for %v, want at most %v", b.id, key, since, bound)
 	}
 }

@@ -15,7 +15,8 @@ type group struct {
 	key       core.Key
 	size      int
 	batches   []*batch
-	scattered bool      // split by a node's death, or by a step during its first connects; cleared once it is on one node
+	scattered bool // split by a node's death, or by a step during its first connects; cleared once it is on one node
+	addedAt   mono.Time
 	wholeAt   mono.Time // when it was last seen on one node
 
 	known     bool    // the balancers have had time to learn of it, and to save that
@@ -50,7 +51,7 @@ type batch struct {
 
 // addGroup makes a group whose devices connect within a second.
 func (f *fleet) addGroup(size int) {
-	g := &group{key: core.Key{Bytes: fmt.Append(nil, "key", len(f.groups))}, size: size, wholeAt: f.now}
+	g := &group{key: core.Key{Bytes: fmt.Append(nil, "key", len(f.groups))}, size: size, addedAt: f.now, wholeAt: f.now}
 	if len(f.groups) >= pinnedKeys {
 		g.key.Bytes = fmt.Append(nil, "org", f.rnd.Uint32())
 	}

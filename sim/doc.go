@@ -37,7 +37,7 @@
 // tenant may leave its own node while that is listed, not even when the store returns.
 //
 // testdata/faults holds deliberate bugs, each of which the default or the replayed seeds must find. Add a seed that
-// finds a real bug to testdata/seeds, group-seeds or outage-seeds. It reproduces the same run until the
+// finds a real bug to its test's file of seeds in testdata. It reproduces the same run until the
 // simulator's use of random numbers changes.
 //
 // A model may be more forgiving than reality. The simulation does not cover wire formats, real

@@ -109,6 +109,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 	replay(t, "testdata/seeds", Run)
 	replay(t, "testdata/group-seeds", RunGroups)
 	replay(t, "testdata/outage-seeds", RunOutages)
+	replay(t, "testdata/store-outage-seeds", RunStoreOutages)
 }
 
 func replay(t *testing.T, file string, run history) {

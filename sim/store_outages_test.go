@@ -87,7 +87,7 @@ func (o *storeOutage) chooseCluster() {
 	o.onBoot = o.sendListing
 	o.kind = []keyKind{cachedKeys, sessions, plainRooms, connectedRooms, tenants}[o.rnd.IntN(5)]
 	o.surges = o.chance(0.6)
-	if o.chance(0.2) {
+	if o.chance(0.2) && len(o.balancers) == 1 { // several would wait for the store
 		o.owner = core.Strict
 	}
 	o.adaptPool = func(p *core.Pool) {

@@ -59,6 +59,7 @@ func (w *World) installHeld(now mono.Time) {
 	}
 	c.held = nil
 	w.install(h.manifest, h.tables)
+	c.awaitAuthor(now)
 	w.rebuildWithSameInputs(now)
 }
 

@@ -55,9 +55,9 @@ func (c *clusterState) leader() core.MemberID {
 	return candidates[0]
 }
 
-// readOnly reports whether a balancer accepts no changes. With a shared store, those that shut down do not report that.
+// readOnly reports whether a balancer accepts no changes or, with a shared store, would not lead without it.
 func (c *clusterState) readOnly(id core.MemberID) bool {
-	if c.hasStore() && c.isDraining(id) {
+	if c.hasStore() && c.declinesInterim(id) {
 		return true
 	}
 	return id == c.self.ID && c.condition.ReadOnly || id != c.self.ID && c.peers[id].state.ReadOnly

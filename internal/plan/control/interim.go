@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 	"time"
@@ -17,7 +18,8 @@ import (
 //  1. The holder of the lease is the interim leader if its writes fail. While no reachable balancer holds the lease,
 //     the usual choice without a store applies (see leader), provided that the store fails for that balancer.
 //  2. It first installs its own unconfirmed proposal, which the store may have committed.
-//  3. It keeps the term and the voters, so any later holder of the lease outranks it, and strict owners stay safe.
+//  3. It keeps the term and the voters. Unless it is the only voter, it also keeps the tables with strict owners,
+//     because it would notice a partition only after some seconds.
 //  4. It moves no session or room for a node that merely joins; see [place.Succession].
 //  5. The next holder of the lease waits until it has stopped, and stores its last tables.
 //
@@ -26,6 +28,9 @@ import (
 const (
 	// handBackTimeout is how long a new holder of the lease waits for the interim leader to stop.
 	handBackTimeout = 2 * time.Second
+
+	// longInterim is the length of an outage that cancels pending rebalances, instead of delaying them.
+	longInterim = 10 * time.Second
 
 	majorityStride = 1000
 	leaseStride    = 1000 * majorityStride
@@ -37,11 +42,23 @@ func (c *clusterState) isInterimLeader(now mono.Time) bool {
 	case !c.condition.StoreFails || c.manifest == nil:
 		return false
 	case c.leaseTerm != 0:
-		return c.holdsLease()
+		return c.holdsLease() && !c.awaitsHandBack(now)
 	case c.peerThat(reportsLease) != "" || c.isRejoining(now):
+		return false
+	case now < c.meetAuthorBy:
+		c.setTimer(c.meetAuthorBy)
 		return false
 	}
 	return c.leader() == c.self.ID && !c.missesOlderRelease()
+}
+
+// awaitAuthor follows the arrival of a manifest. If its author is unreachable, a partition is probably healing, and the
+// author still leads. Both would undo each other's tables until they have exchanged their lists.
+func (c *clusterState) awaitAuthor(now mono.Time) {
+	isAuthor := func(id core.MemberID) bool { return c.peers[id].member.Incarnation == c.manifest.Epoch.Leader }
+	if c.condition.StoreFails && !slices.ContainsFunc(c.balancers, isAuthor) {
+		c.meetAuthorBy = now.Add(syncTimeout)
+	}
 }
 
 // missesOlderRelease reports whether an unreachable balancer might hold the lease without taking strides. Interim tables
@@ -49,10 +66,31 @@ func (c *clusterState) isInterimLeader(now mono.Time) bool {
 func (c *clusterState) missesOlderRelease() bool {
 	return slices.ContainsFunc(c.manifest.Voters, func(id core.MemberID) bool {
 		p := c.peers[id]
-		isOlder := p != nil && p.lists != nil && !p.lists.KnowsInterim
-		return isOlder && !p.reachable && !c.willNotReturn(id)
+		return p != nil && p.predatesInterim() && !p.reachable && !c.willNotReturn(id)
 	})
 }
+
+func (p *peer) predatesInterim() bool { return p.lists != nil && !p.lists.KnowsInterim }
+
+// declinesInterim reports whether the choice of an interim leader skips a reachable balancer. An older release that has
+// made the current manifest is not skipped, because it does not report whether it still holds the lease.
+func (c *clusterState) declinesInterim(id core.MemberID) bool {
+	p := c.peers[id]
+	return c.isDraining(id) || p.predatesInterim() && p.member.Incarnation != c.epoch().Leader
+}
+
+// needsStore reports whether t, which may be nil, may be changed only through the store; see rule 3.
+func (c *clusterState) needsStore(t *core.Table) bool {
+	hasOthers := len(c.balancers) > 1 || c.missesVoter()
+	return t != nil && t.Policy.Owner == core.Strict && hasOthers
+}
+
+// leadsFor is like leads, for the pool with table t.
+func (c *clusterState) leadsFor(now mono.Time, t *core.Table) bool {
+	return c.leads(now) && !c.isFrozen(t)
+}
+
+func (c *clusterState) isFrozen(t *core.Table) bool { return c.interim && c.needsStore(t) }
 
 // peerThat returns a reachable balancer with the same store whose State matches, or "".
 func (c *clusterState) peerThat(matches func(*State) bool) core.MemberID {
@@ -74,10 +112,19 @@ func (c *clusterState) inInterim() bool {
 
 // adoptUnconfirmed applies rule 2. Otherwise that manifest could return with the store, and undo the interim tables.
 func (c *clusterState) adoptUnconfirmed(now mono.Time) {
-	if u := c.unconfirmed; u != nil && u.manifest.Epoch.Compare(c.epoch()) > 0 {
-		c.hold(now, u.manifest, u.tables)
+	u := c.unconfirmed
+	c.proposed = nil
+	if u == nil || u.manifest.Epoch.Compare(c.epoch()) <= 0 {
+		c.unconfirmed = nil
+		return
 	}
-	c.proposed, c.unconfirmed = nil, nil
+	for id, t := range c.tables {
+		if c.needsStore(t) && u.manifest.Tables[id] != t.Digest {
+			return
+		}
+	}
+	c.hold(now, u.manifest, u.tables)
+	c.unconfirmed = nil
 }
 
 // awaitsHandBack applies rule 5.
@@ -156,4 +203,19 @@ func (w *World) followSuccession(p *pool, t *core.Table) {
 	} else {
 		p.succession = place.Succession{}
 	}
+}
+
+// defersRebalance reports whether no rebalance may start by itself. After a long outage none is made up for, because the
+// return of the store must move no group either.
+func (w *World) defersRebalance(now mono.Time, m *mover) bool {
+	if !w.cluster.inInterim() {
+		m.deferredAt = 0
+		return false
+	}
+	m.deferredAt = cmp.Or(m.deferredAt, now)
+	if now.Sub(m.deferredAt) >= longInterim {
+		m.ForgetArrivals()
+		m.checkedAt = now
+	}
+	return true
 }

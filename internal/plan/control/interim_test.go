@@ -35,6 +35,7 @@ func TestOneBalancerLeadsWhileTheStoreFails(t *testing.T) {
 		{"me", "p before-interim gone, q", false},
 		{"me", "p lease, q", false},
 		{"p", "p, q", false},
+		{"p", "p before-interim, q", false},
 		{"p", "p gone, q", true},
 		{"p", "p draining, q", true},
 	} {
@@ -135,4 +136,43 @@ func TestNewWeightAppliesWhileTheStoreFails(t *testing.T) {
 	s := withoutStore(t, "me", cacheConfig("ab", withOwners), "p, q")
 	s.do(Configured{cacheConfig("ab", withOwners, func(p *core.Pool) { p.Intent.Nodes[0].Weight *= 3 })})
 	s.want("slots", s.homeSlots(), []int{3072, 1024})
+}
+
+func TestOlderReleaseIsSkippedOnceTheLastLeaderHasGone(t *testing.T) {
+	s := joined(t, withStore(withTable(t, savedBy("q", "p me q"), cacheConfig("a"))), cacheConfig("a"), "p before-interim, q gone")
+	s.setStoreFails(true)
+	s.want("leader", s.Status().Members.Leader, "me")
+}
+
+func TestStrictOwnersChangeOnlyThroughTheStore(t *testing.T) {
+	s := leaseHolder(t, cacheConfig("ab", withStrictOwners))
+	before := s.pool().Table
+	s.do(Configured{cacheConfig("bc", withStrictOwners)})
+	s.setStoreFails(true)
+	s.want("the table is kept in the outage", s.pool().Table == before, true)
+	s.setStoreFails(false)
+	s.want("the second proposal has a later epoch", s.proposals[1].Epoch.Compare(s.proposals[0].Epoch), 1)
+	s.commit()
+	s.want("slots of the removed node afterwards", s.homeSlots()[0], 0)
+}
+
+func TestLastNodeSharesItsKeysEvenIfNoVacancyIsKnown(t *testing.T) {
+	s := withoutStore(t, "me", cacheConfig("c", withOwners), "p, q")
+	s.do(Configured{cacheConfig("cd", withOwners)})
+	s.want("slots", s.homeSlots(), []int{2048, 2048})
+}
+
+func TestOnlyALongOutageCancelsTheRebalanceForAJoin(t *testing.T) {
+	for outage, want := range map[time.Duration]int{time.Second: 1, time.Minute: 0} {
+		s := leaseHolder(t, roomsConfig("ab"))
+		s.openRooms()
+		s.do(Configured{roomsConfig("abc")})
+		s.commit()
+		s.passChecks()
+		s.setStoreFails(true)
+		s.run(outage)
+		s.setStoreFails(false)
+		s.run(10 * time.Second)
+		s.wantLogged("rebalance is running", want)
+	}
 }

@@ -54,10 +54,11 @@ type clusterState struct {
 	proposed   *core.Manifest              // pending proposal to the store
 	held       *heldManifest               // received, but not yet installed
 
-	leasedAt    mono.Time     // when leaseTerm last changed
-	unconfirmed *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
-	interim     bool          // see State.Interim
-	interimTerm uint64        // of the last interim leader, until a balancer leads with the store
+	leasedAt     mono.Time     // when leaseTerm last changed
+	unconfirmed  *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
+	interim      bool          // see State.Interim
+	meetAuthorBy mono.Time     // see awaitAuthor
+	interimTerm  uint64        // of the last interim leader, until a balancer leads with the store
 
 	lastState   State // last State sent to peers
 	leaving     bool  // see State.Leaving

@@ -27,19 +27,20 @@ import (
 // mover holds the control state for the groups of one pool.
 type mover struct {
 	moves.Planner
-	rebalance Rebalance
-	checkedAt mono.Time   // time of the last check for uneven nodes
-	visitedAt mono.Time   // when moveGroups last checked the pool
-	pausedAt  mono.Time   // when moves were last paused
-	next      *core.Table // table of the step in progress
-	status    *core.MovesStatus
-	counts    []core.Census // census of each balancer
-	sum       core.Census
-	raw       bool // see moves.Pool.Raw
-	recent    recentUse
-	reported  bool // status reflects the last observation and all received histories
-	planned   bool // a step without restrictions was planned since the last observation, and changed nothing
-	rests     bool // moveGroups found the pool unused and unchanged, and nothing has happened since
+	rebalance  Rebalance
+	checkedAt  mono.Time   // time of the last check for uneven nodes
+	visitedAt  mono.Time   // when moveGroups last checked the pool
+	deferredAt mono.Time   // see defersRebalance
+	pausedAt   mono.Time   // when moves were last paused
+	next       *core.Table // table of the step in progress
+	status     *core.MovesStatus
+	counts     []core.Census // census of each balancer
+	sum        core.Census
+	raw        bool // see moves.Pool.Raw
+	recent     recentUse
+	reported   bool // status reflects the last observation and all received histories
+	planned    bool // a step without restrictions was planned since the last observation, and changed nothing
+	rests      bool // moveGroups found the pool unused and unchanged, and nothing has happened since
 }
 
 func (w *World) moveGroups(now mono.Time) {
@@ -137,9 +138,7 @@ func (w *World) followRebalance(now mono.Time, p *pool) {
 			m.rebalance = r
 		}
 	}
-	if w.cluster.inInterim() { // nothing is kept for later, because the return of the store must move no group either
-		m.ForgetArrivals()
-		m.checkedAt = now
+	if w.defersRebalance(now, m) {
 		return
 	}
 	if now < w.cluster.settledAt || !w.isAuthoritative() {
@@ -201,7 +200,7 @@ func (w *World) setRebalance(p *pool, to RebalanceState, cause string) {
 // table.
 func (w *World) takeStep(now mono.Time, p *pool) bool {
 	c, m := &w.cluster, p.mover
-	if !c.leads(now) || c.proposed != nil || c.tables[p.conf.ID] != p.table || now < w.censusBy {
+	if !c.leadsFor(now, p.table) || c.proposed != nil || c.tables[p.conf.ID] != p.table || now < w.censusBy {
 		return false
 	}
 	step, even := m.Keep(p.table), false

@@ -34,7 +34,8 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 	for i := range pools {
 		id := pools[i].ID
 		current := w.cluster.tables[id]
-		if current != nil && (w.awaitsCensus(now, &pools[i], current) || !leads) {
+		mayChange := leads && !w.cluster.isFrozen(current)
+		if current != nil && (w.awaitsCensus(now, &pools[i], current) || !mayChange) {
 			plans[id] = &plan{table: current}
 			continue
 		}

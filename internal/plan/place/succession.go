@@ -13,7 +13,7 @@ import (
 //     is none, it stays without slots, and gets only the keys of nodes that fail.
 //  3. The remaining slots of removed nodes are lent to the nodes that have slots.
 //
-// It does not apply to a table that changes a node's weight.
+// It does not apply to a table that changes a node's weight, nor if one node would keep all keys beside a new one.
 type Succession struct {
 	Vacancies []Vacancy // of earlier tables, oldest first
 }
@@ -37,6 +37,10 @@ func (d *draft) succeed(prev *core.Table, s *Succession) {
 	for i := range vacancies {
 		d.lend(prev, &vacancies[i])
 	}
+	if d.servingNodes() == 1 && d.hasEmptyNode() {
+		d.rebalance(prev)
+		return
+	}
 	d.setLimits(func(ref core.NodeRef) bool { return d.slots[ref] > 0 })
 	d.assignHomeless()
 }
@@ -50,6 +54,15 @@ func (d *draft) takeVacancy(ref core.NodeRef, v *Vacancy) {
 }
 
 func (d *draft) lacksSlots(ref core.NodeRef) bool { return d.roster[ref].IsOpen() && d.slots[ref] == 0 }
+
+func (d *draft) servingNodes() (n int) {
+	for ref := range d.roster {
+		if d.roster[ref].IsOpen() && d.slots[ref] > 0 {
+			n++
+		}
+	}
+	return n
+}
 
 func (d *draft) hasEmptyNode() bool {
 	return slices.ContainsFunc(d.nodes, func(c candidate) bool { return d.lacksSlots(c.ref) })

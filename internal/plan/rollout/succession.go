@@ -13,7 +13,7 @@ func NextSuccession(s place.Succession, prev, t *core.Table) place.Succession {
 	switch {
 	case prev == nil || prev.Hash != t.Hash || prev.SlotBits > t.SlotBits:
 		return place.Succession{}
-	case slices.Equal(prev.Roster, t.Roster):
+	case prev == t, len(s.Vacancies) == 0 && slices.Equal(prev.Roster, t.Roster):
 		return s
 	}
 	was, is := standings(prev), standings(t)
