@@ -78,7 +78,7 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 		}
 	}
 	b.hostNames = hostnames.New()
-	inheritedTables, err := b.inheritState(cfg.State)
+	inherited, err := b.inheritState(cfg.State)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 		}
 	}
 	if len(errs) == 0 {
-		errs = append(errs, b.openStorage(cfg, open, pending, inheritedTables))
+		errs = append(errs, b.openStorage(cfg, open, pending, inherited))
 	}
 	if errors.Join(errs...) == nil && o.Parent == nil { // in an upgrade, the old process is still accepting
 		errs = append(errs, b.applyServices(pending))
@@ -131,8 +131,8 @@ func withoutRouting(cfg core.Config) *core.Config {
 
 // openStorage opens the store, loads the state saved by a previous process, and builds the
 // balancer's components from it. It does not run them yet.
-func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendingConfig, inheritedTables []byte) error {
-	s, claim, err := open(cfg, mirror.Options{Log: b.log, Unsaved: b.unsaved, Replacing: b.o.Parent != nil})
+func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendingConfig, inherited inheritance) error {
+	s, claim, err := open(cfg, mirror.Options{Log: b.log, Unsaved: b.unsaved, Replacing: inherited.mayChangeStore})
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	if cfg.Gossip.Listen != "" {
 		self.ID = cfg.Gossip.Member
 	}
-	b.tables, b.sharesStore = &tablecache.Cache{}, s.Shared()
+	b.tables, b.sharesStore, b.storeID = &tablecache.Cache{}, s.Shared(), s.ID()
 	b.storage = persist.New(s, claim, persist.Options{Tables: b.tables, Log: b.log, Found: func(rev uint64) { b.ledger.Check(rev) }, Activity: b.activity, Self: self.Incarnation,
 		Freed:   func(bytes int) { b.engine.memory.NoteFreed(bytes) },
 		MayLead: func() bool { return b.snapshot.Load() != nil && b.acceptsChanges() == nil && !b.control.Yields() },
@@ -158,7 +158,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	origin := control.Origin{Self: self, Replacing: b.o.Parent != nil, Histories: b.history.Load(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
 	b.seat = newSeatFile(cfg.State, b.log)
 	origin.Seat = b.seat.load()
-	origin.Manifest, origin.Tables, err = b.firstTables(inheritedTables)
+	origin.Manifest, origin.Tables, err = b.firstTables(inherited.tables)
 	if err != nil {
 		return err
 	}

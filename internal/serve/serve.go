@@ -139,6 +139,7 @@ type Balancer struct {
 	engine      engine
 	tables      *tablecache.Cache
 	storage     persist.Storage
+	storeID     core.StoreID
 	sharesStore bool // other balancers write to the same store
 	peers       *peers.Peers
 	relay       *relay.Relay // relays connections for peers

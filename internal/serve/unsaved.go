@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -18,12 +19,16 @@ import (
 // State that cannot be stored stays in memory. The status reports it, the write is retried, and an upgrade
 // hands it to the new process.
 
-// retryFilesEvery is the pause after a failed write to the state directory.
-const retryFilesEvery = 5 * time.Second
+// The pause between retries doubles, because each may fill a nearly full disk for a moment.
+const (
+	firstFileRetry = 5 * time.Second
+	lastFileRetry  = time.Minute
+)
 
 // These are the names of the parts of an upgrade.State. Other releases read them.
 const (
-	filePart      = "file:" // followed by the path
+	filePart      = "file:" // followed by the path within the state directory, which the upgrade may change
+	storePart     = "store" // the fingerprint of its URL
 	tablesPart    = "tables"
 	hostNamesPart = "host names"
 )
@@ -35,6 +40,7 @@ func (b *Balancer) unsavedFilesFeature() feature {
 // retryFiles repeats failed writes until ctx is done or another process replaces this one.
 func (b *Balancer) retryFiles(ctx context.Context) error {
 	var due <-chan time.Time
+	pause := firstFileRetry
 	for {
 		select {
 		case <-ctx.Done():
@@ -43,15 +49,19 @@ func (b *Balancer) retryFiles(ctx context.Context) error {
 			return nil
 		case <-b.unsaved.Failed():
 			if due == nil {
-				due = time.After(retryFilesEvery)
+				due = time.After(pause)
 			}
 		case <-due:
 			if b.upgrading.Load() { // the new process may own the files
-				due = time.After(retryFilesEvery)
+				due = time.After(pause)
 				continue
 			}
 			due = nil
 			b.unsaved.Retry()
+			pause = min(2*pause, lastFileRetry)
+			if len(b.unsaved.Files()) == 0 {
+				pause = firstFileRetry
+			}
 		}
 	}
 }
@@ -66,57 +76,67 @@ func (b *Balancer) describeUnsaved(s *core.Status) {
 // should have been on the disk.
 func (b *Balancer) stateForSuccessor() (state upgrade.State, needed bool) {
 	state = upgrade.State{hostNamesPart: func(w io.Writer) error { return json.NewEncoder(w).Encode(b.hostNames.Addresses()) }}
+	state[storePart] = atomicfile.Text([]byte(b.storeFingerprint()))
 	for _, f := range b.unsaved.Files() {
-		state[filePart+f.Path] = f.Contents
+		name, _ := filepath.Rel(b.startConfig.State, f.Path) // the path was joined to that directory
+		state[filePart+name] = f.Contents
 		needed = true
 	}
 	if b.storage.Status().Fault != "" && b.tables.InForce() != nil {
-		state[tablesPart] = func(w io.Writer) error { return persist.WriteTables(w, b.tables) }
+		state[tablesPart] = func(w io.Writer) error { return persist.WriteTables(w, b.storeID, b.tables) }
 		needed = needed || !b.sharesStore
 	}
 	return state, needed
 }
 
-// inheritState reads the state of the process that this one replaces, if there is one. It returns the part with
-// the tables, or nil.
-func (b *Balancer) inheritState(dir string) (tables []byte, err error) {
+func (b *Balancer) storeFingerprint() string { return core.Secret(b.startConfig.Store).Fingerprint() }
+
+// inheritance holds the parts of the previous process's state that concern the store.
+type inheritance struct {
+	tables         []byte // nil if the store has them
+	mayChangeStore bool
+}
+
+// inheritState reads the state of the process that this one replaces, if there is one.
+func (b *Balancer) inheritState(dir string) (inheritance, error) {
 	state, err := b.o.Parent.State()
 	if err != nil {
-		return nil, err
+		return inheritance{}, err
 	}
 	reliesOnDisk := b.o.Parent != nil && state == nil && dir != ""
-	if reliesOnDisk && atomicfile.IsFull(dir) {
-		return nil, fmt.Errorf("the disk of %s is full, and the running release can hand over its sessions and tables only through files; free some space first", dir)
+	if reliesOnDisk && atomicfile.IsFull(dir, "choices", "choices.journal", "groups") {
+		return inheritance{}, fmt.Errorf("the disk of %s is full, and the running release can hand over its sessions and tables only through files; "+
+			"free some space first, and wait until 'roost status' lists no problem", dir)
 	}
 	files := map[string][]byte{}
 	for name, text := range state {
-		if path, ok := strings.CutPrefix(name, filePart); ok {
-			files[path] = text
+		if path, ok := strings.CutPrefix(name, filePart); ok && dir != "" {
+			files[filepath.Join(dir, path)] = text
 		}
 	}
 	b.unsaved = atomicfile.NewBacklog(files)
 	if text := state[hostNamesPart]; text != nil {
 		var addresses map[string][]netip.Addr
 		if err := json.Unmarshal(text, &addresses); err != nil {
-			return nil, fmt.Errorf("read the host names of the running process: %w", err)
+			return inheritance{}, fmt.Errorf("read the host names of the running process: %w", err)
 		}
 		b.hostNames.Restore(addresses)
 	}
-	return state[tablesPart], nil
+	return inheritance{state[tablesPart], b.o.Parent != nil && string(state[storePart]) != b.storeFingerprint()}, nil
 }
 
-// firstTables returns the stored tables, or the inherited ones if those are newer.
+// firstTables returns the stored tables, or the inherited ones if those are newer and belong to the same store.
 func (b *Balancer) firstTables(inherited []byte) (*core.Manifest, []*core.Table, error) {
 	stored, tables, err := b.storage.Published()
 	if err != nil {
 		return nil, nil, err
 	}
 	if inherited != nil {
-		m, theirs, err := persist.ReadTables(inherited, b.tables)
+		from, m, theirs, err := persist.ReadTables(inherited, b.tables)
 		if err != nil {
 			return nil, nil, fmt.Errorf("read the tables of the running process: %w", err)
 		}
-		if stored == nil || m.Epoch.Compare(stored.Epoch) > 0 {
+		if stored == nil || from == b.storeID && m.Epoch.Compare(stored.Epoch) > 0 {
 			b.storage.Keep(m, theirs)
 			return m, theirs, nil
 		}

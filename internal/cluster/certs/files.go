@@ -212,7 +212,7 @@ func (m *Manager) removeObsolete(now time.Time) {
 // remove deletes a file. The caller holds saving, but not mu.
 func (m *Manager) remove(file string) {
 	m.dropUnsaved(file)
-	if err := os.Remove(filepath.Join(m.o.Dir, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := m.file(file).Remove(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		m.o.Log.Warn("cannot remove an obsolete certificate", "error", err)
 	}
 }

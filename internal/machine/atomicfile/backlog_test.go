@@ -47,3 +47,13 @@ func TestInheritedFileDoesNotOverwriteANewerOne(t *testing.T) {
 		t.Errorf("after a write and a retry, Load gives %q, want the newer text", got)
 	}
 }
+
+func TestRemovedFileIsNotWrittenLater(t *testing.T) {
+	s := &State{Dir: t.TempDir(), Name: "file"}
+	s.Backlog = NewBacklog(map[string][]byte{s.Path(): []byte("obsolete")})
+	s.Remove()
+	s.Backlog.Retry()
+	if got := loadText(s); got != "" {
+		t.Errorf("Load gives %q, want no file", got)
+	}
+}

@@ -118,6 +118,12 @@ func (s *State) replace(text []byte) error {
 	return Replace(file, text)
 }
 
+// Remove deletes the file, and any contents that wait to be written to it.
+func (s *State) Remove() error {
+	s.Backlog.attempt(s.Path(), nil, func() error { return nil })
+	return os.Remove(s.Path())
+}
+
 // Report takes the result of a write, and logs the first of consecutive failures.
 func (s *State) Report(err error) {
 	if wasFailing := s.failing.Swap(err != nil); err != nil && !wasFailing {

@@ -41,7 +41,7 @@ type OpenFunc func(context.Context, store.Identity) (store.Store, error)
 type Options struct {
 	Log     *slog.Logger
 	Unsaved *atomicfile.Backlog // keeps the copy while it cannot be written; may be nil
-	// Replacing is set if another process is serving. An address other than its own must then work.
+	// Replacing is set if another process is serving, possibly with another address. A new address must then work.
 	Replacing bool
 }
 

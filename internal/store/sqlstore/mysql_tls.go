@@ -39,18 +39,17 @@ func takeTLSOptions(params map[string]string) (o mysqlTLS, err error) {
 	return o, nil
 }
 
-// apply sets the TLS of c. As in MySQL's client, ssl-ca alone implies VERIFY_CA.
+// apply sets the TLS of c. An ssl-ca is verified in every mode that uses TLS.
 func (o mysqlTLS) apply(c *mysql.Config) (err error) {
 	c.TLS, err = dbtls.Config(o.ca, o.cert, o.key)
 	if err != nil {
 		return err
 	}
 	c.TLS.ServerName, _, _ = net.SplitHostPort(c.Addr) // a Unix socket has no name
-	implied := "REQUIRED"
 	if o.ca != "" {
-		implied = "VERIFY_CA"
+		c.TLS.VerifyConnection = verifyChain(c.TLS.RootCAs)
 	}
-	switch strings.ToUpper(strings.ReplaceAll(cmp.Or(o.mode, implied), "-", "_")) {
+	switch strings.ToUpper(strings.ReplaceAll(cmp.Or(o.mode, "REQUIRED"), "-", "_")) {
 	case "DISABLED":
 		c.TLS = nil
 	case "PREFERRED":
@@ -63,7 +62,6 @@ func (o mysqlTLS) apply(c *mysql.Config) (err error) {
 			return errors.New("ssl-mode=VERIFY_CA needs ssl-ca; for a public authority, use VERIFY_IDENTITY")
 		}
 		c.TLS.InsecureSkipVerify = true
-		c.TLS.VerifyConnection = verifyChain(c.TLS.RootCAs)
 	case "VERIFY_IDENTITY":
 	default:
 		return fmt.Errorf("unknown ssl-mode %q: use DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY", o.mode)
@@ -134,8 +132,11 @@ func (c *tlsIfRequired) Connect(ctx context.Context) (driver.Conn, error) {
 		return conn, refusal
 	}
 	conn, err := c.secure.Connect(ctx)
-	if _, fromServer := errors.AsType[*mysql.MySQLError](err); err != nil && !fromServer {
+	if errors.Is(err, mysql.ErrNoTLS) {
 		return nil, refusal
+	}
+	if _, fromServer := errors.AsType[*mysql.MySQLError](err); err != nil && !fromServer {
+		return nil, fmt.Errorf("%w; with TLS: %v", refusal, err)
 	}
 	c.required.Store(err == nil)
 	return conn, err

@@ -44,6 +44,7 @@ func TestMySQLThatRequiresTLSAndLacksAutocommit(t *testing.T) {
 		byAddress + "?ssl-mode=VERIFY_IDENTITY&ssl-ca=" + ca: "IP SANs",
 		byName + "?ssl-mode=VERIFY_IDENTITY":                 "certificate",
 		byAddress + "?ssl-ca=" + other:                       "unknown authority",
+		byAddress + "?ssl-mode=REQUIRED&ssl-ca=" + other:     "unknown authority",
 		byAddress + "?ssl-mode=DISABLED":                     "Error ",
 		byAddress + "?ssl-mode=VERIFY_CA":                    "needs ssl-ca",
 		byAddress + "?ssl-mode=sure":                         "unknown ssl-mode",
