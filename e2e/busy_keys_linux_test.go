@@ -30,8 +30,10 @@ func overlapOnIdleNodes(t *testing.T) *balancer {
 	return callSlowPool(t, 8, "keeps: cache", "/f", "/f", "/f")
 }
 
+// floodPool makes one key wait for over a second. A shorter wait may count as one for its home, once a busy machine
+// has made misses look slow.
 func floodPool(t *testing.T) *balancer {
-	return callSlowPool(t, 2, "limits: { in_flight: 4 }", strings.Fields(strings.Repeat("/flood ", 20)+"/a /b")...)
+	return callSlowPool(t, 2, "limits: { in_flight: 4 }", strings.Fields(strings.Repeat("/flood ", 100)+"/a /b")...)
 }
 
 // sendUniqueKeys keeps sending requests of which most have a new key, some none, and a few the same.
