@@ -100,7 +100,8 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 
 	colour := regexp.MustCompile(`\x1b\[[349][0-8][;\d]*m`)
 	term := b.top(t, "NO_COLOR=1", "functions")
-	term.press(t, "o/roo\r", ">"+nodes[1])
+	term.press(t, "o", "2 pools, 1 listener") // until the overview arrives, keys go to the pool's screen
+	term.press(t, "/roo\r", ">"+nodes[1])
 	term.resize(t, 160, 50)
 	term.press(t, "", "P99 +BUSIEST KEYS")
 	term.press(t, "/\x03", "")
