@@ -63,7 +63,11 @@ func TestUpgradeOnAFullDiskMovesNoKey(t *testing.T) {
 func TestUpgradeFromOrToTheReleasedVersionFailsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	const withoutHandover = "b52bd514"
-	old, current := releasedBinary(t, withoutHandover), roostBinary(t)
+	forReleases(t, []string{withoutHandover}, testUpgradeFailsOnAFullDisk)
+}
+
+func testUpgradeFailsOnAFullDisk(t *testing.T, old string) {
+	current := roostBinary(t)
 	for _, c := range []struct{ from, to, want string }{{old, current, "free some space first"}, {current, old, "would lose the state"}} {
 		state, setFull := smallDisk(t)
 		bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
