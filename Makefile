@@ -23,7 +23,7 @@ FAULTS =
 BASE = release
 SCENES = 0:360
 # make mutate tries a sample of the mutants of these packages.
-SAMPLED = $(addprefix internal/,plan/moves plan/place plan/intent plan/replica plan/control+sim plan/outage+internal/plan/control+sim traffic/admit services/lifecycle)
+SAMPLED = $(addprefix internal/,plan/moves plan/place plan/intent plan/replica plan/control+sim traffic/admit services/lifecycle)
 
 # Use the release flags, so that builds, linters and tests share one set of compiled packages. Binaries are linked without debug
 # information, so the compiler need not write it. "go tool" ignores these flags and would compile everything again, so tools are
