@@ -4,6 +4,7 @@ package acmetest
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
@@ -83,7 +84,9 @@ func Start(t testing.TB, o Options) *Authority {
 	server.Config.ErrorLog = quiet
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	a.Directory, a.CAFile = server.URL+wfe.DirectoryPath, filepath.Join(t.TempDir(), "authority.pem")
+	// acmez caches directories by URL for the whole process, and an earlier authority may have had this port.
+	a.Directory = server.URL + wfe.DirectoryPath + "?" + rand.Text()[:8]
+	a.CAFile = filepath.Join(t.TempDir(), "authority.pem")
 	a.CA = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
 	if err := os.WriteFile(a.CAFile, []byte(a.CA), 0o644); err != nil {
 		t.Fatal(err)
