@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -24,6 +26,9 @@ func TestAppExamplesHaveNoWarnings(t *testing.T) {
 	authority.issue(t, 2, "example.com")
 	for _, name := range names {
 		text := strings.ReplaceAll(readText(t, name), "certs/", authority.dir+"/")
+		if !strings.Contains(text, "# This file works with ") && !strings.Contains(text, "# This file has not been run against ") {
+			t.Errorf("%s does not state whether it has been run against its program", name)
+		}
 		file := files(t.TempDir()).write(t, filepath.Base(name), []byte(text))
 		if stdout, stderr, code := command(t, patience, "", roostBinary(t), "check", file); code != 0 || stdout+stderr != file+": ok\n" {
 			t.Errorf("roost check %s: exit code %d, want 0 and no warnings\n%s%s", name, code, stdout, stderr)
@@ -128,6 +133,15 @@ func TestEtherpadExample(t *testing.T) {
 			nodes = append(nodes, c.get("/p/"+pad).seen().Node)
 		}
 		pads := querySpellings(name)
+		call, _ := json.Marshal(map[string]string{"padID": name, "text": "new"})
+		resp, err := c.client.Post("https://example.com/api/1/setText", "application/json", bytes.NewReader(call))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		var got seen
+		json.NewDecoder(resp.Body).Decode(&got) // after an error, the node differs
+		nodes = append(nodes, got.Node)
 		return append(nodes, c.get("/p/"+url.PathEscape(name)+"/export/txt").seen().Node,
 			c.socket("/socket.io/?EIO=4&transport=websocket&padId="+pads[0]).Node,
 			c.get("/socket.io/?EIO=4&transport=polling&padId="+pads[1]).seen().Node, c.get("/api/1/getText?padID="+pads[2]).seen().Node)

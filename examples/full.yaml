@@ -179,6 +179,7 @@ pools:
       host: app.internal
       expect: "200-299"
       min_version: "0.0.235"
+      must_pass: false # true: the check decides which nodes may serve, as for a database's primary
       interval: 2s
       timeout: 1s
       rise: 2
@@ -220,7 +221,7 @@ services: # programs on this machine; needs Linux
     environment: { NODE_ENV: production, DATABASE_URL: "${DATABASE_URL:-}" }
     port: 3000 # the port that the program binds
     instances: 0-4 # scales up while connections are queued; 1: one instance always runs
-    idle: { freeze: 30s, stop: 10m } # or: off, for each or both
+    idle: { freeze: 30s, stop: 10m, cpu: 2% } # or: off, for each time or both
     ready: { http: /healthz, command: [ test, -e, warmed-up ], protocol: none, delay: 1s } # clients wait for all of these
     deploy: auto # overlap: the new version starts beside the old one; stop_first: after it
     stop_timeout: 30s

@@ -137,6 +137,6 @@ func notInExplain() []exemption {
 		{reason: "a reference between routes and pools; changing one end is an error", paths: "Routes.Pool Routes.PoolID Routes.Auth.Pool Pools Pools.ID"},
 		{reason: "the caller passes the service's instances to control as nodes", paths: "Pools.Service"},
 		{reason: "explain shows the resulting health of a running balancer's nodes", paths: "Pools.Intent.Policy.HoldFor Pools.Settings.Relay " +
-			under("Pools.Health", "Kind Path Host Port SeparatePort Expect MinVersion Interval Timeout Rise Fall SlowStart Burst Eject")},
+			under("Pools.Health", "Kind Path Host Port SeparatePort Expect MinVersion Interval Timeout Rise Fall SlowStart Burst Eject MustPass")},
 	}...)
 }

@@ -18,8 +18,8 @@ var (
 		"TestFunctionsStayTogetherBehindFnlb",                              // fnlb
 	}
 
-	// qualifyTests build releases and packages. Only make qualify runs them.
-	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed"}
+	// qualifyTests build releases and packages, or wait for a real failover. Only make qualify runs them.
+	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni"}
 
 	// aloneTests need both cores. They run one at a time, after the others.
 	aloneTests = []string{

@@ -1,5 +1,6 @@
 # Collabora Online. All editors of a document must reach the same server. The query parameter WOPISrc identifies the document.
 # Roost cannot read WOPISrc from a form in the request body. Run coolwsd with ssl.enable=false and ssl.termination=true.
+# This file has not been run against Collabora Online.
 tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
 listeners:
   web: { address: ":443", tls: true }

@@ -1,6 +1,8 @@
 # Etherpad with several servers. A pad lives in one server's memory, so its page and its socket must reach that server.
 # The page has the pad's name in its path, and the socket has it in the query. Set `trustProxy: true` in Etherpad.
 # A read-only link has its own ID, which Roost cannot map to the pad, so its viewers may reach another server.
+# In API calls, send padID in the query or in JSON. Roost cannot read it from a form, so such a change may reach the wrong server and be lost.
+# This file works with Etherpad 1.8.14, except that this version has no /health; check /api there.
 tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
 listeners:
   plain: { address: ":80", redirect: https }
@@ -10,9 +12,11 @@ routes:
   - { name: admin, match: { path: "/(admin|admin-auth)/*" }, allow: 10.0.0.0/8, key: client_ip }
   # `lower` covers Etherpad's lowerCasePadIds. Without that setting it only puts Notes and notes on the same server.
   - { name: page, match: { path: "/p/{pad}/*" }, key: { from: "{pad}", decode: true, lower: true } }
-  - name: socket # and the HTTP API, which writes padID
-    key: [ { from: "query:padId", lower: true }, { from: "query:padID", lower: true } ]
+  - name: api
+    match: { path: /api/* }
+    key: [ { from: "query:padID", lower: true }, { from: "json:padID", lower: true } ]
     on_missing_key: client_ip
+  - { name: socket, key: { from: "query:padId", lower: true }, on_missing_key: client_ip }
 
 pools:
   pads:

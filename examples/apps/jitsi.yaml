@@ -1,5 +1,6 @@
 # Jitsi Meet with several shards. Everybody in a meeting must reach the same shard. The page has the room in its path as the user typed
 # it, and the signaling connection has it in lower case in the query. Both may be below a tenant: /acme/Standup.
+# This file has not been run against Jitsi Meet, only against its XMPP server, Prosody 0.12.
 tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
 listeners:
   plain: { address: ":80", redirect: https }

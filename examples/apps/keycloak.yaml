@@ -1,5 +1,6 @@
 # Keycloak. Run it with --proxy-headers xforwarded and --http-enabled true. Only the listed paths are served, so /metrics and /health
 # are not. Roost cannot pass a client's whole certificate in a header; for X.509 logins use a listener with `protocol: tcp`.
+# This file has not been run against Keycloak.
 tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
 listeners:
   web: { address: ":443", tls: true, response_headers: { Strict-Transport-Security: max-age=31536000 } }

@@ -1,4 +1,5 @@
 # PostgreSQL with Patroni. Port 5000 leads to the primary, and port 5001 to a replica. Patroni's API reports each server's role.
+# This file works with Patroni 3.0 and PostgreSQL 15.
 listeners:
   write: { address: ":5000", protocol: tcp }
   read: { address: ":5001", protocol: tcp }
@@ -13,9 +14,9 @@ pools:
       - { name: pg1, address: 10.0.1.1, ports: { sql: 5432, api: 8008 } }
       - { name: pg2, address: 10.0.1.2, ports: { sql: 5432, api: 8008 } }
       - { name: pg3, address: 10.0.1.3, ports: { sql: 5432, api: 8008 } }
-    health: { probe: /primary, port: api, interval: 1s, slow_start: 0s }
-    fallback: refuse # during a failover, clients must not get a read-only server
+    # With must_pass, only a server that passes gets clients, and a deposed primary loses its open connections.
+    health: { probe: /primary, port: api, interval: 1s, must_pass: true }
   replicas:
     nodes: *servers
-    health: { probe: /replica, port: api, interval: 1s, slow_start: 0s }
+    health: { probe: /replica, port: api, interval: 1s, must_pass: true }
     fallback: primary

@@ -1,4 +1,5 @@
 # Synapse (Matrix) with workers. Set `x_forwarded: true` on Synapse's listeners. Paths that are not listed here go to the main process.
+# This file works with Synapse 1.160.
 tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
 listeners:
   web: { address: ":443", tls: true, limits: { body: 50MiB } } # as max_upload_size

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -15,8 +16,21 @@ import (
 
 // withDryRun is like inPool, for a command that makes one change. It adds the --dry-run flag.
 func (o *online) withDryRun(cmd *cobra.Command, f func(*cobra.Command, *client.Client, core.PoolID, []string) error) func(*cobra.Command, []string) error {
+	return o.withDryRunIn(cmd, func(ctx context.Context, c *client.Client, _ []string) (core.PoolID, error) {
+		return o.one(ctx, c, o.pool)
+	}, f)
+}
+
+// poolFinder returns the pool that a command with the given arguments changes.
+type poolFinder func(ctx context.Context, c *client.Client, args []string) (core.PoolID, error)
+
+func (o *online) withDryRunIn(cmd *cobra.Command, find poolFinder, f func(*cobra.Command, *client.Client, core.PoolID, []string) error) func(*cobra.Command, []string) error {
 	dry := cmd.Flags().Bool("dry-run", false, "only show which keys would move")
-	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+	run := o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		pool, err := find(cmd.Context(), c, args)
+		if err != nil {
+			return err
+		}
 		if *dry {
 			c = c.DryRun()
 		}

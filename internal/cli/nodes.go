@@ -245,7 +245,7 @@ func removeNode(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+	cmd.RunE = o.onNode(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		done, err := c.RemoveNode(cmd.Context(), pool, core.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s is removed from pool %s", args[0], pool)
 	})
@@ -292,7 +292,7 @@ func hold(o *online, verb string) *cobra.Command {
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+	cmd.RunE = o.onNode(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		node, send, word := core.NodeID(args[0]), c.Drain, "draining"
 		if verb == "down" {
 			send, word = c.Down, "down"
@@ -326,7 +326,7 @@ func undrain(o *online) *cobra.Command {
 	}
 	w.register(cmd.Flags(), "the node is healthy and gets traffic")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return w.check(cmd) }
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+	cmd.RunE = o.onNode(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		done, err := c.Undrain(cmd.Context(), pool, core.NodeID(args[0]))
 		if err := o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool); err != nil {
 			return err
@@ -351,7 +351,7 @@ func weightCommand(o *online) *cobra.Command {
 		set, err = readWeight(args[1])
 		return err
 	}
-	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
+	cmd.RunE = o.onNode(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
 		done, err := c.SetWeight(cmd.Context(), pool, core.NodeID(args[0]), set)
 		if err != nil {
 			return err

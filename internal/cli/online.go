@@ -35,7 +35,7 @@ func (o *online) register(fs *pflag.FlagSet) {
 
 // registerPool adds the --pool flag, for commands that act on one pool.
 func (o *online) registerPool(cmd *cobra.Command, fs *pflag.FlagSet) {
-	fs.StringVar(&o.pool, "pool", "", "name of the pool; needed only when there are several")
+	fs.StringVar(&o.pool, "pool", "", "name of the pool; needed only if several could be meant")
 	cmd.RegisterFlagCompletionFunc("pool", o.completePools)
 }
 
@@ -138,6 +138,10 @@ func (o *online) one(ctx context.Context, c *client.Client, name string) (core.P
 	if err != nil {
 		return "", err
 	}
+	return onlyPool(ids)
+}
+
+func onlyPool(ids []string) (core.PoolID, error) {
 	switch len(ids) {
 	case 1:
 		return core.PoolID(ids[0]), nil
@@ -182,4 +186,35 @@ func verbs(cmd *cobra.Command, args []string) error {
 		return usage("unknown command %q for '%s'; see '%s --help'", args[0], cmd.CommandPath(), cmd.CommandPath())
 	}
 	return usage("unknown command %q for '%s'; did you mean %s?", args[0], cmd.CommandPath(), strings.Join(near, " or "))
+}
+
+// onNode is withDryRun for a command whose first argument is a node. It needs no --pool if only one pool has that node.
+func (o *online) onNode(cmd *cobra.Command, f func(*cobra.Command, *client.Client, core.PoolID, []string) error) func(*cobra.Command, []string) error {
+	return o.withDryRunIn(cmd, func(ctx context.Context, c *client.Client, args []string) (core.PoolID, error) {
+		return o.poolOfNode(ctx, c, core.NodeID(args[0]))
+	}, f)
+}
+
+func (o *online) poolOfNode(ctx context.Context, c *client.Client, node core.NodeID) (core.PoolID, error) {
+	if o.pool != "" {
+		return core.PoolID(o.pool), nil
+	}
+	all, err := c.Pools(ctx)
+	if err != nil {
+		return "", err
+	}
+	var ids, found []string
+	for _, p := range all {
+		ids = append(ids, string(p.ID))
+		if slices.ContainsFunc(slices.Concat(p.Nodes, p.NotReady), func(n core.NodeStatus) bool { return n.ID == node }) {
+			found = append(found, string(p.ID))
+		}
+	}
+	switch len(found) {
+	case 0:
+		return onlyPool(ids)
+	case 1:
+		return core.PoolID(found[0]), nil
+	}
+	return "", usage("node %s is in %d pools: %s; choose one with --pool", node, len(found), strings.Join(found, ", "))
 }

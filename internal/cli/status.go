@@ -81,6 +81,8 @@ func showStatus(w io.Writer, s *core.Status, now time.Time) error {
 		fmt.Fprintf(&b, "No problems, but %s drained or down. Total: %s\n", human.Plural(drained, "node is", "nodes are"), sum)
 	case notReady > 0:
 		fmt.Fprintf(&b, "No problems, but %s not ready. Total: %s\n", human.Plural(notReady, "node is", "nodes are"), sum)
+	case problems.WithoutRole(s) > 0:
+		fmt.Fprintf(&b, "No problems: each pool has a node that passes its check. Total: %s\n", sum)
 	default:
 		fmt.Fprintf(&b, "All healthy: %s\n", sum)
 	}

@@ -19,7 +19,7 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 		case d.isName(v, text):
 			p.fallback, s.Fallback = v, core.PoolID(text)
 		}
-	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection: choose it if a failed check means the wrong node, such as a read-only replica. A pool's name sends new requests and connections there; they stay until they end."}
+	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection. A pool's name sends new requests and connections there; they stay until they end. If a failed check means the wrong node, such as a read-only replica, set `health.must_pass`."}
 }
 
 // checkFallbacks checks that each fallback pool can serve the routes of the pool that names it.

@@ -18,6 +18,7 @@ func (p *poolReader) healthSettings(d *decoder) []setting {
 	probe, host, expect, version := p.probeSettings(d, &p.probe)
 	return []setting{probe, host, expect, version,
 		d.portName(&h.Port, "Which of the `ports` the health check uses. The result counts for the whole node. The default is the port in the node's address, or else the first by name. If no route uses the port, the check finds out whether it expects the pool's `send_proxy` and `tls`, and leaves out what it rejects. With discovered nodes, that needs a `port` in each of the pool's routes.").storeIn(&p.healthPort),
+		d.toggle("must_pass", "false", &h.MustPass, "Set this if the check decides which nodes may serve, as one for [a database's primary](guide/health.md#checks-for-a-role) does. A node then gets traffic only after it has passed, whatever `fallback` says, and its open connections are closed after `fall` failures. Failing nodes are no problem in status while another passes. The defaults become `rise: 1`, `slow_start: 0s`, `burst: 0` and `eject: 0s`, so that a node returns as soon as it passes.").storeIn(&p.probe.mustPass),
 		d.duration("interval", "2s", 100*time.Millisecond, time.Hour, &h.Interval, "The time between two health checks of a node. After a failed check the next one follows at once, so with `fall: 3` an unresponsive node is unhealthy after about 5 s. Checks are cheap. With `keeps: conversations` the default is 5s."),
 		d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &h.Timeout, "How long a health check may take. It cannot be longer than `interval`; a shorter `interval` also shortens the default. A healthy server responds much sooner. With `keeps: conversations` the default is 5s.").storeIn(&p.healthTimeout),
 		d.count("rise", "2", 1, 100, &h.Rise, "The number of passed health checks in a row that make a node healthy again. A single pass could be chance. With `keeps: conversations` the default is 1."),
@@ -42,12 +43,36 @@ func (p *poolReader) readHealth(d *decoder, v value) {
 		at.probe.setEffective("none")
 	}
 	p.checkProbe(d, at)
+	if h.MustPass {
+		p.applyMustPass(d, v)
+	}
 	p.completeAddresses()
 	p.checkProbedPort(d, at.probe, p.healthPort)
 	if h.Timeout > h.Interval && h.Interval > 0 && !p.healthTimeout.isExplicit() {
 		h.Timeout = h.Interval
 		p.healthTimeout.setEffective(human.DurationExact(h.Timeout))
 	}
+}
+
+// applyMustPass sets the defaults that leave a node's health to its check alone. v is the health block.
+func (p *poolReader) applyMustPass(d *decoder, v value) {
+	h := &p.conf.Health
+	switch {
+	case p.conf.Service != "":
+		d.fail(p.probe.mustPass, CodeConflict, "leave it out, and use the service's ready", "the pool of a service has no health check")
+	case h.Kind == core.HealthNone:
+		d.fail(p.probe.mustPass, CodeConflict, "name a check, as in probe: /primary", "must_pass needs a health check")
+	}
+	byDefault := func(name, text string, set func()) {
+		if !v.contains(name) {
+			set()
+			v.detachEffective(name).setEffective(text)
+		}
+	}
+	byDefault("rise", "1", func() { h.Rise = 1 })
+	byDefault("slow_start", "0s", func() { h.SlowStart = 0 })
+	byDefault("burst", "0", func() { h.Burst = 0 })
+	byDefault("eject", "0s", func() { h.Eject = 0 })
 }
 
 // checkHealthTimeout checks the timeout against the interval, whose default depends on keeps.
@@ -58,7 +83,7 @@ func (p *poolDraft) checkHealthTimeout(d *decoder) {
 }
 
 // probeValues records where the probe settings were written, for diagnostics.
-type probeValues struct{ probe, host, expect, version value }
+type probeValues struct{ probe, host, expect, version, mustPass value }
 
 // probeSettings declares the settings for a health check's request and expected response.
 func (p *poolDraft) probeSettings(d *decoder, at *probeValues) (probe, host, expect, version setting) {

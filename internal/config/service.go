@@ -330,6 +330,11 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 	d.section(v,
 		d.durationOrOff("freeze", off, time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds. Its timers are paused meanwhile, which breaks some programs."),
 		d.durationOrOff("stop", "10m", time.Second, 30*day, &s.conf.Stop, "The idle time after which the program is stopped, if no connection is open. The next connection starts it again. A job that only waits, for example for another server's reply, counts as idle."),
+		setting{name: "cpu", kind: "percentage from 1% to 100%", def: "2%", read: func(v value) {
+			if percent := d.percent(v); percent != core.DefaultIdleCPU {
+				s.conf.IdleCPU = percent
+			}
+		}, doc: "The share of one CPU below which the program counts as idle. Raise it for a program that polls, as Gradio does with about 6%. A background job that uses less is stopped too."},
 	)
 }
 

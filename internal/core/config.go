@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -390,10 +391,11 @@ const (
 // HealthSettings configures the health checks and passive ejection of a pool's nodes.
 type HealthSettings struct {
 	Kind           HealthKind   `setting:"probe,custom"`
-	Protocol       NodeProtocol `setting:"-"` // the pool's protocol; checks use HTTP/2 for ProtocolH2C, else HTTP/1.1
-	SendProxy      uint8        `setting:"-"` // version of the PROXY header that a check sends on its own behalf; 0 for none
-	AllowLinkLocal bool         `setting:"-"` // allow checking addresses that Forbidden reports
-	SeparatePort   bool         `setting:"-"` // no route uses Port, so it may not expect SendProxy or TLS
+	Protocol       NodeProtocol `setting:"-"`         // the pool's protocol; checks use HTTP/2 for ProtocolH2C, else HTTP/1.1
+	SendProxy      uint8        `setting:"-"`         // version of the PROXY header that a check sends on its own behalf; 0 for none
+	AllowLinkLocal bool         `setting:"-"`         // allow checking addresses that Forbidden reports
+	SeparatePort   bool         `setting:"-"`         // no route uses Port, so it may not expect SendProxy or TLS
+	MustPass       bool         `setting:"must_pass"` // only nodes that pass the check may serve
 
 	Path       string        `setting:"probe,custom"`
 	Host       string        `setting:"host"`        // Host header of the check; "" for the node's address
@@ -453,23 +455,30 @@ type Log struct {
 type Service struct {
 	ID          ServiceID     `setting:"-"`
 	Command     []string      `setting:"command"`
-	Dir         string        `setting:"working_dir"`        // working directory; "" for the configuration file's directory
-	User        string        `setting:"user"`               // name or number, with optional :group; "" for Roost's own user
-	Environment []string      `setting:"environment,custom"` // NAME=value, sorted by name; added to PATH, HOME, LANG and the like
-	Port        uint16        `setting:"port"`               // port that the program binds
-	Min, Max    int           `setting:"instances,custom"`   // number of instances
-	Freeze      time.Duration `setting:"idle.freeze"`        // idle time before freezing; 0 for never
-	Stop        time.Duration `setting:"idle.stop"`          // idle time before stopping; 0 for never
-	Listeners   []string      `setting:"-"`                  // addresses on which the program accepts connections
-	Group       ServiceID     `setting:"-"`                  // set by package services to the configured name, if there may be several instances
-	OwnsKeys    bool          `setting:"-"`                  // set by package services if it serves a pool with owners
-	GetsRawTCP  bool          `setting:"-"`                  // set by package services if a TCP listener routes to its pool
+	Dir         string        `setting:"working_dir"`                       // working directory; "" for the configuration file's directory
+	User        string        `setting:"user"`                              // name or number, with optional :group; "" for Roost's own user
+	Environment []string      `setting:"environment,custom"`                // NAME=value, sorted by name; added to PATH, HOME, LANG and the like
+	Port        uint16        `setting:"port"`                              // port that the program binds
+	Min, Max    int           `setting:"instances,custom"`                  // number of instances
+	Freeze      time.Duration `setting:"idle.freeze"`                       // idle time before freezing; 0 for never
+	Stop        time.Duration `setting:"idle.stop"`                         // idle time before stopping; 0 for never
+	IdleCPU     int           `setting:"idle.cpu,zero=2" json:",omitempty"` // in percent of a CPU; 0 for DefaultIdleCPU
+	Listeners   []string      `setting:"-"`                                 // addresses on which the program accepts connections
+	Group       ServiceID     `setting:"-"`                                 // set by package services to the configured name, if there may be several instances
+	OwnsKeys    bool          `setting:"-"`                                 // set by package services if it serves a pool with owners
+	GetsRawTCP  bool          `setting:"-"`                                 // set by package services if a TCP listener routes to its pool
 	Deploy      DeployOrder   `setting:"deploy,words=auto|overlap|stop_first"`
 	Ready       Readiness     `setting:"ready"`
 	StopTimeout time.Duration `setting:"stop_timeout"` // time from SIGTERM to SIGKILL; 0 means 10 s
 	DependsOn   []ServiceID   `setting:"depends_on"`   // services that are deployed before this one, and stop after it when Roost shuts down
 	Exclusive   []string      `setting:"exclusive"`    // services that share one of these names never run together
 }
+
+// DefaultIdleCPU is the percentage of a CPU that allows for an idle runtime's housekeeping.
+const DefaultIdleCPU = 2
+
+// IdleShare returns the fraction of a CPU below which the program does no work.
+func (s *Service) IdleShare() float64 { return float64(cmp.Or(s.IdleCPU, DefaultIdleCPU)) / 100 }
 
 // DeployOrder chooses whether the new version of a service starts before or after the old one stops.
 type DeployOrder uint8

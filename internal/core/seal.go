@@ -17,7 +17,7 @@ const (
 type NodeUses struct {
 	// TakesKeys is set if the node gets new keys, and requests without a key.
 	TakesKeys bool
-	// Listed is set if the node is up or draining, whatever its health. It gets the requests for all nodes.
+	// Listed is set if the node is up or draining and not barred, whatever its health. It gets the requests for all nodes.
 	Listed bool
 	// KeepsSessions is set if the node serves the sessions that it has, although it may take no keys.
 	KeepsSessions bool
@@ -65,15 +65,16 @@ func kindOf(s *PoolSettings, policy *Policy) PoolKind {
 func (p *PoolView) usesOf(ref NodeRef) (u NodeUses) {
 	n, planned := &p.Nodes[ref], &p.Table.Roster[ref]
 	inTable := planned.Weight > 0
-	hasAddress := n.Addr != "" && !n.Unannounced
+	permitted := !n.Unannounced && !n.Barred
+	mayDial := permitted && n.Addr != ""
 	alive := !p.Liveness.IsDead(ref)
 	poolRefuses := p.ActiveNodes == 0 && p.Settings.RefuseUnhealthy
 
 	u.TakesKeys = n.EffectiveWeight > 0 && alive
-	u.Listed = inTable && hasAddress && n.AdminState != AdminDown
-	u.Reachable = hasAddress && (n.Health != Unhealthy || n.Via != nil)
+	u.Listed = inTable && mayDial && n.AdminState != AdminDown
+	u.Reachable = mayDial && (n.Health != Unhealthy || n.Via != nil)
 	u.MayOwn = planned.IsOpen() && alive
-	u.LastResort = planned.IsOpen() && !n.Unannounced
+	u.LastResort = planned.IsOpen() && permitted
 
 	works := alive && u.Reachable
 	inGrace := n.InGrace && !poolRefuses

@@ -166,7 +166,8 @@ type NodeView struct {
 	Health          Health
 	AdminState      AdminState
 	Phase           Phase
-	Cut             bool // taken down by an operator or past its drain deadline; open connections are closed
+	Cut             bool // taken down, past its drain deadline, or failing a check that it must pass; open connections are closed
+	Barred          bool // has not passed a check that it must pass; gets no new traffic, even as a last resort
 	Unannounced     bool // in the table, but no agent or registry lists it; gets no new traffic, even as a last resort
 	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
 	InGrace         bool // unhealthy, but its sessions or rooms should still try it

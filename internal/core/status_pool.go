@@ -15,7 +15,7 @@ type PoolStatus struct {
 	Homes    int          `json:"homes"`
 	Pins     int          `json:"pins"`
 	Notes    []string     `json:"notes,omitempty"` // edits and source entries that could not be used, with reasons
-	Panic    bool         `json:"panic"`           // every node is unhealthy, and requests are tried anyway
+	Panic    bool         `json:"panic"`           // every node is unhealthy
 	InFlight int64        `json:"in_flight"`
 	Waiting  int64        `json:"waiting"`
 	Spills   uint64       `json:"spills"`
@@ -42,6 +42,8 @@ type PoolStatus struct {
 	// CheckFailure is not_found, timeout, unreachable or resolver if the health checks of all nodes
 	// in service fail in that way.
 	CheckFailure CheckFailure `json:"check_failure,omitempty"`
+	// MustPass is the setting health.must_pass. Unhealthy nodes are then normal, while one is healthy.
+	MustPass bool `json:"must_pass,omitempty"`
 
 	CameHome *CameHome `json:"came_home,omitempty"` // last ten seconds; nil if no key was seen twice
 

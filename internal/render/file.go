@@ -109,17 +109,22 @@ func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
 // TakeDownDead sets the admin state of unhealthy nodes to down, because nginx has no health checks
 // and HAProxy loses its results on each reload. If all nodes of a pool are unhealthy, they are kept
 // and tried anyway, as in Roost. The exception is nodes with host names: one unresolvable name
-// makes nginx reject the whole file.
+// makes nginx reject the whole file. With health.must_pass, only the nodes that have passed are kept.
 func TakeDownDead(pools []core.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
-			n := &pools[i].Nodes[j]
-			if n.Verdict != core.Unhealthy.Verdict() {
-				continue
-			}
-			if e, _ := parseEndpoint(n.Address); !pools[i].Panic || e.path == "" && !e.addrPort().IsValid() {
+			if n := &pools[i].Nodes[j]; isLeftOut(&pools[i], n) {
 				n.Duty, n.AdminState = core.AdminDown.String(), core.AdminDown.String()
 			}
 		}
 	}
+}
+
+func isLeftOut(p *core.PoolStatus, n *core.NodeStatus) bool {
+	if n.Verdict != core.Unhealthy.Verdict() {
+		return p.MustPass && n.Verdict == core.Checking.Verdict()
+	}
+	e, _ := parseEndpoint(n.Address)
+	hasHostName := e.path == "" && !e.addrPort().IsValid()
+	return p.MustPass || !p.Panic || hasHostName
 }

@@ -126,6 +126,7 @@ func TestDeadNodesStayOnlyWhenAllAreDead(t *testing.T) {
 	pools := []core.PoolStatus{
 		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "unproven"}}},
 		{Nodes: []core.NodeStatus{{Address: "gone.test:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "dead"}}, Panic: true},
+		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Verdict: "unproven"}, {Address: "10.0.0.2:80", Verdict: core.Healthy.Verdict()}}, MustPass: true},
 	}
 	render.TakeDownDead(pools)
 	for _, p := range pools {

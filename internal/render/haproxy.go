@@ -421,7 +421,11 @@ func (h *haproxy) backend(i int) {
 	if !keepsSessions(p) {
 		noteIgnoredMemory(&h.writer, p, "\t")
 	}
-	nodes := nodesOf(&h.writer, p, "\t", haproxyScale(), keepsSessions(p))
+	if p.Health.MustPass {
+		h.note("\t", "pool %s: health.must_pass does not close connections from before a reload of HAProxy, and a listed server starts as up", p.ID)
+	}
+	// With must_pass, the removal of a draining server would close its connections.
+	nodes := nodesOf(&h.writer, p, "\t", haproxyScale(), keepsSessions(p) || p.Health.MustPass)
 	if len(nodes) == 0 {
 		h.note("\t", "pool %s has no servers, so its requests get a 503: it has no usable nodes", p.ID)
 	}
@@ -519,6 +523,9 @@ func (h *haproxy) health(p *core.Pool) string {
 	text := fmt.Sprintf(" check inter %s rise %d fall %d", duration(s.Interval), max(s.Rise, 1), max(s.Fall, 1))
 	if s.SlowStart > 0 {
 		text += " slowstart " + duration(s.SlowStart)
+	}
+	if s.MustPass {
+		text += " on-marked-down shutdown-sessions"
 	}
 	return text
 }

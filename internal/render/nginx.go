@@ -111,6 +111,9 @@ func (n *nginx) upstream(i int) {
 	if len(p.Intent.Pins) > 0 {
 		w.note("", "pool %s: its pins are not applied", p.ID)
 	}
+	if p.Health.MustPass {
+		w.note("", "pool %s: nginx does not close the connections to a node that fails its check (health.must_pass)", p.ID)
+	}
 	if p.Health.Kind == core.HealthHTTP {
 		w.note("", "pool %s: nginx does not run the health check %s, and relies on failed requests", p.ID, p.Health.Path)
 	}

@@ -25,6 +25,9 @@ const (
 	// during a drain and after an upgrade respectively.
 	logDrainEvery    = 5 * time.Second
 	logUpgradedEvery = time.Hour
+	// firstChecksLimit is how long a silent node may delay a start that waits for health checks.
+	firstChecksLimit = 3 * time.Second
+	firstChecksPoll  = 10 * time.Millisecond
 )
 
 // Run starts all components in dependency order and serves until ctx is done, a component fails, or
@@ -75,6 +78,7 @@ func (b *Balancer) start() error {
 	if err == nil {
 		b.features.start(b.support.ctx)
 		b.peers.AwaitState(b.support.ctx) // the rest depends on the configuration
+		b.awaitFirstChecks()
 		b.older.Attach(b.o.Parent.Links(), b.support.start)
 		err = b.o.Parent.Ready(b.o.Version)
 	}
@@ -118,6 +122,19 @@ func (b *Balancer) start() error {
 		b.o.Listening(b.listenerStatus())
 	}
 	return nil
+}
+
+// awaitFirstChecks waits for the health checks that must precede traffic. Meanwhile clients are served by
+// the previous process, or wait in the listeners' queues.
+func (b *Balancer) awaitFirstChecks() {
+	ctx, cancel := context.WithTimeout(b.support.ctx, firstChecksLimit)
+	defer cancel()
+	for ctx.Err() == nil {
+		if awaits, _ := b.control.AwaitsFirstChecks(ctx); !awaits {
+			return
+		}
+		time.Sleep(firstChecksPoll)
+	}
 }
 
 // wait blocks until ctx is done, a component fails, or another process takes over, and then drains

@@ -13,6 +13,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/upgrade"
+	"roost/internal/plan/control"
 	"roost/internal/serve/persist"
 )
 
@@ -31,6 +32,7 @@ const (
 	storePart     = "store" // the fingerprint of its URL
 	tablesPart    = "tables"
 	hostNamesPart = "host names"
+	healthPart    = "unhealthy nodes"
 )
 
 func (b *Balancer) unsavedFilesFeature() feature {
@@ -74,9 +76,12 @@ func (b *Balancer) describeUnsaved(s *core.Status) {
 
 // stateForSuccessor returns the state that a new process may not find elsewhere. needed is set if some of it
 // should have been on the disk.
-func (b *Balancer) stateForSuccessor() (state upgrade.State, needed bool) {
+func (b *Balancer) stateForSuccessor(ctx context.Context) (state upgrade.State, needed bool) {
 	state = upgrade.State{hostNamesPart: func(w io.Writer) error { return json.NewEncoder(w).Encode(b.hostNames.Addresses()) }}
 	state[storePart] = atomicfile.Text([]byte(b.storeFingerprint()))
+	if nodes, err := b.control.UnhealthyNodes(ctx); err == nil { // otherwise the upgrade was canceled
+		state[healthPart] = func(w io.Writer) error { return json.NewEncoder(w).Encode(nodes) }
+	}
 	for _, f := range b.unsaved.Files() {
 		name, _ := filepath.Rel(b.startConfig.State, f.Path) // the path was joined to that directory
 		state[filePart+name] = f.Contents
@@ -91,10 +96,11 @@ func (b *Balancer) stateForSuccessor() (state upgrade.State, needed bool) {
 
 func (b *Balancer) storeFingerprint() string { return core.Secret(b.startConfig.Store).Fingerprint() }
 
-// inheritance holds the parts of the previous process's state that concern the store.
+// inheritance holds the parts of the previous process's state that concern the store and the control plane.
 type inheritance struct {
 	tables         []byte // nil if the store has them
 	mayChangeStore bool
+	unhealthy      []control.UnhealthyNode
 }
 
 // inheritState reads the state of the process that this one replaces, if there is one.
@@ -122,7 +128,13 @@ func (b *Balancer) inheritState(dir string) (inheritance, error) {
 		}
 		b.hostNames.Restore(addresses)
 	}
-	return inheritance{state[tablesPart], b.o.Parent != nil && string(state[storePart]) != b.storeFingerprint()}, nil
+	inherited := inheritance{tables: state[tablesPart], mayChangeStore: b.o.Parent != nil && string(state[storePart]) != b.storeFingerprint()}
+	if text := state[healthPart]; text != nil {
+		if err := json.Unmarshal(text, &inherited.unhealthy); err != nil {
+			return inheritance{}, fmt.Errorf("read the unhealthy nodes of the running process: %w", err)
+		}
+	}
+	return inherited, nil
 }
 
 // firstTables returns the stored tables, or the inherited ones if those are newer and belong to the same store.

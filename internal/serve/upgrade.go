@@ -97,7 +97,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	defer context.AfterFunc(b.ending, cancel)() // shutdown cancels the upgrade
 	o := *b.o.Program
 	o.Files, o.Env = handover.Files, slices.Concat(o.Env, []string{handover.Env}, b.services.Environment())
-	o.State, o.NeedsState = b.stateForSuccessor()
+	o.State, o.NeedsState = b.stateForSuccessor(ctx)
 	var theirs func() []upgrade.Open
 	o.Older, theirs = b.older.Links()
 	o.Open = func() upgrade.Message { // called just before the new process is allowed to serve

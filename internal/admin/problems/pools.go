@@ -68,6 +68,19 @@ func NotReady(s *core.Status) (n int) {
 	return n
 }
 
+// WithoutRole counts the unhealthy nodes in pools with health.must_pass.
+func WithoutRole(s *core.Status) (n int) {
+	for i := range s.Pools {
+		p := &s.Pools[i]
+		for j := range p.Nodes {
+			if p.MustPass && State(&p.Nodes[j]) == api.StateUnhealthy {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 // Listed returns a pool's nodes, followed by those that are not ready. A node that is not ready, but
 // still has requests or connections, appears once, with its counters.
 func Listed(p *core.PoolStatus) []core.NodeStatus {
@@ -129,7 +142,7 @@ func (f *finder) pools() {
 		}
 		f.minority(p)
 		if !outage || !isCutOff(p) {
-			f.nodes(p, a != nil)
+			f.nodes(p, a == nil && (outage || !p.MustPass))
 		}
 		f.sources(p)
 		f.groups(p)
@@ -268,7 +281,7 @@ func (f *finder) poolTraffic(p *core.PoolStatus) {
 	}
 }
 
-func (f *finder) nodes(p *core.PoolStatus, announced bool) {
+func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 	loads := map[core.NodeID]core.NodeLoad{}
 	if p.Moves != nil {
 		for _, n := range p.Moves.Nodes {
@@ -294,19 +307,27 @@ func (f *finder) nodes(p *core.PoolStatus, announced bool) {
 		case n.Via != "":
 			f.warnf("node_relayed", subject, "%s is unreachable from here, so its traffic is relayed through %s%s", node, n.Via, because(n.Reason)).
 				since(n.Since).fix("Check the network between this balancer and %s.", n.Address)
-		case state == api.StateUnhealthy && !announced:
+		case state == api.StateUnhealthy && withUnhealthy:
 			f.warnf("node_unhealthy", subject, "%s is unhealthy%s", node, because(n.Reason)).since(n.Since).
-				fix("Check the program at %s. It gets traffic again as soon as it is healthy.", cmp.Or(n.Address, string(n.ID)))
+				fix("Check the program at %s. It gets traffic again as soon as it is healthy.", location(n))
 		case state == api.StateDegraded:
 			f.warnf("node_degraded", subject, "%s is degraded%s", node, because(n.Reason)).since(n.Since).
-				fix("Check the program at %s. It gets half its usual traffic.", cmp.Or(n.Address, string(n.ID)))
+				fix("Check the program at %s. It gets half its usual traffic.", location(n))
 		case state == api.StateSuspect:
 			f.warnf("node_suspect", subject, "%s is suspect: %s", node, n.Suspicion).
-				fix("Check the program at %s. %s", cmp.Or(n.Address, string(n.ID)), suspectEffect(p, n))
+				fix("Check the program at %s. %s", location(n), suspectEffect(p, n))
 		case load.Full:
 			f.warnf("node_full", subject, "%s uses %.0f %% of its memory, and gets no new groups", node, 100*load.Memory).fix("Add a node, or give it more memory.")
 		}
 	}
+}
+
+// location returns a node's address, without the port if it has several, because any of them may have failed.
+func location(n *core.NodeStatus) string {
+	if i := strings.LastIndexByte(n.Address, ':'); i > 0 && len(n.Ports) > 1 {
+		return n.Address[:i]
+	}
+	return cmp.Or(n.Address, string(n.ID))
 }
 
 // suspectEffect describes the traffic that a suspect node gets.

@@ -250,6 +250,8 @@ func healthText(nodes []api.ViewNode) string {
 	switch {
 	case len(nodes) == 0:
 		return "No node is listed"
+	case slices.ContainsFunc(nodes, func(n api.ViewNode) bool { return n.State == api.StateUnhealthy }): // with health.must_pass
+		return "Only the nodes that pass their check serve"
 	case slices.ContainsFunc(nodes, func(n api.ViewNode) bool { return n.State != api.StateHealthy }):
 		return "No node has failed"
 	case len(nodes) == 1:

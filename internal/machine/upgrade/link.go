@@ -102,6 +102,7 @@ type NodeState struct {
 	// other nodes.
 	Agreed  bool `json:"agreed,omitempty"`
 	InGrace bool `json:"in_grace,omitempty"` // see core.NodeView
+	Barred  bool `json:"barred,omitempty"`   // likewise
 }
 
 const (

@@ -30,8 +30,8 @@ func NodeStates(s *core.Snapshot, status func() core.Status) []NodeState {
 			n := &p.Nodes[j]
 			r := NodeState{Pool: p.ID, Node: n.ID, Closed: n.AdminState >= core.AdminDraining, Cut: n.Cut,
 				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Dead: n.Health == core.Unhealthy, Lost: n.Live.Lost.Load() != 0,
-				Agreed: p.Liveness.IsDead(core.NodeRef(j)), InGrace: n.InGrace}
-			if r.Closed || r.Cut || r.Dead || r.Lost || r.Agreed {
+				Agreed: p.Liveness.IsDead(core.NodeRef(j)), InGrace: n.InGrace, Barred: n.Barred}
+			if r != (NodeState{Pool: p.ID, Node: n.ID, InGrace: n.InGrace}) {
 				all = append(all, r)
 			}
 		}
@@ -91,7 +91,8 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 		for j := range p.Nodes {
 			n, r := &p.Nodes[j], cmp.Or(by[nodeKey{p.ID, p.Nodes[j].ID}], &NodeState{})
 			n.AdminState, n.Cut, n.Health, n.EffectiveWeight = core.AdminUp, r.Cut, core.Healthy, p.Table.Roster[j].Weight
-			if n.Addr == "" || n.Unannounced {
+			n.Barred = r.Barred
+			if n.Addr == "" || n.Unannounced || n.Barred {
 				n.EffectiveWeight = 0
 			}
 			if r.Closed {

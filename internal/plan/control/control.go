@@ -222,6 +222,10 @@ func Assemble(cfg *core.Config, listed ...core.Listing) (*core.Snapshot, error) 
 		numbered.Listeners[i].ID = core.ListenerID(i)
 	}
 	var snap *core.Snapshot
+	numbered.Pools = slices.Clone(cfg.Pools)
+	for i := range numbered.Pools {
+		numbered.Pools[i].Health.MustPass = false // there are no checks, so all nodes count as healthy
+	}
 	for _, a := range NewWorld(Origin{}).Step(0, ConfiguredAndListed{Configured{&numbered}, listed}) {
 		switch a := a.(type) {
 		case Publish:

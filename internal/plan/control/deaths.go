@@ -289,7 +289,7 @@ func (w *World) probeTargets() []core.Target {
 	var targets []core.Target
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
-			if n.listed && p.healthSettings(n).Kind != core.HealthNone && w.shouldProbe(p, n) {
+			if w.isProbed(p, n) {
 				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health, StartedAt: n.startedAt,
 					OtherAddrs: p.otherAddrs(n)})
 			}
@@ -298,12 +298,17 @@ func (w *World) probeTargets() []core.Target {
 	return targets
 }
 
+func (w *World) isProbed(p *pool, n *node) bool {
+	return n.listed && p.healthSettings(n).Kind != core.HealthNone && w.shouldProbe(p, n)
+}
+
 // shouldProbe reports whether this balancer probes a node. To avoid swamping the node, only three
-// balancers, chosen by rendezvous hashing, probe it unless it is starting, reported or needed as a witness. The three are chosen
-// among the balancers whose reports count here; otherwise the node might never be reported.
+// balancers, chosen by rendezvous hashing, probe it unless it must pass, or is starting, reported or needed as a witness.
+// The three are chosen among the balancers whose reports count here; otherwise the node might never be reported.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster
-	if len(c.balancers) <= probersPerNode || p.awaitsCheck(n) || p.needsWitness {
+	needsOwnResult := p.conf.Health.MustPass || p.awaitsCheck(n) || p.needsWitness
+	if len(c.balancers) <= probersPerNode || needsOwnResult {
 		return true
 	}
 	if c.isReported(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {

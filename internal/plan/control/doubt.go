@@ -26,6 +26,12 @@ func (TookOver) event() {}
 func (w *World) takeOver(now mono.Time) {
 	c := &w.cluster
 	c.replacing, c.rejoinBy = false, now.Add(rejoinTimeout)
+	if w.censusBy == never {
+		w.censusBy = now.Add(censusWait)
+	}
+	for key := range c.reported {
+		c.reported[key] = c.rejoinBy // the peers' reports may take until then
+	}
 	for _, p := range w.pools {
 		p.doubtUntil = now.Add(core.MajorityWait)
 	}

@@ -28,7 +28,8 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 		n.health.ExpireEjection(now) // a repeated ejection could outlast the grace of its rooms
 	}
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
-	if !r.OK && before.State == core.Healthy {
+	mayHaveClients := before.State == core.Healthy || before.State == core.Checking && p.conf.Health.MustPass // in an older process
+	if !r.OK && mayHaveClients {
 		// It takes several failed probes to declare a node dead. Do not wait a full interval for
 		// each.
 		w.do(ProbeNow{r.Pool, r.Node})
@@ -153,7 +154,7 @@ func (w *World) applyHealth(now mono.Time, p *pool, n *node, before *health.Node
 	n.via = w.findRelay(p, n)
 	p.checkView(now, n)
 	if n.health.State == before.State {
-		if n.health.Reason != before.Reason {
+		if n.health.Explain() != before.Explain() {
 			p.facts = nil
 		}
 		return
@@ -170,6 +171,7 @@ func (w *World) applyHealth(now mono.Time, p *pool, n *node, before *health.Node
 	}
 	level := slog.LevelInfo
 	switch {
+	case p.isBarred(n) && before.State == core.Checking: // such as a replica, in the pool of the primary
 	case n.health.State == core.Unhealthy || n.health.State == core.Degraded:
 		level = slog.LevelWarn
 	case before.State == core.Checking:

@@ -236,6 +236,9 @@ func (w *World) awaitsCensus(now mono.Time, conf *core.Pool, t *core.Table) bool
 	}
 	if w.cfg == nil {
 		w.censusBy = now.Add(censusWait)
+		if w.cluster.replacing {
+			w.censusBy = never // until takeOver
+		}
 	}
 	unusable := func(r core.RosterNode) bool {
 		return r.IsOpen() && !slices.ContainsFunc(conf.Intent.Nodes, func(n core.Node) bool { return n.ID == r.ID && core.AdminStateOf(n.Holds) != core.AdminDown })

@@ -75,3 +75,18 @@ func (p *pool) admitIfAlone(now mono.Time) {
 func (p *pool) takesTraffic(now mono.Time) bool {
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
 }
+
+// isBarred returns core.NodeView.Barred. Only this balancer's checks count, because a peer's report may be older.
+// A node that is no longer listed is not checked.
+func (p *pool) isBarred(n *node) bool {
+	return p.healthSettings(n).MustPass && !(n.listed && n.health.Passing)
+}
+
+// isCut returns core.NodeView.Cut.
+func (p *pool) isCut(n *node) bool {
+	if !n.listed {
+		return p.isBarred(n) && n.conf.Addr != "" // without an address, its source may not have responded yet
+	}
+	hasLostRole := p.isBarred(n) && n.health.Failing(&p.conf.Health)
+	return hasLostRole || core.AdminStateOf(n.conf.Holds) == core.AdminDown
+}

@@ -227,6 +227,7 @@ func (p *pool) configure(conf *core.Pool) {
 	}
 	p.unprobedHealth = p.conf.Health
 	p.unprobedHealth.Kind = core.HealthNone
+	p.unprobedHealth.MustPass = false
 }
 
 // updateNodes syncs a pool's nodes with the roster of its table.
@@ -282,6 +283,7 @@ func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (start
 	starts = state < core.AdminDraining && (isNew && !w.isFoundAtStartup(now, p, n) || was >= core.AdminDraining)
 	if isNew {
 		n.reset(now)
+		w.restoreHealth(now, p, n, c.Addr)
 	}
 	n.listed, n.conf = true, *c
 	n.live.Local.Store(c.Local)
@@ -423,7 +425,8 @@ func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
 // takes none.
 func (p *pool) weight(now mono.Time, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
-	if !r.IsOpen() || n.conf.Addr == "" || n.withheld && p.awaitsCheck(n) {
+	needsPass := p.isBarred(n) || n.withheld && p.awaitsCheck(n)
+	if !r.IsOpen() || n.conf.Addr == "" || needsPass {
 		return 0
 	}
 	if p.hasExactLists() && (!n.listed || core.AdminStateOf(n.conf.Holds) >= core.AdminDraining) {
@@ -448,6 +451,7 @@ func (p *pool) checkView(now mono.Time, n *node) {
 	weight := p.weight(now, n)
 	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(now, n) != v.InGrace
 	p.urgent = p.urgent || n.outlier.Avoids() != v.Avoids || n.outlier.Paced() != v.Paced
+	p.urgent = p.urgent || p.isBarred(n) != v.Barred || p.isCut(n) != v.Cut
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
 	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || p.isDead(n) != p.view.Liveness.IsDead(n.ref)
@@ -457,7 +461,7 @@ func (p *pool) checkView(now mono.Time, n *node) {
 func (p *pool) buildView(now mono.Time) {
 	v := core.PoolView{ID: p.conf.ID, Table: p.table, Nodes: make([]core.NodeView, len(p.nodes)), Live: p.live, Settings: p.conf.Settings}
 	dead := make([]uint64, (len(p.nodes)+63)/64)
-	open := 0
+	open, unchecked := 0, false
 	p.cutOff = false
 	p.surveyNodes(now)
 	p.admitIfAlone(now)
@@ -469,12 +473,14 @@ func (p *pool) buildView(now mono.Time) {
 			x.AdminState = core.AdminDown // but not cut, so open requests can finish
 			x.Unannounced = p.isGone(n)
 		case x.AdminState == core.AdminDown:
-			x.Cut = true
 		case x.AdminState == core.AdminDraining && p.conf.Exact: // the next table will close it
 		case !p.table.Roster[i].Closed:
 			open++
 		}
 		x.EffectiveWeight = p.weight(now, n)
+		x.Barred = p.isBarred(n)
+		x.Cut = p.isCut(n)
+		unchecked = unchecked || n.listed && x.Barred && x.Health == core.Checking
 		x.InGrace = p.inGrace(now, n)
 		x.Avoids = n.outlier.Avoids()
 		x.Paced = n.outlier.Paced()
@@ -498,7 +504,7 @@ func (p *pool) buildView(now mono.Time) {
 	if slices.Equal(v.Nodes, p.view.Nodes) {
 		v.Nodes = p.view.Nodes
 	}
-	p.inPanic = open > 0 && v.ActiveNodes == 0
+	p.inPanic = open > 0 && v.ActiveNodes == 0 && !unchecked
 	p.view, p.viewedAt, p.stale, p.urgent, p.facts = v, now, false, false, nil
 }
 

@@ -7,7 +7,8 @@ import "roost/internal/core"
 // hashing, so that all connections to one node go through one balancer while different nodes are
 // spread over all of them.
 func (w *World) findRelay(p *pool, n *node) *core.RelayPath {
-	if p.conf.Settings.Relay == core.RelayOff || n.dead || !n.reach(p).unreachable() {
+	mayRelay := p.conf.Settings.Relay != core.RelayOff && !p.isBarred(n)
+	if !mayRelay || n.dead || !n.reach(p).unreachable() {
 		return nil
 	}
 	c := &w.cluster

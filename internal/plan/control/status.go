@@ -69,6 +69,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	f.status.Minority = p.view.Minority
 	f.status.Keeps = p.conf.Settings.Keeps.String()
 	f.status.KeepsGuessed = p.conf.GuessedCache
+	f.status.MustPass = p.conf.Health.MustPass
 	f.status.CheckFailure = p.commonCheckFailure()
 	if p.mover != nil {
 		moves := *p.mover.status
@@ -80,7 +81,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 		v := &p.view.Nodes[i]
 		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Label: n.conf.Label, Zone: n.conf.Zone, Sources: n.sources, Duty: v.AdminState.String(), Held: n.hold,
 			Verdict: n.health.State.Verdict(), Health: n.health.State.String(), AdminState: v.AdminState.String(),
-			Reason: n.health.Reason, Suspicion: n.outlier.Evidence, Since: offset.UTC(n.health.Since),
+			Reason: n.health.Explain(), Suspicion: n.outlier.Evidence, Since: offset.UTC(n.health.Since),
 			Weight: float64(n.conf.Weight) / core.WeightOne, Effective: float64(v.EffectiveWeight) / core.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
 		s.Phase = v.Phase.String()

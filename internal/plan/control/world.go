@@ -43,6 +43,7 @@ type World struct {
 	unknownPools   map[core.MemberID][]core.PoolID
 	announcers     []core.Announcer // as last reported
 	drainEnds      drainEnds
+	inherited      inheritedHealth
 	absences       map[nodeKey]absence
 	nextDrainEnd   mono.Time
 	listeners      []core.ListenerView
@@ -87,6 +88,7 @@ type Origin struct {
 	Histories  []moves.History // group histories from the previous process
 	Seat       Seat            // as the previous process saved it
 	Replacing  bool            // the previous process still runs, and has the gossip port until TookOver
+	Unhealthy  []UnhealthyNode // from that process; nil if it has handed over no list
 	HasSeeds   bool            // the configuration has seeds for finding other balancers
 
 	ListenerFinder ListenerFinder // nil if no node can be one of this balancer's listeners
@@ -95,6 +97,7 @@ type Origin struct {
 // NewWorld returns a World that has no configuration yet.
 func NewWorld(o Origin) *World {
 	w := &World{cluster: newClusterState(o), listenerFinder: o.ListenerFinder, nextDrainEnd: never, plans: map[core.PoolID]*plan{}, restored: map[core.Digest]bool{}}
+	w.inherited = inheritHealth(&o)
 	for _, t := range w.cluster.tables {
 		w.restored[t.Digest] = true
 	}
@@ -225,18 +228,29 @@ func (w *World) updateView(now mono.Time, p *pool) {
 	w.updateRecentlyUp(now, p)
 	switch {
 	case p.inPanic && !was:
-		w.log(slog.LevelError, "no node of the pool is healthy: requests are tried anyway", slog.String("pool", string(p.conf.ID)))
+		w.log(slog.LevelError, "no node of the pool is healthy: "+p.describeFallback(), slog.String("pool", string(p.conf.ID)))
 	case was && !p.inPanic:
 		w.log(slog.LevelInfo, "pool has nodes again", slog.String("pool", string(p.conf.ID)), slog.Int("nodes", p.view.ActiveNodes))
 	}
 }
 
+func (p *pool) describeFallback() string {
+	switch s := &p.conf.Settings; {
+	case s.Fallback != "":
+		return "requests go to pool " + string(s.Fallback)
+	case s.RefuseUnhealthy || p.conf.Health.MustPass:
+		return "requests are refused"
+	}
+	return "requests are tried anyway"
+}
+
 // updateRecentlyUp sets RecentlyUp in a pool's new view.
 func (w *World) updateRecentlyUp(now mono.Time, p *pool) {
+	beginsEmpty := p.conf.Exact || p.conf.Health.MustPass // its first node may be about to start or to pass
 	switch {
 	case slices.ContainsFunc(p.nodes, func(n *node) bool { return w.isWorking(p, n) }):
 		p.upUntil = never
-	case p.upUntil == never, p.upUntil == 0 && p.conf.Exact: // a registry's first node may be about to start
+	case p.upUntil == never, p.upUntil == 0 && beginsEmpty:
 		p.upUntil = now.Add(core.NodeWait)
 	}
 	p.view.RecentlyUp = now < p.upUntil

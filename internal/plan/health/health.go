@@ -22,6 +22,7 @@ import (
 type Node struct {
 	State       core.Health
 	OnProbation bool      // it is Checking after a failure, not because it is new or restarted
+	Passing     bool      // it has become healthy by its probes, and has not been Failing since
 	Reason      string    // why the node is unhealthy, degraded or on probation; empty if healthy
 	Since       mono.Time // time of the last verdict change; 0 if none
 
@@ -86,12 +87,24 @@ func (n *Node) Probed(cfg *core.HealthSettings, now mono.Time, p Probe) (changed
 	case n.State == core.Unhealthy && now < n.ejectedUntil: // keep the ejection's more specific reason
 	case n.State == core.Unhealthy:
 		n.Reason = p.Reason
-	case n.State == core.Checking || n.failures >= cfg.Fall:
+	case n.State == core.Checking || n.Failing(cfg):
 		n.setState(core.Unhealthy, p.Reason, now)
 	default:
 		n.setState(core.Degraded, p.Reason, now)
 	}
+	n.Passing = n.State == core.Healthy || n.Passing && !n.Failing(cfg)
 	return n.changed(cfg, now)
+}
+
+// Failing reports whether the last cfg.Fall probes have failed.
+func (n *Node) Failing(cfg *core.HealthSettings) bool { return n.failures >= cfg.Fall }
+
+// Explain returns Reason, and adds that it is past if the node has passed a probe since.
+func (n *Node) Explain() string {
+	if n.State == core.Unhealthy && n.passes > 0 {
+		return "passes its check, and waits to return after: " + n.Reason
+	}
+	return n.Reason
 }
 
 // RequestsEnded records the request outcomes since the last call and reports whether the verdict or
@@ -162,6 +175,7 @@ func (n *Node) endEjection(cfg *core.HealthSettings, now mono.Time) {
 	switch {
 	case n.passes >= max(1, cfg.Rise):
 		n.setState(core.Healthy, "", now)
+		n.Passing = true
 	case cfg.Kind == core.HealthNone:
 		n.setState(core.Checking, "on probation after: "+n.Reason, now)
 		n.OnProbation = true

@@ -111,7 +111,13 @@ func (c *calls) answer(call *notification, reply *response) bool {
 	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
 		return c.accept(call, reply)
 	case unix.SYS_GETSOCKNAME:
-		return c.withSocket(call, func(own tcpSocket) bool { return own.given && writeName(call, own.fd, c.program.Port) == nil })
+		if c.program.NameCalls != nil {
+			c.program.NameCalls.Add(1)
+		}
+		return c.withSocket(call, func(own tcpSocket) bool {
+			hasOtherPort := own.given || c.unused[own.cookie]
+			return hasOtherPort && writeName(call, own.fd, c.program.Port) == nil
+		})
 	case unix.SYS_SHUTDOWN:
 		return c.withSocket(call, func(own tcpSocket) bool { return own.given })
 	case unix.SYS_KILL, unix.SYS_TKILL, unix.SYS_TGKILL:

@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -33,10 +34,12 @@ type Program struct {
 	Port        uint16
 
 	// HidePort makes getsockname on our listener return Port instead of the real port. Without it,
-	// workers of the node.js cluster module refuse to listen. Every getsockname then needs a round
+	// Bokeh, chromedriver and node.js cluster workers fail. Every getsockname then needs a round
 	// trip to this process, which costs far more than the call itself, and Go programs make that
 	// call for every connection. It is unnecessary if the two ports are equal.
 	HidePort bool
+	// NameCalls, if not nil, counts those calls.
+	NameCalls *atomic.Int64
 
 	// Listener returns the socket that replaces the program's own when the program binds Port. It
 	// is called for each bind; some programs bind repeatedly, or once per family. The caller keeps

@@ -109,11 +109,12 @@ func (m *Machine) listenerHasItsPort() bool {
 }
 
 func (m *Machine) failed(e Failed) {
-	if e.Instance != m.Instance || m.State != Starting && m.State != Ending {
+	expected := m.State == Starting || m.State == Ending || m.State == Running && e.Again
+	if e.Instance != m.Instance || !expected {
 		return
 	}
 	if e.Again {
-		if m.State == Starting {
+		if m.State != Ending {
 			m.log(false, "%s", e.Why)
 			m.Then = ThenStart
 		}

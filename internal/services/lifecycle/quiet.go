@@ -9,8 +9,6 @@ import (
 )
 
 const (
-	// busy is the fraction of a CPU below which usage counts as an idle runtime's housekeeping.
-	busy = 0.02
 	// ownCallShare is the largest fraction of a CPU that is attributed to answering health checks.
 	ownCallShare = 0.25
 	// uploadRate is the rate, in bytes per second, below which outbound data counts as a heartbeat.
@@ -59,7 +57,7 @@ func (m *Machine) seen(e Observed) {
 		// Work postpones sleep by the time that it would take at the highest idle rate. Steady work thus
 		// keeps the program awake, but an occasional garbage collection does not.
 		passed := float64(max(m.now-since, 1))
-		computing := (float64(e.CPU-cpu) - min(float64(e.OwnCalls), ownCallShare*passed)) / busy
+		computing := (float64(e.CPU-cpu) - min(float64(e.OwnCalls), ownCallShare*passed)) / m.Service.IdleShare()
 		sending := float64(uploaded) / uploadRate * float64(time.Second)
 		works := !first && max(computing, sending) > passed
 		if works {
@@ -67,7 +65,7 @@ func (m *Machine) seen(e Observed) {
 			if computing <= passed {
 				m.KeptUpBy = "it is sending data on an outbound connection"
 			} else if e.Open == 0 {
-				m.KeptUpBy = fmt.Sprintf("it uses %.0f%% of a CPU", 100*float64(e.CPU-cpu)/passed)
+				m.KeptUpBy = fmt.Sprintf("it uses %.0f%% of a CPU; if that is no work, raise idle.cpu above it", 100*float64(e.CPU-cpu)/passed)
 			}
 		}
 		if computing > passed {

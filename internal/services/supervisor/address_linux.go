@@ -40,8 +40,9 @@ type address struct {
 	mu              sync.Mutex                  // guards the fields below
 	all             map[launch.Family][]*socket // in the order of the kernel's SO_REUSEPORT array
 	front           map[launch.Family]*socket
-	known           []launch.Family // families that the last program bound; nil if unknown
-	fallbackAddress string          // overlapping address that takes over its clients; empty if none
+	steered         map[netip.AddrPort][]*socket // see steer
+	known           []launch.Family              // families that the last program bound; nil if unknown
+	fallbackAddress string                       // overlapping address that takes over its clients; empty if none
 }
 
 // synTime is the maximum duration of a TCP handshake. After that, clients retransmit their SYN.
@@ -177,58 +178,6 @@ func (a *address) port() uint16 { return uint16(a.host.Port) }
 func (a *address) add(s *socket) {
 	a.all[s.family] = append(a.all[s.family], s)
 	a.front[s.family] = s
-}
-
-// spread steers new connections to their places. The caller holds a.mu.
-func (a *address) spread(family launch.Family) {
-	if places := a.places(family); len(places) > 0 {
-		a.all[family][places[0]].choose(places...)
-	}
-}
-
-// places returns the positions of the sockets that have getsConnections set, or that of the front
-// socket if there are none. The caller holds a.mu.
-func (a *address) places(family launch.Family) (places []int) {
-	list := a.all[family]
-	for i, s := range list {
-		if s.getsConnections {
-			places = append(places, i)
-		}
-	}
-	if front := a.front[family]; len(places) == 0 && front != nil {
-		places = []int{slices.Index(list, front)}
-	}
-	return places
-}
-
-// wakeAccept opens and closes a connection to one of a program's sockets, even if they get no clients.
-// A program whose accept failed at a closed gate may not call accept again until a new client arrives.
-func (a *address) wakeAccept(taken []*socket) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	dialer := net.Dialer{Timeout: wakeAcceptDelay, Control: func(network, _ string, c syscall.RawConn) error {
-		from, headerLen := unix.Sockaddr(&unix.SockaddrInet4{}), 20
-		if network == "tcp6" {
-			from, headerLen = &unix.SockaddrInet6{}, 40
-		}
-		return c.Control(func(fd uintptr) {
-			unix.Bind(int(fd), from) // on failure, the connection goes to any instance
-			port, _ := portOf(int(fd))
-			for _, s := range taken {
-				if list, places := a.all[s.family], a.places(s.family); len(list) > 1 && len(places) > 0 && slices.Contains(list, s) {
-					s.chooseForPort(port, headerLen, slices.Index(list, s), places)
-				}
-			}
-		})
-	}}
-	if c, err := dialer.Dial("tcp", a.lockedTarget()); err == nil {
-		c.Close()
-	}
-	for _, s := range taken {
-		if len(a.all[s.family]) > 1 {
-			a.spread(s.family)
-		}
-	}
 }
 
 // promote moves the sockets of a successor to the front, and returns those that were there.

@@ -64,6 +64,7 @@ func (s *service) AddSuccessor(of core.Service) {
 
 const (
 	loadedTime    = 500 * time.Millisecond // a successor has loaded once it has used almost no CPU for this long
+	loadedShare   = 0.05                   // of a CPU, unless idle.cpu is higher
 	maxLoadedTime = 10 * time.Second
 )
 
@@ -79,7 +80,8 @@ func (i *instance) awaitLoaded(p *program, used time.Duration) {
 		i.service.do(func() {
 			before := used
 			used = p.group.CPU()
-			done = used-before < loadedTime/20 || time.Since(began) >= maxLoadedTime
+			share := float64(used-before) / float64(loadedTime)
+			done = share < max(loadedShare, i.machine.Service.IdleShare()) || time.Since(began) >= maxLoadedTime
 			if done && i.program == p {
 				i.awaitReady(p)
 			}

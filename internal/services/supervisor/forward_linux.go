@@ -192,7 +192,7 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 		}
 	})
 	if err == nil && failed == nil && c.caller != nil {
-		c.caller.callsItself(c.own)
+		c.caller.callsItself(c.own, c.to)
 	}
 	return errors.Join(err, failed)
 }
@@ -261,10 +261,17 @@ func (c *forward) dial(ctx context.Context, f *forwards) (net.Conn, error) {
 	}
 	dialer := net.Dialer{Timeout: dialTime, Control: func(_, _ string, raw syscall.RawConn) error { return f.bind(c, raw) }}
 	dialer.SetMultipathTCP(false)
-	conn, err := dialer.DialContext(ctx, "tcp", c.to)
+	attempt := func() (net.Conn, error) {
+		conn, err := dialer.DialContext(ctx, "tcp", c.to)
+		if c.caller != nil {
+			c.caller.calledItself(c.own, c.to)
+		}
+		return conn, err
+	}
+	conn, err := attempt()
 	if destination := addressOf(c.ends[0].LocalAddr()).String(); errors.Is(err, unix.ECONNREFUSED) && destination != c.to {
 		c.to = destination
-		return dialer.DialContext(ctx, "tcp", c.to)
+		return attempt()
 	}
 	return conn, err
 }

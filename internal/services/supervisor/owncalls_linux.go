@@ -9,15 +9,6 @@ import (
 	"roost/internal/services/lifecycle"
 )
 
-// callsItself is called just before the supervisor forwards a connection of the program to itself.
-// The program will see source as its client.
-func (p *program) callsItself(source netip.AddrPort) {
-	p.ownCalls.begin(source)
-	if a := p.arrivals.Load(); a != nil {
-		a.Ignore()
-	}
-}
-
 // refuseOwnCalls is called before a program is stopped. If no program follows it, its connections to
 // itself are reset from now on, because they would wait at the service's address and start it again.
 func (i *instance) refuseOwnCalls() {

@@ -32,6 +32,8 @@ type program struct {
 	taken         []*socket                 // sockets of address that it holds or is about to get
 	asked         map[*socket]launch.Family // family requested for each socket; empty after an upgrade
 	given         bool                      // it has received one of the sockets
+	givenAt       int64                     // when it last did; 0 after an upgrade
+	queuedAtBind  int                       // clients that were waiting then
 	noSocket      bool                      // it is a successor, and no socket could be opened for it
 	listens       bool
 	terminating   bool          // SIGTERM was sent
@@ -41,9 +43,11 @@ type program struct {
 	again         bool          // the next start will avoid that problem
 	notice        string        // a limitation to show to operators while it runs
 
-	arrivals  atomic.Pointer[sockets.Arrivals] // see watchArrivals
-	ownCalls  ownCalls
-	wantsHost atomic.Bool // its HTTP check has passed only with Readiness.Host
+	arrivals   atomic.Pointer[sockets.Arrivals] // see watchArrivals
+	ownCalls   ownCalls
+	ownSockets atomic.Pointer[[]*socket] // see publishTaken
+	nameCalls  atomic.Int64              // as in launch.Program
+	wantsHost  atomic.Bool               // its HTTP check has passed only with Readiness.Host
 }
 
 func (i *instance) start(a lifecycle.Start) lifecycle.Event {
@@ -52,7 +56,7 @@ func (i *instance) start(a lifecycle.Start) lifecycle.Event {
 	if a.Relayed {
 		s.sup.selfCalls.yield(of.Port)
 	} else {
-		p.hidePort = of.Port != p.address.port() && (s.traits.NodeCluster || namesNode(of.Command))
+		p.hidePort = of.Port != p.address.port() && s.traits.needHiddenPort(of.Command)
 		if hasChecks(of.Ready) || i.shares() {
 			p.gate = new(gate)
 		}
@@ -107,7 +111,7 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 // describe returns the launch.Program for p, for starting it or for resuming it after an upgrade.
 func (i *instance) describe(p *program, relayed bool) launch.Program {
 	of := i.machine.Service
-	what := launch.Program{Command: of.Command, Dir: of.Dir, Port: of.Port, HidePort: p.hidePort, Shares: i.shares()}
+	what := launch.Program{Command: of.Command, Dir: of.Dir, Port: of.Port, HidePort: p.hidePort, NameCalls: &p.nameCalls, Shares: i.shares()}
 	if relayed {
 		return what
 	}
@@ -141,7 +145,7 @@ func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
 	}
 	if s := i.service; !p.given && i.machine.Service.Port != p.address.port() {
 		cluster := hasNodeWorkers(p)
-		s.learn(traits{Families: s.traits.Families, NodeCluster: cluster})
+		s.learn(func(t *traits) { t.NodeCluster = cluster })
 		if cluster && !p.hidePort { // the filter of a running program cannot be changed
 			p.problem, p.again = "uses the cluster module of node.js; restarting it with cluster support", true
 			i.warn("failed to kill the program", p.group.Kill())
@@ -160,6 +164,9 @@ func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
 		p.taken = append(p.taken, taken)
 	}
 	p.asked[taken] = f
+	p.givenAt = now()
+	p.queuedAtBind = i.queued()
+	p.publishTaken()
 	return taken.file, nil
 }
 
@@ -220,6 +227,8 @@ func (i *instance) bound(p *program, b launch.Bind) {
 // supervisor.
 func (i *instance) listening(p *program) {
 	s := i.service
+	p.publishTaken()
+	i.warn("failed to open a socket for the program's calls to itself", i.openCallSocket(p))
 	if port := i.machine.Service.Port; port != p.address.port() {
 		if err := s.sup.selfCalls.add(p, port); err != nil {
 			i.log(false, fmt.Sprintf("cannot connect to itself at localhost:%d, only at %s: %v", port, p.address, err))
@@ -260,7 +269,7 @@ func (i *instance) settle(p *program) {
 		return
 	}
 	if len(families) > 0 {
-		s.learn(traits{Families: families, NodeCluster: s.traits.NodeCluster})
+		s.learn(func(t *traits) { t.Families = families })
 	}
 	narrowed := p.address.settle(open, families)
 	p.taken = open
@@ -304,6 +313,7 @@ func (i *instance) await(p *program) {
 }
 
 func (i *instance) ended(p *program, e lifecycle.Ended) {
+	i.learnFromExit(p, e)
 	if e.Left > 0 {
 		if p.problem == "" {
 			i.step(e)

@@ -27,7 +27,12 @@ type gate struct {
 	open    atomic.Bool
 	shunned atomic.Bool                 // closed while working instances accept from the same queue
 	probes  atomic.Pointer[probeSocket] // nil unless checks are running
+
+	calls       atomic.Pointer[callSocket] // nil until the program listens
+	sharesQueue atomic.Bool
 }
+
+func (g *gate) admits() bool { return g.open.Load() && !g.shunned.Load() }
 
 type probeSocket struct {
 	*socket
@@ -36,12 +41,17 @@ type probeSocket struct {
 
 // state implements launch.Program.Gate.
 func (g *gate) state() (open bool, probes syscall.Conn) {
+	if s := g.calls.Load(); s != nil {
+		if queued, _ := sockets.Queued(s.file); queued > 0 {
+			return false, s.file
+		}
+	}
 	queued := 0
 	if s := g.probes.Load(); s != nil {
 		probes = s.file
 		queued, _ = sockets.Queued(probes)
 	}
-	return g.open.Load() && !g.shunned.Load() && queued == 0, probes
+	return g.admits() && queued == 0, probes
 }
 
 // hasQueuedCheck reports whether the program has yet to accept its latest check.
@@ -141,7 +151,8 @@ func (i *instance) wakeForProbe(p *program) {
 	wake := !p.gate.open.Load()
 	if !wake {
 		i.service.do(func() {
-			wake = i.program == p && i.machine.State == lifecycle.Running && i.queued() == 0
+			serves := i.machine.State == lifecycle.Running || i.machine.State == lifecycle.Draining
+			wake = i.program == p && serves && i.queued() == 0
 			if wake {
 				i.ignoreArrival()
 			}

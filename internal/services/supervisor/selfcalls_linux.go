@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -17,7 +16,7 @@ import (
 )
 
 // selfCalls lets a program connect to the port that it bound, on loopback, by forwarding such
-// connections to its service's address. Several programs on the host may have bound the same port,
+// connections to the instance that made them. Several programs on the host may have bound the same port,
 // so each connection's owner is looked up, and connections from other processes are reset. A
 // container has its own listener.
 //
@@ -119,17 +118,6 @@ func (c *selfCalls) target(l selfListener, client netip.AddrPort) (string, *prog
 		}
 	}
 	return "", nil
-}
-
-// target returns the address on which the program is reachable from this host, even before it is
-// ready.
-func (p *program) target() string {
-	if p.gate != nil && !p.gate.open.Load() {
-		if probes := p.gate.probes.Load(); probes != nil {
-			return fmt.Sprint("127.0.0.1:", probes.port)
-		}
-	}
-	return p.address.target()
 }
 
 // remove closes the listeners that only the exited program p was using.

@@ -51,3 +51,27 @@ func (h *host) checkSelfCalls(ids ...core.ServiceID) {
 		}
 	}
 }
+
+// callsItselfAtStart calls its own port twenty times, and exits if another process responds.
+const callsItselfAtStart = `
+const http = require("http"), port = process.argv[1]
+const call = left => left == 0 ? console.log("reached itself") : http.get({host: "127.0.0.1", port, agent: false}, a => {
+	a.headers.pid == process.pid ? a.resume().on("end", () => call(left - 1)) : process.exit(1)
+})
+http.createServer((q, a) => a.setHeader("pid", process.pid).end()).listen(port, () => call(20))`
+
+func TestEachInstanceReachesItselfAlsoInADeployment(t *testing.T) {
+	t.Parallel()
+	for name, ready := range map[string]core.Readiness{"separate queues": {}, "a shared queue": {HTTP: "/up"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			port, h := porttest.FreePort(t), newHost(t)
+			h.apply(core.Service{Command: command(t, "node", "-e", callsItselfAtStart, fmt.Sprint(port)), Port: uint16(port), Ready: ready, Min: 2, Max: 2})
+			h.untilWritten("reached itself", 2)
+			if err := h.Restart(t.Context(), "shop"); err != nil {
+				t.Fatal(err)
+			}
+			h.untilWritten("reached itself", 4)
+		})
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"unsafe"
 
@@ -155,15 +156,18 @@ func (s *socket) choose(places ...int) error {
 	return s.attach(unix.SO_ATTACH_REUSEPORT_CBPF, evenly(places))
 }
 
-// chooseForPort is like choose, but sends the connection from one source port to the position to.
-// headerLen is the length of that connection's IP header.
-func (s *socket) chooseForPort(port, headerLen, to int, places []int) error {
+// ifFromPort returns the start of a program, which sends the connection from one source port to the position to.
+func ifFromPort(source netip.AddrPort, to int) []unix.SockFilter {
 	const network = 1<<32 - 0x100000 // SKF_NET_OFF
-	return s.attach(unix.SO_ATTACH_REUSEPORT_CBPF, append([]unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: network + uint32(headerLen)},
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(port), Jf: 1},
+	headerLen := uint32(40)
+	if source.Addr().Is4() {
+		headerLen = 20
+	}
+	return []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: network + headerLen},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(source.Port()), Jf: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: uint32(to)},
-	}, evenly(places)...))
+	}
 }
 
 // evenly returns a program that picks one of places at random.

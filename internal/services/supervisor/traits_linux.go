@@ -7,11 +7,14 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/services/launch"
+	"roost/internal/services/lifecycle"
 )
 
 // traits holds facts about a program that are needed before it starts, but can be observed only
@@ -19,6 +22,11 @@ import (
 type traits struct {
 	Families    []launch.Family // families in which it binds its port; nil if unknown
 	NodeCluster bool            // it needs launch.Program.HidePort
+	ChecksPort  bool            // it may need that too; see learnFromExit
+}
+
+func (t *traits) needHiddenPort(command []string) bool {
+	return t.NodeCluster || t.ChecksPort || namesNode(command)
 }
 
 func traitsPath(state string, id core.ServiceID) string {
@@ -32,8 +40,10 @@ func loadTraits(state string, id core.ServiceID) (t traits) {
 	return t
 }
 
-func (s *service) learn(t traits) {
-	if slices.Equal(t.Families, s.traits.Families) && t.NodeCluster == s.traits.NodeCluster {
+func (s *service) learn(change func(*traits)) {
+	t := s.traits
+	change(&t)
+	if reflect.DeepEqual(t, s.traits) {
 		return
 	}
 	s.traits = t
@@ -42,6 +52,38 @@ func (s *service) learn(t traits) {
 		err = os.WriteFile(traitsPath(s.sup.o.State, s.id), text, 0o600)
 	}
 	s.first.warn("failed to save the program's detected traits", err)
+}
+
+const (
+	// portCheckTime is how soon after its bind a program exits if it rejects the port that it reads back.
+	portCheckTime = 5 * time.Second
+	// maxNameCalls is the number of intercepted getsockname calls in one run that cost about as much as a second start.
+	maxNameCalls = 10_000
+)
+
+// learnFromExit decides whether the next start hides the listener's port. That slows each getsockname call, so only a
+// program that fails just after its bind gets it, and is started again at once. The failure may have had another
+// cause. The guess is therefore dropped if it does not help, and tested again if it has been costly.
+func (i *instance) learnFromExit(p *program, e lifecycle.Ended) {
+	s, state := i.service, i.machine.State
+	unexpected := p.problem == "" && (state == lifecycle.Starting || state == lifecycle.Running)
+	justBound := p.givenAt != 0 && now()-p.givenAt < int64(portCheckTime)
+	hasServed := i.queued() < p.queuedAtBind || state == lifecycle.Running && hasChecks(p.ready)
+	failed := e.Status > 0 || e.Signal == "SIGABRT"
+	failedAtOnce := unexpected && failed && justBound && !hasServed
+	switch {
+	case p.hidePort:
+		if failedAtOnce || p.nameCalls.Load() > maxNameCalls {
+			s.learn(func(t *traits) { t.ChecksPort = false })
+		}
+	case failedAtOnce && i.machine.Service.Port != p.address.port():
+		s.learn(func(t *traits) { t.ChecksPort = true })
+		if e.Left == 0 { // otherwise they are stopped as after any failure
+			p.again = true
+			p.problem = fmt.Sprintf("failed just after binding its port, perhaps because it read back %d; restarting it so that it reads %d; last output: %s",
+				p.address.port(), i.machine.Service.Port, e.ExitReason)
+		}
+	}
 }
 
 // namesNode reports whether a command runs node.js directly. Detecting this in advance spares a

@@ -19,7 +19,7 @@ import (
 //  3. If all open nodes are dead, the checks may be wrong, and the first of them stands in. The request is refused if
 //     no node is open, or with fallback: refuse. If fallback names a pool, it has gone there already (fallback.go).
 //  4. The request waits for up to hold_for if it has failed at the owner, if the owner is in backoff after a failed
-//     connect, or if the owner has no address. It never takes another node by itself. A new owner ends the wait, and
+//     connect, or if the owner is barred or has no address. It never takes another node by itself. A new owner ends the wait, and
 //     so does a path through a peer, to which neither the failure nor the backoff applies. The backoff does not apply
 //     either while the owner's silence may be only a pause.
 //  5. If hold_for is 0 or the node is a stand-in, the request ignores the backoff, and is refused instead of waiting.
@@ -68,10 +68,10 @@ func findOwner(p *core.PoolView, k core.KeyHash) (core.NodeRef, core.Why) {
 	}
 }
 
-// cannotTryOwner reports whether the request has tried the owner by its current path, or this balancer has no
-// valid address for it.
+// cannotTryOwner reports whether the request has tried the owner by its current path, the owner is barred, or this
+// balancer has no valid address for it.
 func (s *search) cannotTryOwner(owner core.NodeRef) bool {
 	n, h := s.node(owner), &s.request.History
 	tried := h.Tried(owner) && h.LastPath() == n.Via
-	return tried || n.Unannounced || n.Addr == ""
+	return tried || n.Barred || n.Unannounced || n.Addr == ""
 }

@@ -26,6 +26,8 @@ func moveCause(pool *core.PoolView, live *core.Live, key string, rekeyed bool) c
 	// After a binary upgrade, the old process gets only the table, without admin states or health.
 	node, listed := &pool.Nodes[at], &pool.Table.Roster[at]
 	switch {
+	case node.Barred:
+		return core.MovedByFailure
 	case node.Cut:
 		return core.MovedByDown
 	case node.AdminState == core.AdminDown || listed.Weight == 0:

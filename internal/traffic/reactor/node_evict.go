@@ -22,11 +22,14 @@ const (
 	maxEvictions = 1000
 )
 
-var errNodeLost = errors.New("node is unhealthy and has stopped sending")
+var (
+	errNodeLost   = errors.New("node is unhealthy and has stopped sending")
+	errNodeBarred = errors.New("node no longer passes the check that it must pass")
+)
 
 // evict closes long connections gracefully if their node was cut, and aborts them if it is lost.
-// Other requests to a cut node are left to finish. evict runs periodically, because such a request
-// may still become a long connection.
+// Other requests to a cut node are left to finish, unless it is barred. evict runs periodically, because
+// such a request may still become a long connection.
 func (l *loop) evict(snapshot *core.Snapshot) {
 	if len(l.longConns)+len(l.exchanges) == 0 {
 		return
@@ -37,6 +40,9 @@ func (l *loop) evict(snapshot *core.Snapshot) {
 			node := &snapshot.Pools[i].Nodes[j]
 			lost := node.Health == core.Unhealthy && node.Live.IsLost()
 			anyLost = anyLost || lost
+			if node.Cut && node.Barred && node.Live.InFlight.Load() > 0 {
+				l.failAttemptsAt(node.Live)
+			}
 			list := l.longConns[node.Live]
 			if list == nil {
 				continue
@@ -134,6 +140,26 @@ func (l *loop) failIfLost(ex *exchange) {
 	if ex.phase == phaseResponseBody && ex.node != nil && !ex.client.writeBlocked() && !ex.awaitsWorker() && ex.Attempt.Live.IsLost() {
 		defer l.recoverPanic(ex.client)
 		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errNodeLost)
+	}
+}
+
+// failAttemptsAt ends the requests that a barred node has received, as if it had reset their connections.
+func (l *loop) failAttemptsAt(live *core.Live) {
+	for i := len(l.exchanges) - 1; i >= 0; i-- {
+		if i < len(l.exchanges) && l.exchanges[i].Attempt.Live == live { // the end of one may have ended others
+			l.failAtBarredNode(l.exchanges[i])
+		}
+	}
+}
+
+func (l *loop) failAtBarredNode(ex *exchange) {
+	defer l.recoverPanic(ex.client)
+	switch {
+	case ex.node == nil || ex.awaitsWorker():
+	case ex.phase == phaseResponseHead:
+		l.failAttempt(ex, core.StageHead, core.FaultReset, errNodeBarred)
+	case ex.phase == phaseResponseBody:
+		l.failAttempt(ex, core.StageBody, core.FaultReset, errNodeBarred)
 	}
 }
 

@@ -1,0 +1,87 @@
+package control
+
+import (
+	"context"
+	"slices"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/plan/health"
+	"roost/internal/plan/outage"
+)
+
+// A new process sends traffic to nodes that it has not checked yet, so that it can serve at once. In an upgrade, it
+// first inherits the list of unhealthy nodes. Earlier releases hand over none, so it then waits for its own checks.
+
+// UnhealthyNode describes a node to the process that replaces this one. Other releases read its JSON.
+type UnhealthyNode struct {
+	Pool        core.PoolID    `json:"pool"`
+	Node        core.NodeID    `json:"node"`
+	Addr        string         `json:"address"`
+	Health      health.Summary `json:"health"`
+	Outage      outage.Summary `json:"outage"`
+	ByResponses bool           `json:"by_responses"`
+	Dead        bool           `json:"dead"`
+}
+
+// UnhealthyNodes returns Origin.Unhealthy for the next process.
+func (l *Loop) UnhealthyNodes(ctx context.Context) ([]UnhealthyNode, error) {
+	return read(ctx, l, func(w *World) []UnhealthyNode { return w.unhealthyNodes(l.opts.Clock.Now()) })
+}
+
+func (w *World) unhealthyNodes(now mono.Time) []UnhealthyNode {
+	all := []UnhealthyNode{}
+	for _, p := range w.pools {
+		for _, n := range p.nodes {
+			if n.listed && n.health.State == core.Unhealthy && n.trouble == nil { // the supervisor reports a trouble again
+				all = append(all, UnhealthyNode{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.conf.Addr, Health: n.health.Summarize(now),
+					Outage: n.outage.Summarize(), ByResponses: n.deadByResponses, Dead: n.dead})
+			}
+		}
+	}
+	return all
+}
+
+// inheritedHealth holds the findings of the previous process until their nodes are listed.
+type inheritedHealth struct {
+	nodes   map[nodeKey]UnhealthyNode
+	missing bool // there is a previous process, and it has handed over nothing
+}
+
+func inheritHealth(o *Origin) inheritedHealth {
+	h := inheritedHealth{nodes: map[nodeKey]UnhealthyNode{}, missing: o.Replacing && o.Unhealthy == nil}
+	for _, u := range o.Unhealthy {
+		h.nodes[nodeKey{u.Pool, u.Node}] = u
+	}
+	return h
+}
+
+// restoreHealth applies the findings of the previous process to a node that is listed for the first time.
+func (w *World) restoreHealth(now mono.Time, p *pool, n *node, addr string) {
+	key := nodeKey{p.conf.ID, n.conf.ID}
+	u, found := w.inherited.nodes[key]
+	delete(w.inherited.nodes, key)
+	if !found || u.Addr != addr || now.Sub(w.startedAt) >= settledAfter {
+		return
+	}
+	n.health = u.Health.Restore(now)
+	n.outage = u.Outage.Restore(now)
+	n.deadByResponses = u.ByResponses
+	n.dead = u.Dead
+}
+
+// AwaitsFirstChecks reports whether the start should wait for a health check.
+func (l *Loop) AwaitsFirstChecks(ctx context.Context) (bool, error) {
+	return read(ctx, l, (*World).awaitsFirstChecks)
+}
+
+// awaitsFirstChecks reads the views, because a result has no effect until it is published.
+func (w *World) awaitsFirstChecks() bool {
+	return slices.ContainsFunc(w.pools, func(p *pool) bool {
+		// With must_pass, the first clients would all go to the fallback, or to the first node that passes.
+		needsChecks := w.inherited.missing || p.conf.Health.MustPass
+		return needsChecks && slices.ContainsFunc(p.nodes, func(n *node) bool {
+			return w.isProbed(p, n) && p.view.Nodes[n.ref].Health == core.Checking
+		})
+	})
+}

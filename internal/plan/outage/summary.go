@@ -1,0 +1,36 @@
+package outage
+
+import (
+	"time"
+
+	"roost/internal/core/mono"
+)
+
+// Summary passes a Record on to the process that replaces this one, so that a node does not regain the sessions
+// that it has lost. Silence that has not counted yet begins anew, and so does the grace of rooms. Other releases
+// read its JSON, so the values of Symptom must not change.
+type Summary struct {
+	Symptom       Symptom       `json:"symptom"`
+	LastCheck     Symptom       `json:"last_check"`
+	GraceUsed     time.Duration `json:"grace_used"`
+	SilenceCounts bool          `json:"silence_counts"`
+}
+
+// Summarize returns the summary of r.
+func (r *Record) Summarize() Summary {
+	used := r.failures.last.Sub(r.failures.first) - r.paused
+	return Summary{Symptom: r.symptom, LastCheck: r.lastCheck, GraceUsed: min(max(used, 0), sessionGrace), SilenceCounts: r.silence.counts}
+}
+
+// Restore returns the record that s describes.
+func (s *Summary) Restore(now mono.Time) (r Record) {
+	if s.Symptom == None {
+		return r
+	}
+	r.fail(Observation{At: now, Symptom: s.Symptom, Unhealthy: true})
+	r.failures.first = now.Add(-s.GraceUsed)
+	r.lastCheck = s.LastCheck
+	r.comparedAt = now
+	r.silence.counts = s.SilenceCounts
+	return r
+}
