@@ -74,7 +74,18 @@ func startPatroni(t *testing.T) *patroniCluster {
 	}
 	c.await("replica", 2)
 	c.await("replica", 3)
+	c.awaitReplication(1)
 	return c
+}
+
+// awaitReplication waits until both replicas stream from the primary. Patroni reports them as replicas before that,
+// and a failover would then lose commits whatever the balancer does.
+func (c *patroniCluster) awaitReplication(primary int) {
+	c.t.Helper()
+	waittest.For(c.t, "both replicas stream", func() (both bool) {
+		c.query(patroniIP(primary)+":5432", "select count(*) = 2 from pg_stat_replication where state = 'streaming'", &both)
+		return both
+	})
 }
 
 func patroniIP(i int) string { return fmt.Sprint("10.0.1.", i) }

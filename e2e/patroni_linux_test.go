@@ -42,7 +42,7 @@ func TestPatroniExampleWithPatroni(t *testing.T) {
 		t.Fatalf("switchover: %s, %v; want status 200", body, err)
 	}
 	w.awaitAllAt(2)
-	c.await("replica", 1)
+	c.awaitReplication(2)
 
 	before := w.awaitAllAt(2)
 	b.upgrade(t) // the old process keeps the writers' connections, and must close them below
@@ -81,6 +81,7 @@ type sqlWriters struct {
 	servers             [6]string  // of each writer's last commit
 	commits             []string
 	failures, atReplica int
+	lastError           error
 }
 
 func startWriters(t *testing.T, c *patroniCluster) *sqlWriters {
@@ -127,6 +128,7 @@ func (w *sqlWriters) record(n int, id, server string, err error) {
 		w.atReplica++
 	default:
 		w.failures++
+		w.lastError = err
 	}
 }
 
@@ -141,7 +143,7 @@ func (w *sqlWriters) awaitAllAt(server int) (failures int) {
 		defer w.mu.Unlock()
 		failures = w.failures
 		if slices.ContainsFunc(w.servers[:], func(ip string) bool { return ip != patroniIP(server) }) {
-			return fmt.Sprintf("the writers commit at %q, want %s", w.servers, patroniIP(server))
+			return fmt.Sprintf("the writers commit at %q, want %s; last error: %v", w.servers, patroniIP(server), w.lastError)
 		}
 		return ""
 	})
