@@ -8,7 +8,7 @@ import "roost/internal/core/mono"
 //  1. At most a third of all nodes are ejected, and not the last one in service. Otherwise a function that
 //     always fails would eject its home, then the next one, and so the whole pool.
 //  2. One node may always be ejected, so that a pool of one can use its fallback.
-//  3. At most half of the remaining nodes are suspect.
+//  3. At most half of the remaining nodes are suspect. At that limit, no other node is on trial either.
 //  4. A node that the pool needs is not ejected, and does not rest; see crowding.go.
 
 // budget counts the nodes of a pool.

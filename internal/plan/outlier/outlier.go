@@ -205,7 +205,7 @@ func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	needsRest := n.failing && !p.Needs(n, now)
 	switch {
 	case !maySuspect || n.state == resting && !needsRest:
-		if n.Suspect() {
+		if n.state != trusted { // a trial takes keys away too
 			n.setShare(fullShare, now)
 		}
 	case n.state == resting:

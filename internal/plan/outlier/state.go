@@ -9,7 +9,7 @@ package outlier
 //	resting            → reduced    the rest is over
 //	resting            → trusted    its errors no longer stand out, or the pool needs it
 //	reduced            → trusted    its share is full again
-//	resting, reduced   → trusted    it is out of service, or too many nodes are suspect
+//	any other          → trusted    it is out of service, or too many nodes are suspect
 type state uint8
 
 const (

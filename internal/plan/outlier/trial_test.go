@@ -193,3 +193,18 @@ func TestSlowTrialEndsWhenOneResultLeads(t *testing.T) {
 		}
 	}
 }
+
+// The last working node is slow because it has all the load. Its keys must not be tried on the hung one.
+func TestSlowTrialEndsWhenTooManyNodesAreSuspect(t *testing.T) {
+	f := newFarm(1, 0)
+	f.nodes = f.nodes[:2]
+	working, hung := f.nodes[0], f.nodes[1]
+	working.slowTrial.unexplained = 1<<6 - 1
+	f.tick()
+	before := working.Share()
+	hung.setShare(leastShare, f.now)
+	f.tick()
+	if before != slowTrialShare || working.Share() != fullShare {
+		t.Errorf("the share went from %d to %d, want from %d to %d", before, working.Share(), slowTrialShare, fullShare)
+	}
+}
