@@ -26,6 +26,7 @@ var (
 		"TestAFifthNodeTakesAFifthOf6000Devices",
 		"TestThe3000DevicesOfADeadNodeAreServedAgain",
 		"TestSlowClientsDoNotDelayOthers",
+		"TestSlowTransfersIn128MiB",
 		"TestASplitNetworkIsServedAndHeals",
 		"TestSilentNodeDoesBoundedDamage",
 	}

@@ -52,9 +52,9 @@ type Pool struct {
 	usedBlocks bool // GetBlock was called since the last Trim
 }
 
-// bufferSizes are the size classes. They fit a partial head; most heads and small bodies; a read
-// buffer or a flow-control window, with framing; and a full write buffer.
-var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 64 << 10, BlockSize, 256 << 10}
+// bufferSizes are the size classes. They fit a partial head; most heads and small bodies; a piece of a
+// slow transfer; a read buffer or a flow-control window, with framing; and a full write buffer.
+var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 40 << 10, 64 << 10, BlockSize, 256 << 10}
 
 const (
 	// maxFreeBuffers is the maximum number of bytes retained per size class.

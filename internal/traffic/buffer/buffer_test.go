@@ -33,7 +33,7 @@ func TestFreeBlocksAreDroppedWhenUnused(t *testing.T) {
 	}
 	for i, want := range []int{50, 0} {
 		p.Trim()
-		if got := len(p.free[4].items); got != want {
+		if got := len(p.free[slices.Index(bufferSizes[:], BlockSize)].items); got != want {
 			t.Errorf("%d free blocks after trim %d, want %d", got, i+1, want)
 		}
 	}

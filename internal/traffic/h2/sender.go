@@ -17,8 +17,8 @@ type Sender struct {
 
 	takesTrailers bool // the request had TE: trailers
 	part          part
-	left          int64  // bytes left in the body or the current chunk
-	trailers      []byte // encoded trailer fields, held until the section is complete
+	left          int64   // bytes left in the body or the current chunk
+	trailers      *[]byte // encoded trailer fields, held if the section arrives in parts
 }
 
 // part is the next expected part of a message.
@@ -177,13 +177,15 @@ func (s *Sender) readChunkSize(text []byte) []byte {
 }
 
 func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
-	if len(s.trailers) == 0 && string(text) == "\r\n" {
+	if s.trailers == nil && string(text) == "\r\n" {
 		o.Frames, s.part = AppendHeader(o.Frames, Data, EndStream, s.Stream, 0), done
 		return nil
 	}
 	at := o.beginBlock()
 	fields := len(o.Frames)
-	o.Frames = append(o.Frames, s.trailers...)
+	if s.trailers != nil {
+		o.Frames = append(o.Frames, *s.trailers...)
+	}
 	var buf [64]byte
 	for len(text) > 0 {
 		var line []byte
@@ -196,7 +198,10 @@ func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
 		o.Frames = appendField(o.Frames, name, value)
 	}
 	// Hold the fields back, because a field block must be sent in one piece.
-	s.trailers, o.Frames = append(s.trailers[:0], o.Frames[fields:]...), o.Frames[:at]
+	if held := o.Frames[fields:]; len(held) > 0 {
+		s.trailers = new(bytes.Clone(held))
+	}
+	o.Frames = o.Frames[:at]
 	return nil
 }
 

@@ -140,6 +140,9 @@ func (s *epoll) Dial(to *Target) (int32, syscall.Errno) {
 		s.Close(int32(fd))
 		return 0, errno
 	}
+	if to.Small && to.Path == "" {
+		keepSmall(int32(fd))
+	}
 	return int32(fd), errno
 }
 
@@ -150,8 +153,9 @@ func bind(fd int, local *Target) syscall.Errno {
 	return errno
 }
 
-func setsockopt(fd, level, name int, value int32) {
-	syscall.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), uintptr(level), uintptr(name), uintptr(unsafe.Pointer(&value)), 4, 0)
+func setsockopt(fd, level, name int, value int32) syscall.Errno {
+	_, _, errno := syscall.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), uintptr(level), uintptr(name), uintptr(unsafe.Pointer(&value)), 4, 0)
+	return errno
 }
 
 // raw encodes the address as a sockaddr and returns its length.

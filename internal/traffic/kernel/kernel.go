@@ -30,8 +30,7 @@ type Kernel interface {
 	SocketError(fd int32) syscall.Errno
 	SetOptions(fd int32)                       // calls SetTCPOptions
 	SetKeepAlive(fd int32, idle time.Duration) // a negative value disables keep-alive
-	// LimitUnsent makes the socket refuse writes while it holds maxUnsent unsent bytes.
-	LimitUnsent(fd int32)
+	Buffers
 	// AckNow sends a delayed acknowledgement at once, on Linux.
 	AckNow(fd int32)
 	LocalAddr(fd int32) netip.AddrPort // zero for a Unix socket
@@ -50,6 +49,23 @@ type Kernel interface {
 	ShutdownWrite(fd int32) // half-closes the socket
 	Abort(fd int32)         // closes with a reset
 	Close(fd int32)
+}
+
+// Buffers controls the kernel's memory for a TCP socket.
+type Buffers interface {
+	// LimitUnsent makes the socket refuse writes while it holds that many unsent bytes. Bytes in flight do not count.
+	LimitUnsent(fd int32, bytes int)
+	// LockReceiveBuffer ends the kernel's tuning of the receive buffer, and returns the shortest round trip so far.
+	// The next three methods need a locked buffer.
+	// With evenForGood, it also locks the buffer of a distant peer on a kernel that cannot unlock it.
+	LockReceiveBuffer(fd int32, evenForGood bool) (roundTrip time.Duration, locked bool)
+	UnlockReceiveBuffer(fd int32)
+	GrowReceiveBuffer(fd int32, size int)
+	// ShrinkReceiveBuffer returns false unless the buffer is nearly full. The kernel would otherwise drop data
+	// for which it has already offered a window.
+	ShrinkReceiveBuffer(fd int32, size int) bool
+	// SocketMemory returns the bytes that are charged for both buffers.
+	SocketMemory(fd int32) int
 }
 
 // Token identifies the target of an event: the connection with this slab index and generation, or
@@ -83,6 +99,7 @@ type Target struct {
 	From   netip.Addr // source address; if zero, the kernel chooses
 	Path   string     // path of a Unix socket; if set, Addr is zero
 	Shared bool       // the connection will carry many concurrent requests
+	Small  bool       // its receive buffer starts small, and grows when it is read
 }
 
 // PipeSize is the requested pipe capacity. With half or twice this size, a 1 MiB body costs 1.2 to
@@ -104,3 +121,6 @@ type Op struct {
 	// the socket, so that the data and the FIN share a packet.
 	Last bool
 }
+
+// SmallBuffer is the receive buffer of a connection that starts small. It holds about a sender's first flight.
+const SmallBuffer = 16 << 10

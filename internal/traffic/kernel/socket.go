@@ -23,11 +23,6 @@ func SetTCPOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepInterval, keepIdle)
 }
 
-// maxUnsent limits the unsent bytes in the socket of a client's HTTP/2 session, not counting
-// bytes in flight. The kernel would otherwise buffer megabytes of a download, and every later
-// response would queue behind them.
-const maxUnsent = 128 << 10
-
 // socketOptions implements the kernel methods that are the same on all systems.
 type socketOptions struct{}
 
@@ -45,8 +40,8 @@ func (socketOptions) SetKeepAlive(fd int32, idle time.Duration) {
 	setsockopt(int(fd), unix.IPPROTO_TCP, tcpKeepInterval, int32(min(idle, maxKeepInterval)/time.Second))
 }
 
-func (socketOptions) LimitUnsent(fd int32) {
-	setsockopt(int(fd), unix.IPPROTO_TCP, tcpUnsentLimit, maxUnsent)
+func (socketOptions) LimitUnsent(fd int32, bytes int) {
+	setsockopt(int(fd), unix.IPPROTO_TCP, tcpUnsentLimit, int32(bytes))
 }
 
 func (socketOptions) AckNow(fd int32) { setsockopt(int(fd), unix.IPPROTO_TCP, tcpQuickAck, 1) }
@@ -62,6 +57,9 @@ func (to *Target) setOptions(fd int) {
 		return
 	}
 	setsockopt(fd, unix.IPPROTO_IP, ipPortRange, allPorts)
+	if to.Small {
+		startSmall(int32(fd))
+	}
 	if SetTCPOptions(fd); to.Shared {
 		SetSharedOptions(fd)
 	}

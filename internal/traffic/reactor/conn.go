@@ -7,6 +7,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/buffer"
+	"roost/internal/traffic/flow"
 	"roost/internal/traffic/kernel"
 	"roost/internal/traffic/proxy"
 )
@@ -65,6 +66,12 @@ type conn struct {
 
 	clientPort uint16
 	discarded  int32 // bytes discarded while lingering; while peeking, the proxy.SearchCost
+
+	inflow, outflow flow.Meter // see conn_flow.go
+	sizing          sizing
+	roundTripMillis uint8 // while on probation
+	unwatched       uint8 // bytes written since the last watchMemory, in units of 256
+	accounting      accounting
 }
 
 // state is a connection's current activity. It determines how events are handled.
@@ -117,6 +124,10 @@ func (l *loop) recv(c *conn, b []byte) (int, syscall.Errno) {
 	if c.isStream() {
 		return l.recvStream(c, b)
 	}
+	l.beforeRead(c)
+	if c.state != multiplexing {
+		b = b[:min(len(b), c.readLimit())]
+	}
 	if c.tls != nil {
 		return c.tls.recv(l, c, b)
 	}
@@ -142,7 +153,7 @@ func (l *loop) recvSocket(c *conn, b []byte) (int, syscall.Errno) {
 
 func (l *loop) recvKernel(c *conn, b []byte) (int, syscall.Errno) {
 	n, errno := l.kernel.Recv(c.fd, b)
-	l.bytesRead += n
+	l.noteRead(c, n, n < len(b))
 	if n == 0 && errno == 0 && c.bridged && l.bridges[c.index].broke.Load() {
 		return 0, syscall.ECONNRESET
 	}
@@ -231,6 +242,7 @@ func (l *loop) write(c *conn, a, b []byte) syscall.Errno {
 
 // writeSocket is like write, but below the TLS layer.
 func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
+	l.beforeWrite(c, len(a)+len(b))
 	if c.writeBlocked() {
 		c.output = l.buffers.Reserve(c.output, len(a)+len(b))
 		c.output.B = append(append(c.output.B, a...), b...)
@@ -255,9 +267,11 @@ func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
 	if errno != 0 && errno != syscall.EAGAIN {
 		return errno
 	}
+	l.creditDownload(c, n)
 	if n == len(a)+len(b) {
 		return 0
 	}
+	l.watchMemory(c)
 	c.output = l.buffers.Get(len(a) + len(b) - n)
 	if n < len(a) {
 		c.output.B = append(append(c.output.B, a[n:]...), b...)
@@ -385,6 +399,9 @@ func (l *loop) closeWith(c *conn, closeFD func(int32)) {
 
 // release frees a connection whose socket is closed.
 func (l *loop) release(c *conn) {
+	if c.accounting != notWatched {
+		l.transfers.changed += int64(flow.Slow.Buffer())
+	}
 	l.unlink(c)
 	l.freeInput(c)
 	l.freeOutput(c)

@@ -20,7 +20,7 @@ type slab struct {
 
 // slabChunk is the number of connections that fit in 32 KiB, the largest allocation that Go does
 // not round up. A test checks the value.
-const slabChunk = 195
+const slabChunk = 178
 
 // take returns a new connection.
 func (s *slab) take() *conn {

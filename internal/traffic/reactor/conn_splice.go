@@ -96,15 +96,20 @@ func (l *loop) spliceOnce(from, to *conn, limit int64) (n int, readErrno, writeE
 	if p == nil {
 		return 0, 0, 0, false
 	}
-	n, readErrno = l.kernel.Splice(from.fd, p.W, int(min(limit, int64(p.Size))))
+	l.beforeRead(from)
+	size := int(min(limit, int64(p.Size), int64(from.readLimit())))
+	n, readErrno = l.kernel.Splice(from.fd, p.W, size)
 	for readErrno == syscall.EINTR {
-		n, readErrno = l.kernel.Splice(from.fd, p.W, int(min(limit, int64(p.Size))))
+		n, readErrno = l.kernel.Splice(from.fd, p.W, size)
 	}
 	switch {
 	case n > 0:
 		to.pipe, p.N = p, n
-		l.bytesRead += n
-		return n, 0, l.flushPipe(to), true
+		l.noteRead(from, n, n < size)
+		l.beforeWrite(to, n)
+		writeErrno = l.flushPipe(to)
+		l.creditDownload(to, n-to.unsent())
+		return n, 0, writeErrno, true
 	case readErrno == 0:
 		readErrno = errEnd
 	case readErrno == syscall.EAGAIN:
@@ -121,6 +126,7 @@ func (l *loop) flushPipe(c *conn) syscall.Errno {
 		n, errno := l.kernel.Splice(p.R, c.fd, p.N)
 		switch {
 		case errno == syscall.EAGAIN:
+			l.watchMemory(c)
 			return 0
 		case errno == syscall.EINTR:
 			continue

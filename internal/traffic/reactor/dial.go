@@ -231,6 +231,7 @@ func (l *loop) connect(d *dialing) {
 		l.dialFailed(d, core.FaultLocal, errDescriptors)
 		return
 	}
+	d.target.Small = l.dialsSmall(d)
 	fd, errno := l.dialFromAny(&d.target, sourcesOf(d.settings))
 	if errno != 0 && errno != syscall.EINPROGRESS {
 		l.addrFailed(d, errno)

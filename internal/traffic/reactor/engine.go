@@ -63,6 +63,8 @@ type Options struct {
 	Descriptors int
 	// Memory is the process's memory limit in bytes. Zero means no limit.
 	Memory int64
+	// TotalMemory is like Memory, but includes the buffers of sockets (transfer_memory.go).
+	TotalMemory int64
 	// MemoryInUse, if not nil, measures the bytes that count against Memory (tls_schedule.go).
 	MemoryInUse func() int64
 	// StreamMemory limits the bytes that the streams of HTTP/2 clients may hold (h2_memory.go).
@@ -95,6 +97,8 @@ type Engine struct {
 	descriptors descriptorBudget
 	heldBodies  atomic.Int64 // bytes that count against Options.BodyMemory
 
+	transfersTight, transfersFull atomic.Bool // see transfer_memory.go
+
 	queues      poolQueues
 	idleReclaim warning // limits the rate of reclaimIdle
 
@@ -107,6 +111,7 @@ type Engine struct {
 
 	abuseWarnings     [abuseKinds]warning
 	memoryWarning     warning
+	transferWarning   warning
 	bodyMemoryWarning warning
 	handshakeLog      handshakeLog
 

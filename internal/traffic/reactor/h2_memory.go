@@ -64,11 +64,7 @@ func (st *stream) memory() int64 {
 	c := st.conn
 	n := silentStream + c.buffered()
 	if ex := c.exchange; ex != nil {
-		replay := len(ex.upload.replay)
-		if ex.upload.lentBuf != nil {
-			replay = max(replay, readBufSize)
-		}
-		n += len(ex.head) + ex.AuthMemory() + replay + ex.node.buffered() + ex.compression.memory()
+		n += len(ex.head) + ex.AuthMemory() + ex.upload.memory() + ex.node.buffered() + ex.compression.memory()
 		if ex.search != nil { // a held body has its own limit
 			n += ex.search.message.Size()
 		}

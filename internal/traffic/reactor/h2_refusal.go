@@ -22,7 +22,7 @@ func refusalOf(err error) proxy.LocalReply {
 		return proxy.LocalReply{Status: 400, Code: "http2_malformed", Text: string(malformed)}
 	case err == errTooManyStreams:
 		return proxy.LocalReply{Status: 503, Code: "too_many_streams", Text: err.Error()}
-	case err == errStreamMemory:
+	case err == errStreamMemory, err == errTransferMemory:
 		return proxy.LocalReply{Status: 503, Code: "out_of_resources", Text: err.Error()}
 	}
 	return proxy.LocalReply{}
@@ -39,13 +39,19 @@ func (l *loop) recordRefusal(s *session, why error) {
 	l.report(&l.spareRecord)
 }
 
-// explainRefusal corrects the record of a stream that the proxy has reset, which its exchange or
+// explainRefusal corrects the record of a stream or transfer that the proxy has reset, which its exchange or
 // tunnel saw as a client disconnect.
 func explainRefusal(r *core.Record, client *conn) {
-	if !client.isStream() || client.stream.err == nil {
+	var cause error
+	switch {
+	case client.accounting == wasShed:
+		cause = errTransferMemory
+	case client.isStream() && client.stream.err != nil:
+		cause = client.stream.err
+	default:
 		return
 	}
-	if reply := refusalOf(client.stream.err); reply.Status != 0 {
+	if reply := refusalOf(cause); reply.Status != 0 {
 		r.Status, r.Reason, r.Cause = cmp.Or(r.Status, reply.Status), reply.Code, reply.Text
 	}
 }

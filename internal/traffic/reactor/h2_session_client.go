@@ -47,7 +47,6 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	if slices.Contains(settings.Upgrades, "websocket") {
 		ours = append(ours, h2.Setting{ID: h2.EnableConnectProtocol, Value: 1})
 	}
-	l.kernel.LimitUnsent(c.fd)
 	s := l.newSession(c, ours...)
 	s.streamLimit = streamLimit(settings)
 	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout

@@ -171,7 +171,7 @@ func TestWindowsGrowToTheirLimitWhileTheyThrottleStreams(t *testing.T) {
 }
 
 func TestConnectionWindowIsSharedByPriority(t *testing.T) {
-	body := numbered(400_000)
+	body := numbered(1_000_000)
 	for _, tc := range []struct {
 		first, second, update string
 		least, most           int // the first stream's share, in percent
@@ -193,11 +193,11 @@ func TestConnectionWindowIsSharedByPriority(t *testing.T) {
 			c.WriteRawFrame(http2.FrameType(h2.PriorityUpdate), 0, 0, append([]byte{0, 0, 0, 1}, tc.update...))
 		}
 		before := len(first.body)
-		for range 10 { // longer than the send timeout of a stream
+		for range 30 { // longer than the send timeout of a stream
 			c.allow(30_000)
 			s.pass(time.Second)
 		}
-		if share := (len(first.body) - before) / 3000; share < tc.least || share > tc.most {
+		if share := (len(first.body) - before) / 9000; share < tc.least || share > tc.most {
 			t.Errorf("priorities %q and %q, update %q: the first stream got %d%%, want %d%% to %d%%", tc.first, tc.second, tc.update, share, tc.least, tc.most)
 		}
 		c.paused = false

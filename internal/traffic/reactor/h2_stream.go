@@ -202,7 +202,9 @@ func (l *loop) openWindow(st *stream) {
 		return
 	}
 	// If all received data was read within two round trips, the window is the bottleneck.
-	if st.text == nil && !l.memory.full && l.now.Sub(st.openedAt) < 2*max(s.roundTrip, minRoundTrip) {
+	limitsRate := st.text == nil && l.now.Sub(st.openedAt) < 2*max(s.roundTrip, minRoundTrip)
+	hasMemory := !l.memory.full && !l.engine.transfersTight.Load()
+	if limitsRate && hasMemory && !st.hasSlowReader() {
 		more := min(st.window, maxStreamWindow-st.window, maxGrown-s.grown)
 		st.window, s.grown, free = st.window+more, s.grown+more, free+more
 	}
@@ -224,6 +226,7 @@ func (l *loop) writeStream(c *conn, a, b []byte) syscall.Errno {
 		c.output = l.buffers.Reserve(c.output, len(a)+len(b))
 		c.output.B = append(append(c.output.B, a...), b...)
 		st.session.anyBlocked = true
+		l.watchMemory(c)
 	}
 	return 0
 }

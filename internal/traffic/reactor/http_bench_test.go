@@ -44,6 +44,10 @@ func (p *cannedKernel) Wait(events []kernel.Event, _ time.Duration, _ bool) (n i
 
 func (p *cannedKernel) SetOptions(int32) {}
 
+func (p *cannedKernel) LimitUnsent(int32, int) {}
+
+func (p *cannedKernel) LockReceiveBuffer(int32, bool) (time.Duration, bool) { return 0, false }
+
 func (p *cannedKernel) Listen(int32, kernel.Token) syscall.Errno { return 0 }
 
 func (p *cannedKernel) Watch(fd int32, t kernel.Token) syscall.Errno {

@@ -97,6 +97,9 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			l.saveInput(node, b)
 			return false
 		}
+		if l.refuseDownload(ex) {
+			return false
+		}
 		view, rest := unsafeString(b), b[ex.res.Size:]
 		node.bulk = len(b) >= prefetchSize
 		ex.Uploading = !ex.upload.complete || ex.res.Status == 101 && ex.upload.stopped
@@ -237,6 +240,14 @@ func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
 		return
 	}
 	l.arm(ex.node, more)
+}
+
+// creditDownload counts n bytes that a socket has accepted at once towards its client's rate. The client has made
+// room for them during its last wait.
+func (l *loop) creditDownload(c *conn, n int) {
+	if c.state == exchanging && c.exchange != nil {
+		c.exchange.downloadPace.Moved(int64(n), l.now)
+	}
 }
 
 // reusable reports whether the node connection can carry another request: this request was sent

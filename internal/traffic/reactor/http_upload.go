@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 )
@@ -15,7 +16,7 @@ import (
 // and loop.upload sends the rest.
 type upload struct {
 	replay    []byte             // everything sent so far, while replayable
-	replayBuf []byte             // backing array of replay, unless lentBuf is set
+	replayBuf *buffer.Buffer     // backs replay, unless lentBuf is set
 	lentBuf   *[readBufSize]byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
 	replayable   bool
@@ -38,7 +39,7 @@ const (
 )
 
 // begin starts the upload of a new exchange.
-func (u *upload) begin() { u.replay, u.replayable = u.replayBuf[:0], true }
+func (u *upload) begin() { u.replayable = true }
 
 // retry resets the upload for another attempt.
 func (u *upload) retry() { u.sent, u.stopped, u.upgrading = false, false, false }
@@ -60,15 +61,29 @@ func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte,
 	}
 	added := out[before:]
 	switch n := len(added) + len(body); {
-	case n == 0:
-	case !u.replayable || len(u.replay)+n > ex.replayLimit():
-		u.replayable = false
+	case n == 0 || !u.replayable:
+	case len(u.replay)+n > ex.replayLimit():
+		u.freeReplay(l)
 	case len(u.replay) == 0 && len(body) == n && l.lendReadBuf(u, body):
 	default:
+		u.reserve(l, n)
 		u.replay = append(append(u.replay, added...), body...)
 	}
 	u.complete = ex.ReqBody.Body.Done()
 	return out, body, used, err
+}
+
+// reserve makes room for n more bytes of replay. Its buffer comes from the pool, so that an upload that stalls
+// later does not hold it.
+func (u *upload) reserve(l *loop, n int) {
+	size := len(u.replay) + n
+	if size <= cap(u.replay) {
+		return
+	}
+	larger := l.buffers.Get(max(size, len(u.replay)/2*3))
+	replay := append(larger.B, u.replay...)
+	u.freeReplay(l)
+	u.replay, u.replayBuf, u.replayable = replay, larger, true
 }
 
 // replayLimit returns how much of the body is retained for replay. A routine GOAWAY from an HTTP/2
@@ -101,20 +116,29 @@ func (l *loop) lendReadBuf(u *upload, body []byte) bool {
 	return true
 }
 
+// memory returns the bytes that are retained for replay.
+func (u *upload) memory() int {
+	if u.lentBuf != nil {
+		return readBufSize
+	}
+	return u.replayBuf.Size()
+}
+
 // reset releases the retained body and clears the upload.
 func (u *upload) reset(l *loop) {
 	u.freeReplay(l)
-	*u = upload{replayBuf: u.replayBuf}
+	*u = upload{}
 }
 
 func (u *upload) freeReplay(l *loop) {
-	if u.lentBuf != nil {
+	switch {
+	case u.lentBuf != nil:
 		l.lentReadBufs--
 		l.freeReadBufs.Put(u.lentBuf[:], maxLentBufs)
-	} else {
-		u.replayBuf = emptied(u.replay)
+	case u.replayBuf != nil:
+		l.buffers.Put(u.replayBuf)
 	}
-	u.replay, u.lentBuf, u.replayable = nil, nil, false
+	u.replay, u.lentBuf, u.replayBuf, u.replayable = nil, nil, nil, false
 }
 
 // sendingRequest reports whether part of the request is still unsent and the node still accepts

@@ -63,6 +63,11 @@ type fakeFD struct {
 	connecting   bool
 	connectErrno syscall.Errno
 
+	// The calls of kernel.Buffers, which have no effect.
+	roundTrip                  time.Duration
+	locked                     bool
+	receiveBuffer, unsentLimit int
+
 	// An end of a pipe.
 	pipe  *fakePipe
 	write bool
@@ -244,7 +249,26 @@ func (k *fakeKernel) SetOptions(fd int32) { k.at(fd) }
 
 func (k *fakeKernel) SetKeepAlive(fd int32, _ time.Duration) { k.at(fd) }
 
-func (k *fakeKernel) LimitUnsent(fd int32) { k.at(fd) }
+func (k *fakeKernel) LimitUnsent(fd int32, bytes int) { k.at(fd).unsentLimit = bytes }
+
+func (k *fakeKernel) LockReceiveBuffer(fd int32, _ bool) (time.Duration, bool) {
+	f := k.at(fd)
+	f.locked = true
+	return f.roundTrip, true
+}
+
+func (k *fakeKernel) UnlockReceiveBuffer(fd int32) { k.at(fd).locked = false }
+
+func (k *fakeKernel) GrowReceiveBuffer(fd int32, size int) { k.at(fd).receiveBuffer = size }
+
+func (k *fakeKernel) ShrinkReceiveBuffer(fd int32, size int) bool {
+	k.at(fd).receiveBuffer = size
+	return true
+}
+
+func (k *fakeKernel) SocketMemory(fd int32) int {
+	return len(k.at(fd).in)
+}
 
 func (k *fakeKernel) AckNow(fd int32) { k.at(fd) }
 

@@ -94,7 +94,7 @@ func (l *loop) partialWrite(c *conn) {
 		c.stream.session.lastProgress, c.stream.session.lastData = l.now, l.now
 		l.markDirty(c.stream.session)
 	case responding:
-		l.arm(c, c.exchange.Settings().BodyTimeout)
+		l.arm(c, c.exchange.nodeWriteTimeout())
 	}
 }
 
@@ -200,6 +200,9 @@ func (l *loop) forceAbort(c *conn) {
 		if node := ex.node; node != nil {
 			l.untrackResponse(ex, core.FaultClientGone, errAborted)
 			ex.node, node.exchange = nil, nil
+			if c.accounting == wasShed {
+				l.abort(node) // close would leave the unsent data in the kernel
+			}
 			l.close(node)
 		}
 		if ex.snapshot == nil { // otherwise there is nothing to record yet

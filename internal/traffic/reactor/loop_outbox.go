@@ -96,5 +96,6 @@ func (l *loop) outboxSent(c *conn, n int, errno syscall.Errno) {
 		l.flushed(c)
 	default:
 		c.inOutbox = false // the socket is full, so a writability event will follow
+		l.watchMemory(c)
 	}
 }

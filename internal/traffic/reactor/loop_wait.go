@@ -41,7 +41,7 @@ func (h *heat) add(events int, now mono.Time) {
 // hasPeriodicWork reports whether housekeeping or the search for strays must look at something.
 // Connections between requests need only their deadlines.
 func (l *loop) hasPeriodicWork() bool {
-	return len(l.exchanges)+len(l.ownerDials)+len(l.waiters)+l.parked+l.throttle.waiting+len(l.memory.streams) > 0 ||
+	return len(l.exchanges)+len(l.ownerDials)+len(l.waiters)+l.parked+l.throttle.waiting+len(l.memory.streams)+len(l.transfers.watched) > 0 ||
 		l.memory.held.Load() > 0 || l.memory.full || l.strays.pending()
 }
 

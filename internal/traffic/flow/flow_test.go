@@ -1,0 +1,45 @@
+package flow
+
+import (
+	"testing"
+	"time"
+
+	"roost/internal/core/mono"
+)
+
+func TestLevelFollowsTheRate(t *testing.T) {
+	var m Meter
+	now := mono.Time(time.Hour)
+	m.Begin(Top, now)
+	if got := m.Add(300<<10, now); got != Slow {
+		t.Errorf("after a burst that only fills the buffers on the way, the level is %d, want Slow", got)
+	}
+	for _, step := range []struct {
+		perSecond int
+		want      Level
+	}{{200_000, Slow}, {1_500_000, Slow}, {3_000_000, Fast}, {1e9, Top}, {5_000_000, Top}, {1_500_000, Fast}, {1e9, Top}, {10_000, Slow}} {
+		const piece = 32 << 10
+		for end := now.Add(10 * time.Second); now < end; now = now.Add(piece * time.Second / time.Duration(step.perSecond)) {
+			m.Level = m.Add(piece, now)
+		}
+		if m.Level != step.want {
+			t.Errorf("at %d bytes a second, the level is %d, want %d", step.perSecond, m.Level, step.want)
+		}
+	}
+}
+
+func TestLevelStaysWithinItsLimit(t *testing.T) {
+	for roundTrip, want := range map[time.Duration]Level{20 * time.Microsecond: Fast, 500 * time.Microsecond: Top} {
+		var m Meter
+		if m.AddFirst(FirstBytes-1) || !m.AddFirst(1<<20) || m.Begun() {
+			t.Fatal("want Begin to be due from FirstBytes on")
+		}
+		m.Begin(Enough(roundTrip), 1)
+		for range 100 {
+			m.Level = m.Add(1<<20, 1)
+		}
+		if m.Level != want {
+			t.Errorf("with a round trip of %v, the level is %d, want %d", roundTrip, m.Level, want)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package reactor
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"roost/internal/traffic/flow"
+)
+
+const (
+	longHead      = "HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n"
+	unlimitedHead = "HTTP/1.1 200 OK\r\n\r\n"
+)
+
+func allowStalls(s *setup) { s.listener.SendTimeout = time.Hour }
+
+// stalledDownload returns a client that reads 1,000 bytes, and its node, which has sent 128 KiB after the head.
+func (s *testLoop) stalledDownload(head string, roundTrip time.Duration) (client, node *fakeFD) {
+	client = s.client(1000, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+	s.turns(5)
+	node = s.dialled[len(s.dialled)-1]
+	node.roundTrip = roundTrip
+	node.receive([]byte(head + strings.Repeat("x", 128<<10)))
+	s.turns(5)
+	return client, node
+}
+
+// readMore lets a client accept more bytes, while its node sends as many.
+func (s *testLoop) readMore(client, node *fakeFD, n int) {
+	node.receive([]byte(strings.Repeat("x", n)))
+	client.window += n
+	client.changed = true
+	s.turns(30)
+}
+
+func TestBuffersFollowTheRateOfTheClient(t *testing.T) {
+	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+	client, node := s.stalledDownload(longHead, 0)
+	want := func(when string, level flow.Level) {
+		t.Helper()
+		if !node.locked || node.receiveBuffer != level.Buffer() || client.unsentLimit != level.Piece() {
+			t.Errorf("%s: locked %v, receive buffer %d, unsent limit %d; want true, %d, %d",
+				when, node.locked, node.receiveBuffer, client.unsentLimit, level.Buffer(), level.Piece())
+		}
+	}
+	want("stalled", flow.Slow)
+	s.readMore(client, node, 1500<<10)
+	want("fast", flow.Fast)
+	s.run(10*time.Second, func() {})
+	s.readMore(client, node, 300<<10)
+	want("slow again", flow.Slow)
+}
+
+func TestDistantNodeIsLeftToTheKernelUnlessTransfersCompete(t *testing.T) {
+	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+	s.loop.engine.opts.TotalMemory = 192 << 20
+	var client, node *fakeFD
+	for i := range 10 {
+		if client, node = s.stalledDownload(longHead, 50*time.Millisecond); node.locked != (i > 8) {
+			t.Errorf("beside %d other transfers, locked = %v", i, node.locked)
+		}
+	}
+	if s.readMore(client, node, 1500<<10); node.locked {
+		t.Error("the buffer stays locked for a fast client, want it unlocked")
+	}
+}
+
+func TestSlowDistantNodeGetsNoLargerBufferWhileTransfersCompete(t *testing.T) {
+	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+	s.loop.engine.opts.TotalMemory = 64 << 20
+	for range 4 {
+		s.stalledDownload(longHead, 0)
+	}
+	for roundTrip, wantLocked := range map[time.Duration]bool{2 * time.Millisecond: true, 200 * time.Millisecond: false} {
+		client, node := s.stalledDownload(longHead, roundTrip)
+		s.run(time.Second, nil)
+		client.window += 200 << 10
+		if s.readMore(client, node, 1000); node.locked != wantLocked {
+			t.Errorf("after 128 KiB with a round trip of %v, locked = %v, want %v", roundTrip, node.locked, wantLocked)
+		}
+	}
+}
+
+func TestLargeTransfersAreRefusedNearTheMemoryLimit(t *testing.T) {
+	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+	s.loop.engine.opts.TotalMemory = 4 << 20
+	hasStatus := func(client *fakeFD, status string) bool {
+		return bytes.HasPrefix(client.out, []byte("HTTP/1.1 "+status))
+	}
+	var served []*fakeFD
+	for range 30 {
+		if client, _ := s.stalledDownload(longHead, 0); hasStatus(client, "200") {
+			served = append(served, client)
+		}
+	}
+	if r := s.last(); len(served) < 15 || len(served) > 20 || r.Status != 503 || r.Reason != "out_of_resources" {
+		t.Fatalf("%d of 30 downloads are served, and the last record is %+v; want 15 to 20, and a refusal", len(served), r)
+	}
+	upload := s.client(1000, "PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n")
+	if s.turns(5); !hasStatus(upload, "503") {
+		t.Errorf("an upload got %q, want a 503", upload.out)
+	}
+
+	// Responses without a length cannot be refused, so the newest are reset.
+	for range 10 {
+		s.stalledDownload(unlimitedHead, 0)
+	}
+	if r := s.last(); !r.Aborted || r.Reason != "out_of_resources" || served[0].closed || s.failures() != 0 {
+		t.Errorf("record %+v, oldest client closed: %v, %d node failures; want a reset of another, and 0", r, served[0].closed, s.failures())
+	}
+
+	for _, client := range served {
+		client.receiveReset()
+	}
+	if client, _ := s.stalledDownload(longHead, 0); !hasStatus(client, "200") {
+		t.Errorf("after the others have left, a download got %.40q, want a 200", client.out)
+	}
+}
