@@ -29,12 +29,18 @@ type call struct {
 	key      int
 	turn     int // of a conversation, from 0
 	dice     uint64
+	isTurn   bool
 	post     bool
 	beacon   bool    // the client closes after sending
 	fresh    bool    // the key is new to all nodes
 	broken   bool    // fails on every node
 	downtime float64 // if positive, the call crashes its process for that long
 
+	next    *call // the following turn of its conversation
+	follows bool  // it is the next of another call
+
+	began       float64 // at, unless the previous turn has ended late or early
+	ended       bool
 	tries, runs int
 	succeeded   bool
 	took        float64
@@ -78,7 +84,22 @@ func drawCalls(s *scene.Scene, seed uint64) []call {
 		}
 	}
 	slices.SortStableFunc(t.calls, func(a, b call) int { return cmp.Compare(a.at, b.at) })
+	linkTurns(t.calls)
 	return t.calls
+}
+
+// linkTurns sets next and follows. The calls of a flood may use the key of a conversation, but are no turns of it.
+func linkTurns(calls []call) {
+	last := map[int]*call{}
+	for i := range calls {
+		if c := &calls[i]; c.isTurn {
+			if previous := last[c.key]; previous != nil {
+				previous.next = c
+				c.follows = true
+			}
+			last[c.key] = c
+		}
+	}
 }
 
 func (t *traffic) drawKeys() {
@@ -124,7 +145,7 @@ func (t *traffic) addUsual(from, to, rate float64) {
 	t.arrivals(from, to, rate/meanTurns, func(at float64) {
 		t.keys++
 		for turn := range 1 + t.rnd.IntN(2*meanTurns-1) {
-			t.add(call{at: at, key: t.keys, turn: turn, work: t.Service})
+			t.add(call{at: at, key: t.keys, turn: turn, isTurn: true, work: t.Service})
 			at += 3*t.Service + (2+t.Service)*t.rnd.ExpFloat64()
 		}
 	})

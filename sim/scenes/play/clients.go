@@ -45,6 +45,9 @@ func (w *world) longestCall() float64 {
 
 // begin sends the next try of a call.
 func (w *world) begin(c *call) {
+	if c.tries == 0 {
+		c.began = w.now
+	}
 	c.tries++
 	t := &try{call: c, id: len(w.tries)}
 	w.tries = append(w.tries, t)
@@ -61,6 +64,7 @@ func (w *world) begin(c *call) {
 		t.ended = true // the node decides whether it succeeds
 		t.status = statusOK
 		t.leave()
+		w.endCall(c)
 		return
 	}
 	w.after(c.patience, func() {
@@ -80,7 +84,7 @@ func (w *world) finish(t *try, status int, cookie string) {
 	t.endedAt = w.now
 	t.status = status
 	t.succeeded = status == statusOK
-	t.took = w.now - t.at
+	t.took = w.now - t.began
 	if u := t.user; u != nil && t.holder == u.process { // otherwise a concurrent call has moved the session
 		u.cookie = cmp.Or(cookie, u.cookie)
 		if t.succeeded {
@@ -92,6 +96,16 @@ func (w *world) finish(t *try, status int, cookie string) {
 	}
 	if !t.succeeded && t.tries <= w.Scene.Retries && t.downtime == 0 {
 		w.after(0.1+(maxPause-0.1)*t.chance(forPause), func() { w.begin(t.call) })
+	} else {
+		w.endCall(t.call)
+	}
+}
+
+// endCall schedules the next turn of a conversation, whose user first reads the answer.
+func (w *world) endCall(c *call) {
+	c.ended = true
+	if next := c.next; next != nil {
+		w.after(next.at-c.at-w.Scene.Service, func() { w.begin(next) })
 	}
 }
 

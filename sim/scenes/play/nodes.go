@@ -310,9 +310,9 @@ func (p *process) end(j *job, status int) {
 		return
 	}
 	p.calls--
-	if j.beacon && status == statusOK && !j.succeeded && p.now-j.at < j.patience {
+	if j.beacon && status == statusOK && !j.succeeded && p.now-j.began < j.patience {
 		j.succeeded = true
-		j.took = p.now - j.at
+		j.took = p.now - j.began
 	}
 	p.transmit(func() {
 		if !j.closed {

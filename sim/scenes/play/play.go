@@ -114,11 +114,13 @@ func (w *world) perform(wait func(until float64)) {
 		w.every(logEvery, logEvery, w.logNodes)
 	}
 	for i := range w.calls {
-		wait(w.calls[i].at)
-		w.begin(&w.calls[i])
+		if c := &w.calls[i]; !c.follows {
+			wait(c.at)
+			w.begin(c)
+		}
 	}
 	for i := range w.calls {
-		for c := &w.calls[i]; !c.succeeded && w.now < c.at+w.longestCall(); {
+		for c := &w.calls[i]; !c.ended || !c.succeeded && w.now < c.began+w.longestCall(); {
 			wait(w.now + 1)
 		}
 	}
