@@ -93,12 +93,13 @@ type Case struct {
 type Kind string
 
 const (
-	Loaded  Kind = ""      // requests are counted and timed
-	Idle    Kind = "idle"  // memory use of Conns connections that are idle after one exchange
-	Slow    Kind = "slow"  // like Loaded, run twice: without and with Slow clients
-	Flooded Kind = "flood" // Conns connections against a limit of Limit
-	Storm   Kind = "storm" // Conns clients connect at once
-	Resting Kind = "rest"  // CPU, wake-ups and memory of a proxy without clients
+	Loaded   Kind = ""         // requests are counted and timed
+	Idle     Kind = "idle"     // memory use of Conns connections that are idle after one exchange
+	Slow     Kind = "slow"     // like Loaded, run twice: without and with Slow clients
+	Flooded  Kind = "flood"    // Conns connections against a limit of Limit
+	Storm    Kind = "storm"    // Conns clients connect at once
+	Transfer Kind = "transfer" // memory use of Conns slow transfers, including the kernel's
+	Resting  Kind = "rest"     // CPU, wake-ups and memory of a proxy without clients
 )
 
 // Front is the protocol between the clients and the proxy.
@@ -308,7 +309,7 @@ var cases = slices.Concat(ordinaryRates(), []Case{
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, Goal: Goal{CPU, 1.05, 1}},
 	{Name: "service-node-new-3", About: "a connection per 100 B GET of three instances of a node.js server, 32 at once, two cores shared by all",
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, PerRequest: true, Goal: Goal{CPU, 1.05, 1}},
-}, growthCases())
+}, transferCases(), growthCases())
 
 // body returns the first n bytes of the pattern used for all bodies. The pattern is printable and
 // has a prime period, so that lost, duplicated or swapped chunks are detected.

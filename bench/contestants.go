@@ -24,7 +24,7 @@ type contestant struct {
 	reload syscall.Signal
 	// unsupported returns why the contestant cannot run a case, based on its version output, or "" if it
 	// can. If lacks is nil, it can run all cases.
-	unsupported func(versionOutput string, c Case) string
+	unsupported func(path, versionOutput string, c Case) string
 }
 
 // setup holds the parameters for one start of a contestant.
@@ -39,6 +39,7 @@ type setup struct {
 	root          bool // running as root, so nginx would switch to a user without access to dir
 	files         int  // descriptor limit per process
 	versionOutput string
+	path          string // of the contestant
 	tls           certificate
 	self          string // path of the bench binary
 
@@ -62,7 +63,7 @@ const roostBefore = "roost-before"
 // contestants lists the contestants in the order in which each round runs them.
 var contestants = []contestant{
 	{name: "haproxy", peer: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy, reload: syscall.SIGUSR2},
-	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy, reload: syscall.SIGUSR2},
+	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy, unsupported: tunedHAProxyUnsupported, reload: syscall.SIGUSR2},
 	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, unsupported: nginxUnsupported, passive: true, reload: syscall.SIGHUP},
 	{name: "nginx-tuned", peer: true, tuned: true, bin: "nginx", ask: []string{"-V"}, start: nginx, unsupported: nginxUnsupported, passive: true, reload: syscall.SIGHUP},
 	{name: "roost", bin: "roost", ask: []string{"version"}, start: roost},
@@ -77,6 +78,8 @@ func (c contestant) takesPart(cs Case) bool {
 	switch {
 	case c.tuned && !cs.Tuned:
 		return false
+	case cs.Kind == Transfer:
+		return c.name != blindRelay && c.name != "nginx-tuned" // nginx has no limit for unsent bytes on Linux
 	case cs.Auth || cs.Gzip:
 		return c.bin == "nginx" || c.name == "roost"
 	case c.name == blindRelay:

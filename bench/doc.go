@@ -1,6 +1,7 @@
 // Bench compares the cost of proxies. It starts Roost, the peers installed on this machine
 // (HAProxy, nginx), an upstream and a load generator, each in its own process, and compares CPU per
 // request, requests per second and latency.
+// The flags -haproxy and -nginx name other builds, such as those that the script bench/peers unpacks.
 // The flag -help lists the cases, and docs/benchmarks.md has the results.
 //
 // # Method
@@ -26,6 +27,8 @@
 //     The added latency is the difference to the same load sent directly to a node, in the same round.
 //   - Memory per connection is the growth of anonymous memory after each connection has made one
 //     request and been idle for 3 s. Private memory is also anonymous memory.
+//   - Memory per transfer is all anonymous memory of the proxy, plus the data in its sockets and pipes, divided by the
+//     number of transfers.
 //   - A proxy at rest has no clients or health checks. A wake-up is a switch to one of its threads.
 //
 // The contestant "relay" copies bytes without parsing them. It is the lower bound for a proxy that

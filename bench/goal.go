@@ -26,6 +26,7 @@ const (
 	P99       Figure = "p99"        // latency
 	Size      Figure = "size"       // of a compressed body
 	Memory    Figure = "memory"     // per idle connection
+	AllMemory Figure = "all memory" // per transfer, with sockets and pipes
 	IdleCPU   Figure = "idle CPU"   // CPU time per second without traffic
 	Wakeups   Figure = "wake-ups"   // context switches of all threads per second without traffic
 	Private   Figure = "private"    // anonymous memory without traffic
@@ -45,6 +46,7 @@ var figures = map[Figure]struct {
 	P99:       {"us", 0, func(s Sample) float64 { return s.P99 }},
 	Size:      {"KiB", 2, func(s Sample) float64 { return s.Size / 1024 }},
 	Memory:    {"KiB", 2, func(s Sample) float64 { return s.Memory / 1024 }},
+	AllMemory: {"KiB", 0, func(s Sample) float64 { return (s.Memory + s.Kernel) / 1024 }},
 	IdleCPU:   {"ms/s", 2, func(s Sample) float64 { return s.IdleCPU }},
 	Wakeups:   {"/s", 1, func(s Sample) float64 { return s.Wakeups }},
 	Private:   {"MB", 1, func(s Sample) float64 { return float64(s.Private) / 1e6 }},
@@ -54,7 +56,9 @@ var figures = map[Figure]struct {
 }
 
 // relative reports whether goals for f are ratios to the better peer. Other goals are in f's unit.
-func (f Figure) relative() bool { return slices.Contains([]Figure{CPU, P50, P99, Size, AllServed}, f) }
+func (f Figure) relative() bool {
+	return slices.Contains([]Figure{CPU, P50, P99, Size, AllServed, AllMemory}, f)
+}
 
 // of returns the figure of a sample, in its unit.
 func (f Figure) of(s Sample) float64 { return figures[f].of(s) }

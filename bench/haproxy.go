@@ -7,12 +7,16 @@ import (
 )
 
 // haproxy configures HAProxy with its defaults or, if tuned, with 64 KiB buffers and splicing for
-// large bodies.
+// large bodies. For slow transfers, the tuned variant limits its unsent bytes instead, as Roost does.
 func haproxy(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
 	// HAProxy reserves two descriptors per maxconn and by default refuses to start with fewer. Most
 	// connections here need only one.
 	fmt.Fprintf(&b, "global\n  nbthread %d\n  maxconn %d\n  ulimit-n %d\n  no strict-limits\n", s.c.Threads, s.conns(), s.files)
+	if s.tuned && s.c.Kind == Transfer {
+		b.WriteString("  tune.notsent-lowat.client 16384\n  tune.notsent-lowat.server 16384\n")
+		s.tuned = false
+	}
 	if s.tuned {
 		b.WriteString("  tune.bufsize 65536\n  tune.pipesize 262144\n")
 	}
@@ -91,6 +95,15 @@ backend nodes
 		return args, map[string]string{conf: b.String(), openssl: groups}, []string{"OPENSSL_CONF=" + openssl}
 	}
 	return args, map[string]string{conf: b.String()}, nil
+}
+
+func tunedHAProxyUnsupported(_, versionOutput string, c Case) string {
+	var major, minor int
+	fmt.Sscanf(versionOutput, "HAProxy version %d.%d", &major, &minor)
+	if c.Kind == Transfer && 100*major+minor < 302 {
+		return "tune.notsent-lowat needs HAProxy 3.2"
+	}
+	return ""
 }
 
 // haproxyLog is an access log format with about the same fields as Roost's.

@@ -131,15 +131,15 @@ func TestStreamModuleIsLocatedFromConfigureArguments(t *testing.T) {
 		{"configure arguments: --modules-path=lib/modules --prefix=/opt --with-stream=dynamic", "/opt/lib/modules/ngx_stream_module.so", true},
 		{"configure arguments: --with-stream", "/usr/local/nginx/modules/ngx_stream_module.so", false},
 	} {
-		if path, dynamic := streamModule(c.output); path != c.path || dynamic != c.dynamic {
+		if path, dynamic := streamModule("", c.output); path != c.path || dynamic != c.dynamic {
 			t.Errorf("streamModule(%q) = %s, %t; want %s, %t", c.output, path, dynamic, c.path, c.dynamic)
 		}
 	}
 	for output, want := range map[string]string{"--with-stream": "", "--with-stream_ssl_module": "without", "--with-stream=dynamic --prefix=/nowhere": "not installed"} {
-		if why := nginxUnsupported(output, Case{Front: Relay}); (why == "") != (want == "") || !strings.Contains(why, want) {
+		if why := nginxUnsupported("", output, Case{Front: Relay}); (why == "") != (want == "") || !strings.Contains(why, want) {
 			t.Errorf("nginxUnsupported(%q) for a relay = %q, want %q", output, why, want)
 		}
-		if why := nginxUnsupported(output, Case{}); why != "" {
+		if why := nginxUnsupported("", output, Case{}); why != "" {
 			t.Errorf("nginxUnsupported(%q) for HTTP = %q, want \"\"", output, why)
 		}
 	}

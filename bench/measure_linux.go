@@ -19,6 +19,9 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 	if err != nil {
 		return res, err
 	}
+	if c.Kind == Transfer {
+		return h.measureTransfers(ctx, c, rounds)
+	}
 	proxy, own := h.pins(c)
 	if c.Kind == Idle || c.Kind == Flooded {
 		rounds = 1 // proxies keep allocated memory, so only the first round is meaningful

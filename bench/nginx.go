@@ -17,7 +17,7 @@ func nginx(s setup) ([]string, map[string]string, []string) {
 	if s.root {
 		b.WriteString("user root;\n")
 	}
-	if module, dynamic := streamModule(s.versionOutput); s.c.Front == Relay && dynamic {
+	if module, dynamic := streamModule(s.path, s.versionOutput); s.c.Front == Relay && dynamic {
 		fmt.Fprintf(&b, "load_module %s;\n", module)
 	}
 	accept := ""
@@ -71,7 +71,10 @@ func nginxStream(b *strings.Builder, s setup, listen string) {
 }
 
 func nginxHTTP(b *strings.Builder, s setup, listen string) {
-	b.WriteString("http {\n  keepalive_requests 1000000000;\n  client_body_buffer_size 64k;\n")
+	b.WriteString("http {\n  keepalive_requests 1000000000;\n")
+	if s.c.Kind != Transfer {
+		b.WriteString("  client_body_buffer_size 64k;\n")
+	}
 	if s.c.Realistic {
 		// Roost also buffers lines for 100 ms.
 		fmt.Fprintf(b, "  log_format json escape=json '%s';\n  access_log %s json buffer=256k flush=100ms;\n", nginxLog, s.accessLog())
@@ -88,6 +91,9 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 	if s.tuned {
 		b.WriteString("  proxy_buffering off;\n  proxy_request_buffering off;\n  proxy_buffer_size 64k;\n  proxy_buffers 8 64k;\n" +
 			"  proxy_busy_buffers_size 128k;\n")
+	}
+	if s.c.Kind == Transfer { // otherwise the bodies would go to files
+		b.WriteString("  proxy_buffering off;\n  proxy_request_buffering off;\n  client_max_body_size 0;\n")
 	}
 	if s.tuned && s.c.Streams > 0 {
 		b.WriteString("  http2_chunk_size 16k;\n")
@@ -175,7 +181,12 @@ func nginxPools(b *strings.Builder, s setup, listen string) {
 
 // streamModule finds the path of the stream module in the output of nginx -V. If dynamic is false,
 // the module is built in or absent.
-func streamModule(versionOutput string) (path string, dynamic bool) {
+func streamModule(program, versionOutput string) (path string, dynamic bool) {
+	beside := filepath.Join(filepath.Dir(program), "modules", "ngx_stream_module.so") // as the script peers leaves it
+	if _, err := os.Stat(beside); err == nil {
+		beside, _ = filepath.Abs(beside)
+		return beside, true
+	}
 	prefix, modules := "/usr/local/nginx", "modules"
 	for _, word := range strings.Fields(versionOutput) {
 		if v, ok := strings.CutPrefix(word, "--prefix="); ok {
@@ -192,11 +203,11 @@ func streamModule(versionOutput string) (path string, dynamic bool) {
 	return filepath.Join(modules, "ngx_stream_module.so"), dynamic
 }
 
-func nginxUnsupported(versionOutput string, c Case) string {
+func nginxUnsupported(program, versionOutput string, c Case) string {
 	if c.Front != Relay {
 		return ""
 	}
-	path, dynamic := streamModule(versionOutput)
+	path, dynamic := streamModule(program, versionOutput)
 	if !dynamic && !slices.Contains(strings.Fields(versionOutput), "--with-stream") {
 		return "it is built without its stream module"
 	}

@@ -73,7 +73,7 @@ func (h *harness) start(ctx context.Context, f found, c Case, ports []int, cpu i
 func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 	c.Apps = f.apps
 	if f.unsupported != nil {
-		if why := f.unsupported(f.versionOutput, c); why != "" {
+		if why := f.unsupported(f.path, f.versionOutput, c); why != "" {
 			return setup{}, errors.New(why)
 		}
 	}
@@ -87,7 +87,7 @@ func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 		cert, err = makeCertificate(dir, rsaKey)
 	}
 	return setup{dir: dir, port: port, nodes: ports, c: c, keys: f.keys, cookie: f.cookie, tuned: f.tuned, root: os.Geteuid() == 0,
-		files: h.files, versionOutput: f.versionOutput, tls: cert, self: h.self}, err
+		files: h.files, versionOutput: f.versionOutput, path: f.path, tls: cert, self: h.self}, err
 }
 
 // launch is like start, for a given setup.

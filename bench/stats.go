@@ -20,7 +20,8 @@ type Sample struct {
 	RSS      int64   `json:"rss_bytes"`
 	Others   float64 `json:"others"` // share of the machine used by other processes, a measure of noise
 
-	Memory float64 `json:"idle_bytes,omitempty"` // the proxy's user memory per idle connection
+	Memory float64 `json:"idle_bytes,omitempty"`   // the proxy's user memory per idle connection or transfer
+	Kernel float64 `json:"kernel_bytes,omitempty"` // in its sockets and pipes, per transfer
 
 	// Results with Gzip. In a case with Downloads, they describe the downloads.
 	Size       float64 `json:"compressed_bytes,omitempty"`            // mean size of a compressed body
@@ -192,6 +193,7 @@ func medians(rounds []Sample) Sample {
 		Silent:   pick(rounds, func(s Sample) int64 { return s.Silent }),
 		Kept:     pick(rounds, func(s Sample) int64 { return s.Kept }),
 	}
+	m.Kernel = pick(rounds, func(s Sample) float64 { return s.Kernel })
 	m.Size = pick(rounds, func(s Sample) float64 { return s.Size })
 	m.Compressed = pick(rounds, func(s Sample) float64 { return s.Compressed })
 	for _, s := range rounds {

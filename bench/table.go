@@ -55,6 +55,10 @@ func columns(c Case) []column {
 			number("KiB each", "%.2f", func(s Sample) float64 { return s.Memory / 1024 }), rss,
 			count("lost", func(s Sample) int64 { return s.Errors })}
 	}
+	if k == Transfer {
+		return []column{count("transfers", func(s Sample) int64 { return s.Requests }), number("KiB each", "%.0f", AllMemory.of), rounds(AllMemory),
+			number("process", "%.0f", Memory.of), number("kernel", "%.0f", func(s Sample) float64 { return s.Kernel / 1024 })}
+	}
 	if k == Flooded {
 		return []column{count("connections", func(s Sample) int64 { return s.Requests }), count("served", func(s Sample) int64 { return s.Served }),
 			count("served again", func(s Sample) int64 { return s.Kept }), count("503", func(s Sample) int64 { return s.Refused }),
@@ -113,7 +117,7 @@ func table(w io.Writer, r Result) error {
 		about += fmt.Sprintf(" (%.0f req/s)", r.Case.Rate)
 	}
 	than := "no peer to compare with"
-	if r.Case.Kind == Resting {
+	if r.Case.Kind == Resting || r.Case.Kind == Transfer {
 		than = "a new start in each round"
 	} else if r.Better != "" {
 		than = "x: ratio to " + r.Better + " in the same round"

@@ -105,6 +105,7 @@ pools: { app: { nodes: [ %s ], health: { probe: /health }, limits: { head_timeou
 	for _, factor := range []int{110, 200} {
 		rules := consistentHash("uri", factor) + "option httpchk GET /health\ntimeout server " + halfBrokenTimeout
 		fronts[fmt.Sprint("haproxy-", factor)] = serveHAProxy(t, rules, halfBrokenNodes(t, fault))
+		fronts[fmt.Sprintf("haproxy-%d-limit-3-rise-2", factor)] = serveHAProxy(t, rules+"\ndefault-server observe layer7 error-limit 3 on-error mark-down inter 2s", halfBrokenNodes(t, fault))
 		for _, limit := range []int{1, 3, 10} {
 			passive := fmt.Sprintf("\ndefault-server observe layer7 error-limit %d on-error mark-down inter 2s rise 30", limit)
 			fronts[fmt.Sprintf("haproxy-%d-limit-%d", factor, limit)] = serveHAProxy(t, rules+passive, halfBrokenNodes(t, fault))
