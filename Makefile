@@ -11,6 +11,7 @@ DOCKER ?= docker
 OUT = $(BIN)/release
 IMAGE = roost
 VERSION =
+NUMBER = $(shell sed -n 's/^const Number = "\(.*\)"/\1/p' internal/cli/buildversion/buildversion.go)
 ONLY =
 TRIAL =
 NAME =
@@ -47,10 +48,10 @@ demo: build ## compare Roost with round robin for 20 s
 image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_ARCH, without a daemon
 	@for a in $$(tr , ' ' <<<'$(IMAGE_ARCH)'); do set -x; \
 	  GOOS=linux GOARCH=$$a $(GO) build -ldflags '-s -w' -o $(BIN)/roost-linux-$$a ./cmd/roost; done
-	$(GO) run ./packaging/image -arch $(IMAGE_ARCH) -binary $(BIN)/roost-linux-ARCH -o $(BIN)/roost-image.tar
+	$(GO) run ./packaging/image -version $(or $(VERSION),v$(NUMBER)) -arch $(IMAGE_ARCH) -binary $(BIN)/roost-linux-ARCH -o $(BIN)/roost-image.tar
 
 .PHONY: release
-release: ## archives, deb, rpm, image, manifests, SBOM and checksums of a tagged commit, in OUT; see docs/dev/contributing.md
+release: ## archives, deb, rpm, image, manifests, SBOM and checksums of this commit, in OUT; see docs/dev/contributing.md
 	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)' $(if $(TRIAL),-trial)
 
 .PHONY: module
@@ -114,7 +115,7 @@ sim: ## 10,000 simulated histories each of clusters, replacements, short lives, 
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
 
 .PHONY: scenes
-scenes: ## generated scenes in which the tree is worse or better than BASE: release, a commit or haproxy; ARGS=-h lists the flags
+scenes: ## generated scenes in which the tree is worse or better than BASE: release, its number, a commit or haproxy; ARGS=-h lists the flags
 	@$(GO) build -buildvcs=false -o bin/scenes ./sim/scenes
 	@bin/scenes -base '$(BASE)' -scenes '$(SCENES)' $(ARGS)
 

@@ -28,13 +28,13 @@ import (
 
 func TestAPIIsCompatibleWithReleases(t *testing.T) {
 	now := listAPI(t, ".")
-	changelog := readFile(t, "CHANGELOG.md")
-	for _, commit := range releasetest.All() {
-		was := listAPI(t, releasetest.Source(t, commit))
+	upgrading := readFile(t, "docs/upgrading.md")
+	for _, number := range releasetest.All() {
+		was := listAPI(t, releasetest.Source(t, number))
 		for _, name := range brokenNames(was, now) {
 			// The second release broke two declarations, before there was a guard.
-			if commit != releasetest.First || !strings.Contains(changelog, "`"+strings.Fields(name)[0]+"`") {
-				t.Errorf("%s is %q, but programs for release %s expect %q", name, now[name], commit, was[name])
+			if number != releasetest.First || !strings.Contains(upgrading, "`"+strings.Fields(name)[0]+"`") {
+				t.Errorf("%s is %q, but programs for release %s expect %q", name, now[name], number, was[name])
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func TestAPIGuardFindsBreaksBehindAliases(t *testing.T) {
 
 // The deprecated types have no tests of their own, because they are a copy from this release.
 func TestAPIPassesTheTestsOfTheFrozenRelease(t *testing.T) {
-	source := releasetest.Source(t, "7803a147")
+	source := releasetest.Source(t, "0.3.0")
 	module := strings.TrimSpace(goCommand(t, ".", "list", "-m"))
 	tests := map[string]string{}
 	for _, name := range strings.Fields("attempt cluster hash names node ranges snapshot") { // table_test.go needs package place

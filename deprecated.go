@@ -7,7 +7,7 @@ import (
 	"roost/internal/compat/frozen"
 )
 
-// This file keeps the names of release 7803a147 that belonged to the engine. Add nothing to it.
+// This file keeps the names of release 0.3.0 that belonged to the engine. Add nothing to it.
 
 // The engine's types for attempts and retries.
 //

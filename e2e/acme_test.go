@@ -239,7 +239,7 @@ func TestAutomaticRSACertificateServesLegacyClients(t *testing.T) {
 
 func TestCertificatesSurviveUpgradeTrialAuthorityAndRollback(t *testing.T) {
 	t.Parallel()
-	forReleases(t, []string{"7803a147"}, func(t *testing.T, old string) { // the first release with acme
+	forReleases(t, []string{"0.3.0"}, func(t *testing.T, old string) { // the first release with acme
 		ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
 		settings := fmt.Sprintf("names: shop.test, balancer_key: %q", gossipKey(t))
 		trusted := newACMESite(t, acmetest.Options{}, ms, settings, "")

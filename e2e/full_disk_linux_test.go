@@ -62,7 +62,7 @@ func TestUpgradeOnAFullDiskMovesNoKey(t *testing.T) {
 
 func TestUpgradeFromOrToTheReleasedVersionFailsOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	const withoutHandover = "b52bd514"
+	const withoutHandover = "0.7.0"
 	forReleases(t, []string{withoutHandover}, testUpgradeFailsOnAFullDisk)
 }
 

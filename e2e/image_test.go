@@ -86,6 +86,6 @@ func makeImage(t *testing.T) madeImage {
 	im := madeImage{file: filepath.Join(dir, "roost-image.tar")}
 	bin := filepath.Join(dir, "roost-linux-"+runtime.GOARCH)
 	text, _, _ := command(t, patience, "", bin, "version")
-	im.version = strings.NewReplacer("roost ", "", "\n", "", "+", "-").Replace(text)
+	im.version, _, _ = strings.Cut(strings.Fields(text)[1], "+")
 	return im
 }

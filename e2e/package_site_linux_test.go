@@ -26,7 +26,7 @@ func buildDeb(t *testing.T) string {
 
 // releasedDeb returns a package with the binary, units and scripts of a release, and the other files of deb. The release's
 // own tool would compile for four platforms.
-func releasedDeb(t *testing.T, deb, commit, binary string) string {
+func releasedDeb(t *testing.T, deb, number, binary string) string {
 	dir := t.TempDir()
 	mustRun(t, dir, "sh", "-ec", `
 dpkg-deb --raw-extract "$0" tree
@@ -41,7 +41,7 @@ done
 chmod 644 etc/roost/roost.yaml # its group does not exist here
 rm DEBIAN/md5sums
 sed -i 's/^Version: .*/Version: 1.0.0/' DEBIAN/control
-dpkg-deb -Znone --build . ../old.deb`, deb, binary, filepath.Join(releasetest.Source(t, commit), "packaging"))
+dpkg-deb -Znone --build . ../old.deb`, deb, binary, filepath.Join(releasetest.Source(t, number), "packaging"))
 	return dir + "/old.deb"
 }
 

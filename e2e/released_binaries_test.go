@@ -10,21 +10,21 @@ import (
 
 // forReleases runs a subtest with the binary of each release that the -releases flag selects. testrun finds the tests for
 // make qualify by the name of this function.
-func forReleases(t *testing.T, commits []string, test func(t *testing.T, old string)) {
-	for _, commit := range commits {
-		if testedReleases.Has(commit) {
-			t.Run(commit, func(t *testing.T) { test(t, releasedBinary(t, commit)) })
+func forReleases(t *testing.T, numbers []string, test func(t *testing.T, old string)) {
+	for _, number := range numbers {
+		if testedReleases.Has(number) {
+			t.Run(number, func(t *testing.T) { test(t, releasedBinary(t, number)) })
 		}
 	}
 }
 
 // releasedBinary builds a release from the git history, once for all test processes of a run.
-func releasedBinary(t *testing.T, commit string) string {
+func releasedBinary(t *testing.T, number string) string {
 	t.Helper()
-	return shared(t, "roost-"+commit, func(path string) {
+	return shared(t, "roost-"+number, func(path string) {
 		build := online("CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", path,
 			"-gcflags=roost/...=-N -l -dwarf=false", "./cmd/roost") // unoptimized, which compiles faster
-		mustRun(t, releasetest.Source(t, commit), "env", build...)
+		mustRun(t, releasetest.Source(t, number), "env", build...)
 	})
 }
 

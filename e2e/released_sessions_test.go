@@ -15,7 +15,7 @@ import (
 )
 
 // lastWithoutKeeps is the last release that placed sessions by the hash of their cookie alone.
-const lastWithoutKeeps = "7803a147"
+const lastWithoutKeeps = "0.3.0"
 
 // releasedSessionsConfig follows the recipes of lastWithoutKeeps: Roost's cookie under /own, and the application's under /app.
 const releasedSessionsConfig = `

@@ -74,7 +74,7 @@ func TestUpgradesFailNoStrictRequest(t *testing.T) {
 
 func TestUpgradeFromAReleaseAndRollbackFailNoStrictRequest(t *testing.T) {
 	t.Parallel()
-	forReleases(t, []string{"7803a147"}, func(t *testing.T, old string) {
+	forReleases(t, []string{"0.3.0"}, func(t *testing.T, old string) {
 		ms := bootStrict(t, 3, "sqlite", old)
 		for _, bin := range []string{roostBinary(t), old} {
 			install(t, bin, ms[0].bin)

@@ -62,21 +62,21 @@ func TestSuitesCoverEachEndToEndTestWithEachRelease(t *testing.T) {
 	runs := map[[2]string]int{} // by test and release
 	for _, l := range []lane{smokeLane(), endToEndLane(), qualify} {
 		for _, test := range l.choose(all) {
-			for _, commit := range releasetest.All() {
-				if l.releases.Has(commit) || !slices.Contains(released, test) {
-					runs[[2]string{test, commit}]++
+			for _, number := range releasetest.All() {
+				if l.releases.Has(number) || !slices.Contains(released, test) {
+					runs[[2]string{test, number}]++
 				}
 			}
 		}
 	}
 	for _, test := range all {
-		for _, commit := range releasetest.All() {
+		for _, number := range releasetest.All() {
 			want := 1
-			if slices.Contains(released, test) && releasetest.Ends.Has(commit) {
+			if slices.Contains(released, test) && releasetest.Ends.Has(number) {
 				want = 2 // make qualify covers all releases, also those that CI has covered
 			}
-			if n := runs[[2]string{test, commit}]; n != want {
-				t.Errorf("%s with release %s is in %d suites, want %d", test, commit, n, want)
+			if n := runs[[2]string{test, number}]; n != want {
+				t.Errorf("%s with release %s is in %d suites, want %d", test, number, n, want)
 			}
 		}
 	}

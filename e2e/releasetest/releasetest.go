@@ -11,15 +11,39 @@ import (
 	"testing"
 )
 
-// First is the commit of the first release.
-const First = "2c95dba"
+// releases has the number and the commit of each release, oldest first. Append each new release here.
+const releases = `
+0.1.0 2c95dba
+0.2.0 ae14ebb
+0.3.0 7803a147
+0.4.0 eb468b0b
+0.5.0 469a57ea
+0.6.0 4b0eedb1
+0.7.0 b52bd514
+`
 
-// All returns the commits of all releases, oldest first. Append each new release here.
-func All() []string {
-	return []string{First, "ae14ebb", "7803a147", "eb468b0b", "469a57ea", "4b0eedb1", "b52bd514"}
+// First is the number of the first release.
+const First = "0.1.0"
+
+// All returns the numbers of all releases, oldest first.
+func All() (numbers []string) {
+	for row := range slices.Chunk(strings.Fields(releases), 2) {
+		numbers = append(numbers, row[0])
+	}
+	return numbers
 }
 
-// Latest returns the commit of the latest release.
+// Commit returns the commit of a release, or "" if no release has that number.
+func Commit(number string) string {
+	for row := range slices.Chunk(strings.Fields(releases), 2) {
+		if row[0] == number {
+			return row[1]
+		}
+	}
+	return ""
+}
+
+// Latest returns the number of the latest release.
 func Latest() string { return All()[len(All())-1] }
 
 // A Set selects releases, so that CI can leave some to make qualify.
@@ -31,8 +55,8 @@ const (
 )
 
 // Has reports whether the set contains a release.
-func (s Set) Has(commit string) bool {
-	return s == Every || commit == First || commit == Latest()
+func (s Set) Has(number string) bool {
+	return s == Every || number == First || number == Latest()
 }
 
 func (s Set) String() string { return string(s) }
@@ -48,8 +72,12 @@ func (s *Set) Set(name string) error {
 
 // Source extracts a release into a temporary directory. It skips the test if the history lacks the
 // commit.
-func Source(t testing.TB, commit string) (dir string) {
+func Source(t testing.TB, number string) (dir string) {
 	t.Helper()
+	commit := Commit(number)
+	if commit == "" {
+		t.Fatalf("there is no release %q", number)
+	}
 	root, dir := checkout(t, commit), t.TempDir()
 	archive := filepath.Join(t.TempDir(), "source.tar")
 	run(t, root, "git", "archive", "-o", archive, commit)
@@ -63,10 +91,10 @@ func checkout(t testing.TB, commit string) string {
 	t.Helper()
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		t.Skipf("SKIP: release %s needs git and a git checkout: %v", commit, err)
+		t.Skipf("SKIP: commit %s needs git and a git checkout: %v", commit, err)
 	}
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
-		t.Skipf("SKIP: the git history lacks release %s; in a shallow clone, run git fetch --unshallow", commit)
+		t.Skipf("SKIP: the git history lacks commit %s; in a shallow clone, run git fetch --unshallow", commit)
 	}
 	return strings.TrimSpace(string(root))
 }

@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"roost/internal/cli/buildversion"
 )
 
 // Exit codes, the same for every command.
@@ -110,9 +112,6 @@ func version() string {
 	if releaseVersion != "" {
 		return releaseVersion
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok || info.Main.Version == "" || info.Main.Version == "(devel)" {
-		return "devel"
-	}
-	return info.Main.Version
+	info, _ := debug.ReadBuildInfo()
+	return buildversion.Of(info)
 }

@@ -7,7 +7,7 @@ type Listing struct {
 	Source Source `json:"Source"`
 	Pool   PoolID `json:"Pool"`
 	// Nodes are the ready nodes. If there are none, they are the terminating nodes that still serve,
-	// because releases up to 7803a147 ignore the fields below.
+	// because releases up to 0.3.0 ignore the fields below.
 	Nodes   []Node        `json:"Nodes"`
 	Unready []UnreadyNode `json:"Unready,omitempty"`
 

@@ -118,7 +118,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	return child, nil
 }
 
-// oldReleaseJoinTime is how long release 7803a147 gets to bind the gossip port and reach its peers.
+// oldReleaseJoinTime is how long release 0.3.0 gets to bind the gossip port and reach its peers.
 // It takes up to 0.4 s.
 const oldReleaseJoinTime = 750 * time.Millisecond
 

@@ -38,7 +38,7 @@ func (r *release) goHere(args ...string) (string, error) {
 
 // build writes the binaries, man pages, completions, schema and licence list to the work directory.
 func (r *release) build() error {
-	link := "-ldflags=-s -w -X " + r.module + "/internal/cli.releaseVersion=" + r.version
+	link := "-ldflags=-s -w -X " + r.module + "/internal/cli.releaseVersion=" + r.version + r.suffix
 	for _, p := range r.platforms() {
 		fmt.Printf("building %s/%s\n", p.os, p.arch)
 		if _, err := r.goFor(p, "build", link, "-o", r.binary(p), "./cmd/roost"); err != nil {

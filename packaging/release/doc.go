@@ -5,7 +5,7 @@
 // it so, the output must not depend on the clock, the umask, the host name or paths. Timestamps
 // come from the commit, and file modes are explicit.
 //
-// Run it as make release, on a tagged commit without uncommitted changes. It needs Go, git and make.
+// Run it as make release, in a checkout without uncommitted changes. It needs Go, git and make.
 // Nothing is signed or published. The files are:
 //
 //	roost_VERSION_OS_ARCH.tar.gz   for Linux and macOS, on amd64 and arm64
@@ -18,13 +18,13 @@
 //
 // The Makefile passes these variables:
 //
-//	VERSION  the version, instead of the commit's tag
+//	VERSION  the version, instead of the commit's tag, or else the number in the source
 //	OUT      the output directory, which must be empty or absent; by default bin/release
 //	IMAGE    the image's name in the manifests
 //	ONLY     one part to build: archives, packages, image, kubernetes, sbom or goproxy
 //	TRIAL=1  compress and optimize less, to test the packaging; never publish the result
 //
-// To build from a source archive, set VERSION, and set SOURCE_DATE_EPOCH to the time of the commit.
+// To build from a source archive, set SOURCE_DATE_EPOCH to the time of the commit.
 //
 // # The module's name
 //

@@ -13,7 +13,7 @@ import (
 func main() {
 	var r release
 	flag.StringVar(&r.source, "source", ".", "the `folder` of the source")
-	flag.StringVar(&r.version, "version", "", "the `version`, such as v1.2.3; default: the tag of the commit")
+	flag.StringVar(&r.version, "version", "", "the `version`, such as v1.2.3; default: the tag of the commit, or else the number in the source")
 	flag.StringVar(&r.image, "image", "roost", "the `name` under which Kubernetes finds the image, without a tag")
 	flag.BoolVar(&r.trial, "trial", false, "save time: compress less, and do not optimize the binaries of other platforms; never publish the result")
 	flag.BoolVar(&r.native, "native", false, "build only for this machine's platform, to test archives or packages")

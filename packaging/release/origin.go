@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +21,7 @@ type origin struct {
 	source  string // source directory
 	module  string
 	version string
+	suffix  string // "+" and the commit, which binaries report unless a tag or a flag has named the version
 	time    time.Time
 	files   []string // source files
 }
@@ -38,10 +40,13 @@ func (o *origin) identify() (err error) {
 	epoch := os.Getenv("SOURCE_DATE_EPOCH")
 	if _, err = os.Stat(filepath.Join(o.source, ".git")); err == nil {
 		err = o.askGit(&epoch)
-	} else if o.version == "" || epoch == "" {
-		err = errors.New("this is no checkout, so set VERSION=v1.2.3 and SOURCE_DATE_EPOCH to the tag and the time of its commit")
+	} else if epoch == "" {
+		err = errors.New("this is no checkout, so set SOURCE_DATE_EPOCH to the time of its commit")
 	} else {
 		err = o.listFiles()
+	}
+	if err == nil && o.version == "" {
+		err = o.readVersion()
 	}
 	if err != nil {
 		return err
@@ -57,6 +62,22 @@ func (o *origin) identify() (err error) {
 	return nil
 }
 
+// versionFile is in Roost's own module, which this one does not import.
+const versionFile = "internal/cli/buildversion/buildversion.go"
+
+func (o *origin) readVersion() error {
+	text, err := os.ReadFile(filepath.Join(o.source, versionFile))
+	if err != nil {
+		return err
+	}
+	match := regexp.MustCompile(`(?m)^const Number = "(.*)"`).FindSubmatch(text)
+	if match == nil {
+		return fmt.Errorf("%s lacks the constant Number", versionFile)
+	}
+	o.version = "v" + string(match[1])
+	return nil
+}
+
 func (o *origin) askGit(epoch *string) error {
 	changed, err := o.run(nil, "git", "status", "--porcelain")
 	if err != nil {
@@ -67,10 +88,17 @@ func (o *origin) askGit(epoch *string) error {
 	}
 	if o.version == "" {
 		tags, err := o.run(nil, "git", "-c", "versionsort.suffix=-", "tag", "--points-at=HEAD", "--sort=-version:refname", "--list", "v*")
-		o.version, _, _ = strings.Cut(tags, "\n")
-		if o.version == "" {
-			return errors.Join(errors.New("this commit has no tag like v1.2.3: tag it, or set VERSION"), err)
+		if err != nil {
+			return err
 		}
+		o.version, _, _ = strings.Cut(tags, "\n")
+	}
+	if o.version == "" {
+		commit, err := o.run(nil, "git", "rev-parse", "HEAD")
+		if err != nil {
+			return err
+		}
+		o.suffix = "+" + commit[:8]
 	}
 	if *epoch == "" {
 		*epoch, err = o.run(nil, "git", "log", "-1", "--no-show-signature", "--format=%ct")

@@ -33,7 +33,7 @@ func TestIdentifyRequiresAValidVersionAndACleanTree(t *testing.T) {
 	git("init")
 	git("add", ".")
 	git("commit", "-m", "first")
-	refused("", "no tag")
+	refused("", versionFile)
 	for _, version := range []string{"1.2.3", "v1.2", "v1.2.3+x", "v1.2.3 -X a=b"} {
 		refused(version, "not a version")
 	}
@@ -42,6 +42,16 @@ func TestIdentifyRequiresAValidVersionAndACleanTree(t *testing.T) {
 	o := origin{source: dir}
 	if err := o.identify(); err != nil || o.version != "v1.2.3" || o.time.Unix() != 1700000000 || !slices.Equal(o.files, []string{"go.mod"}) {
 		t.Errorf("identify = %v with origin %+v, want version v1.2.3, Unix time 1700000000 and only go.mod", err, o)
+	}
+	folder := filepath.Dir(versionFile)
+	if err := os.CopyFS(filepath.Join(dir, folder), os.DirFS(filepath.Join("../..", folder))); err != nil {
+		t.Fatal(err)
+	}
+	git("add", ".")
+	git("commit", "-m", "without a tag")
+	o = origin{source: dir}
+	if err := o.identify(); err != nil || o.version == "v1.2.3" || len(o.suffix) != 9 {
+		t.Errorf("identify without a tag = %v with origin %+v, want the version of the source, and a commit", err, o)
 	}
 	write("stray.go")
 	refused("", "stray.go")

@@ -106,9 +106,9 @@ func (c *cluster) check(most bounds) {
 	}
 }
 
-// releasedMoves returns the moves per key that release eb468b0b makes in the current test.
+// releasedMoves returns the moves per key that release 0.4.0 makes in the current test.
 func (c *cluster) releasedMoves() float64 {
-	text, err := os.ReadFile("testdata/eb468b0b.txt")
+	text, err := os.ReadFile("testdata/0.4.0.txt")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -192,7 +192,7 @@ func forEachKeeps(t *testing.T, balancers int, test func(*cluster)) {
 	}
 }
 
-// Each step looks like a scale-out and a scale-in. Release eb468b0b moves a cache's keys 1.607 times.
+// Each step looks like a scale-out and a scale-in. Release 0.4.0 moves a cache's keys 1.607 times.
 func TestSlowRolloutMovesOnlyTheKeysOfACacheTwice(t *testing.T) {
 	forEachKeeps(t, 1, func(c *cluster) {
 		most := bounds{1 + 1.0/4, maxFullest}

@@ -33,7 +33,7 @@ func acceptedTrades(list, base string) (map[uint64]bool, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %q: %w", acceptedFile, line, err)
 		}
-		if strings.HasPrefix(base, words[0]) {
+		if base == words[0] {
 			accepted[id] = true
 		}
 	}

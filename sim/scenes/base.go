@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -80,25 +81,25 @@ func buildBase(name string) (string, error) {
 	return binary, err
 }
 
-// commitOf returns the commit for a base. Release 469a57ea has no simulator, but the first commit with one
+// commitOf returns the commit for a base. Release 0.5.0 has no simulator, but the first commit with one
 // chooses nodes by the same rules.
 func commitOf(name string) (string, error) {
-	commit := name
 	if name == "release" {
-		commit = releasetest.Latest()
+		name = releasetest.Latest()
 	}
+	commit := cmp.Or(releasetest.Commit(name), name)
 	_, err := command("git", "cat-file", "-e", commit+":"+folder)
 	switch {
 	case err == nil:
 		return commit, nil
-	case strings.HasPrefix(commit, "469a57ea"):
+	case name == "0.5.0":
 		added, err := command("git", "log", "--diff-filter=A", "--format=%H", "--", folder+"/"+gateFigures)
 		if commits := strings.Fields(added); len(commits) > 0 {
 			return commits[len(commits)-1], err
 		}
 		return "", fmt.Errorf("the git history lacks the first commit with %s; in a shallow clone, run git fetch --unshallow", folder)
 	}
-	return "", fmt.Errorf("want release, haproxy, jitter, a checkout, or a commit that has %s: %w", folder, err)
+	return "", fmt.Errorf("want release, haproxy, jitter, a checkout, or a release number or commit that has %s: %w", folder, err)
 }
 
 func isModel(path string, d fs.DirEntry) bool {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestADryRunNeverBecomesAChange(t *testing.T) {
-	older := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // responds like release 2c95dba
+	older := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // responds like release 0.1.0
 		if !r.URL.Query().Has("dry_run") {
 			t.Errorf("%s %s lacks dry_run, so it would make the change", r.Method, r.URL)
 		}

@@ -12,7 +12,7 @@ import (
 	"roost/internal/cluster/certs/renewal"
 )
 
-// keptSuffix is not ".pem", so that release 7803a147 ignores the files.
+// keptSuffix is not ".pem", so that release 0.3.0 ignores the files.
 const keptSuffix = ".kept"
 
 type keptID struct{ name, directory string }

@@ -19,7 +19,7 @@ import (
 
 const (
 	// pollEvery is how often a balancer with due orders compares with peers that announce no version, as
-	// release 7803a147 does not.
+	// release 0.3.0 does not.
 	pollEvery = 10 * time.Second
 	// compareEvery is how often all peers are compared regardless.
 	compareEvery = time.Hour

@@ -26,8 +26,8 @@ var errUnsupported = errors.New("request type is not supported by this version")
 
 // isUnsupported reports whether a request failed because the peer's release does not know it.
 func isUnsupported(err error) bool {
-	const before7803a147 = "this version does not know what is asked"
-	return errors.Is(err, gossip.ErrRefused) && (strings.HasSuffix(err.Error(), errUnsupported.Error()) || strings.HasSuffix(err.Error(), before7803a147))
+	const oldText = "this version does not know what is asked" // before release 0.3.0
+	return errors.Is(err, gossip.ErrRefused) && (strings.HasSuffix(err.Error(), errUnsupported.Error()) || strings.HasSuffix(err.Error(), oldText))
 }
 
 func (p *Peers) fetchEdits(ctx context.Context, f catchup.Fetch) error {

@@ -1,4 +1,4 @@
-// Package frozen is a copy of the engine's types as release 7803a147 exported them. Package roost
+// Package frozen is a copy of the engine's types as release 0.3.0 exported them. Package roost
 // keeps their names as deprecated aliases, so that programs written for a release still compile.
 //
 // Roost itself does not use this package. Do not change or extend it: the current types are in

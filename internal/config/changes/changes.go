@@ -16,7 +16,7 @@
 //	content    show a hash instead of the text; a core.Secret is always shown as a fingerprint
 //	custom     code in this package writes the text, usually from several fields
 //
-// A setting that release 7803a147 does not have joins the digest only while its field is not zero.
+// A setting that release 0.3.0 does not have joins the digest only while its field is not zero.
 // So the zero value must stand for the default, or files that do not use the setting would get
 // different digests in old and new balancers.
 package changes

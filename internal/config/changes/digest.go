@@ -10,7 +10,7 @@ import (
 	"roost/internal/core"
 )
 
-// releasedSettings returns the settings of a kind of part that are in the digest of release 7803a147,
+// releasedSettings returns the settings of a kind of part that are in the digest of release 0.3.0,
 // in its order, or "" if the digest does not cover that kind. A value after = is left out.
 //
 // These lists are frozen, as are the texts of these settings' values. Otherwise balancers of

@@ -43,7 +43,7 @@ func TestDigestOfAllReleasedSettingsIsFrozen(t *testing.T) {
 	service := parse(t, `{ pools: { p: { service: shop } }, services: { shop: { command: [ "true" ], port: 3000 } } }`)
 	for want, cfg := range map[string]*core.Config{"dd15ee9c7a28": cfg, "2ab3aa6bfc99": service} {
 		if got := ClusterDigest(cfg).String(); got != want {
-			t.Errorf("the digest is %s, but release 7803a147 computes %s", got, want)
+			t.Errorf("the digest is %s, but release 0.3.0 computes %s", got, want)
 		}
 	}
 }

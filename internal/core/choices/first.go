@@ -8,7 +8,7 @@ import (
 
 // A balancer asks its peers about an unknown session before it chooses a node. It chooses by load only
 // if all have responded, and none has asked about the same key. Any later question finds the choice.
-// If two balancers ask each other, both go by the table, as releases up to 469a57ea always do.
+// If two balancers ask each other, both go by the table, as releases up to 0.5.0 always do.
 
 // PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
 func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool {

@@ -13,7 +13,7 @@ import (
 const (
 	// perPage is about the most entries in a response, so that a fetch delays no recall for long.
 	perPage = 1 << 14
-	// maxUnpaged is the same for releases up to eb468b0b, whose tables have little room for more. That
+	// maxUnpaged is the same for releases up to 0.4.0, whose tables have little room for more. That
 	// release recalls the other sessions as they are used.
 	maxUnpaged = 1 << 18
 	// maxBacklog is the number of updates, of all pools, that can be resent. Their keys take at most 2 MiB.
@@ -41,7 +41,7 @@ const (
 )
 
 // Encode returns the encoded batch. It follows resentPrefix if Resent is set, or pagePrefix and Next as
-// a varint if Next is set. The requests of releases up to eb468b0b lead to neither.
+// a varint if Next is set. The requests of releases up to 0.4.0 lead to neither.
 func (r Response) Encode() []byte {
 	var head []byte
 	if r.Resent {

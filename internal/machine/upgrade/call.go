@@ -29,7 +29,7 @@ type calls struct {
 }
 
 // Call sends a request and waits for the reply. Another goroutine must be calling Receive. Releases
-// up to 7803a147 never reply.
+// up to 0.3.0 never reply.
 func (l *Link) Call(ctx context.Context, request []byte) ([]byte, error) {
 	id := rand.Uint64()
 	reply := l.calls.add(id)

@@ -14,7 +14,7 @@ import (
 // A new process cannot observe sleeping groups or the original nodes of displaced groups. It gets
 // that history from the previous process (Origin.Histories) and from the other balancers.
 
-// Histories is the message in which releases up to 7803a147 send their histories to balancers that have
+// Histories is the message in which releases up to 0.3.0 send their histories to balancers that have
 // just become reachable. They cannot be asked for them.
 type Histories struct {
 	// For lists the intended recipients. Gossip also delivers a member's last message to processes

@@ -110,12 +110,12 @@ type Question struct {
 	Keys   bool          `json:"Keys,omitempty"`   // get its gossip key fingerprints as JSON, encryption key first
 	Forget core.MemberID `json:"Forget,omitempty"` // remove a voter permanently; the response is empty
 
-	// Releases up to 7803a147 do not support these two. The responses are JSON.
+	// Releases up to 0.3.0 do not support these two. The responses are JSON.
 	Addresses    control.NodeNames `json:"Addresses,omitempty"`    // get these nodes, as control.Addresses
 	GroupHistory bool              `json:"GroupHistory,omitempty"` // get its histories, as an array of moves.History
 
 	// HistoryAfter limits the response to GroupHistory to one page of the pools with greater IDs.
-	// Releases up to eb468b0b ignore it.
+	// Releases up to 0.4.0 ignore it.
 	HistoryAfter *core.PoolID `json:"HistoryAfter,omitempty"`
 
 	// Announced gets the status of the requesting agent's services, as a JSON array of

@@ -2,7 +2,7 @@
 //
 // A value has the time of issue in Unix seconds (8 hex digits), a random number (16), a dot, and
 // the core.CookieTag of the node (12). It is not signed, because a client gains nothing by choosing
-// its node. Release 7803a147 issued 32 random digits instead, which are an ordinary key.
+// its node. Release 0.3.0 issued 32 random digits instead, which are an ordinary key.
 package sticky
 
 import (

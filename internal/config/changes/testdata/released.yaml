@@ -1,4 +1,4 @@
-# Uses the settings that the digest of release 7803a147 covers. Do not edit: a test has the digest that the release computes for it.
+# Uses the settings that the digest of release 0.3.0 covers. Do not edit: a test has the digest that the release computes for it.
 cluster: shop
 listeners:
   web: { address: ":1080" }
