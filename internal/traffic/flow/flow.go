@@ -34,8 +34,6 @@ const (
 	// From Distant on, a round trip is long enough for the kernel's own measurement, and any delay in the growth of the
 	// receive buffer would slow transfers.
 	Distant = time.Millisecond
-	// Up to fastEnough, the buffer of level Fast allows about 10 Gbit/s.
-	fastEnough = 200 * time.Microsecond
 )
 
 // Buffer returns the size of the receive buffer.
@@ -49,12 +47,12 @@ func (l Level) Piece() int {
 	return l.Buffer() / 2
 }
 
-// Enough returns the level above which a path with the given round trip gets no faster.
-func Enough(roundTrip time.Duration) Level {
-	if roundTrip <= fastEnough {
-		return Fast
+// threshold returns the bytes in one period from which a socket gets the level. It keeps the level down to half as many.
+func (l Level) threshold() int {
+	if l == Top {
+		return 8 << 20 // more than the grown receive buffer of a slow reader absorbs
 	}
-	return Top
+	return l.Buffer()
 }
 
 // Meter measures one direction of a socket. It is small, because each idle connection has two. The zero value has seen no data.
@@ -62,11 +60,11 @@ type Meter struct {
 	count  uint16 // KiB in this period; until Begin, bytes in all
 	period uint16
 	Level  Level
-	Limit  Level // the highest level; Slow until Begin
+	begun  bool
 }
 
 // Begun reports whether Begin was called.
-func (m *Meter) Begun() bool { return m.Limit != Slow }
+func (m *Meter) Begun() bool { return m.begun }
 
 // AddFirst counts bytes before Begin, and reports whether that is due.
 func (m *Meter) AddFirst(n int) bool {
@@ -74,9 +72,9 @@ func (m *Meter) AddFirst(n int) bool {
 	return m.count >= FirstBytes
 }
 
-// Begin starts the measurement. limit must be above Slow.
-func (m *Meter) Begin(limit Level, now mono.Time) {
-	m.Limit = limit
+// Begin starts the measurement.
+func (m *Meter) Begin(now mono.Time) {
+	m.begun = true
 	m.count >>= 10
 	m.period = uint16(now >> periodBits)
 }
@@ -86,13 +84,13 @@ func (m *Meter) Add(n int, now mono.Time) Level {
 	want := m.Level
 	if period := uint16(now >> periodBits); period != m.period {
 		perPeriod := (int(m.count) << 10) / int(period-m.period)
-		for want > Slow && perPeriod < want.Buffer()/2 {
+		for want > Slow && perPeriod < want.threshold()/2 {
 			want--
 		}
 		m.period, m.count = period, 0
 	}
 	m.add(n >> 10)
-	if want < m.Limit && (int(m.count)<<10) >= (want+1).Buffer() {
+	if want < Top && (int(m.count)<<10) >= (want+1).threshold() {
 		want++
 	}
 	return want

@@ -17,6 +17,8 @@ type sizing uint8
 const (
 	byKernel sizing = iota
 	byLevel         // the peer is near
+	// awaitingMemory keeps the buffer of a near peer at its first size, which may be small, while memory is tight.
+	awaitingMemory
 	// onProbation keeps the buffer of a distant peer at its first size, because many transfers compete for memory. The
 	// kernel takes over once the transfer is fast, or once the buffer limits it after probationTime.
 	onProbation
@@ -59,6 +61,11 @@ func (l *loop) noteRead(c *conn, n int, emptied bool) {
 		}
 		return
 	}
+	if c.sizing == awaitingMemory && l.mayGrow(flow.Slow) {
+		c.sizing = byLevel
+		l.kernel.GrowReceiveBuffer(c.fd, flow.Slow.Buffer())
+		l.transfers.changed += int64(flow.Slow.Buffer())
+	}
 	if want := m.Add(n, l.now); want > m.Level && l.mayGrow(want) {
 		m.Level = want
 		if c.sizing == byLevel {
@@ -87,7 +94,7 @@ func (l *loop) checkProbation(c *conn, emptied bool) {
 }
 
 func (l *loop) beginInflow(c *conn) {
-	c.inflow.Begin(flow.Fast, l.now)
+	c.inflow.Begin(l.now)
 	if c.state == multiplexing { // it is always read at once, and its windows limit its streams
 		return
 	}
@@ -100,9 +107,10 @@ func (l *loop) beginInflow(c *conn) {
 		l.kernel.GrowReceiveBuffer(c.fd, flow.Slow.Buffer()) // it may have started small
 	}
 	switch {
+	case roundTrip < flow.Distant && tight:
+		c.sizing = awaitingMemory
 	case roundTrip < flow.Distant:
 		c.sizing = byLevel
-		c.inflow.Limit = flow.Enough(roundTrip)
 	case tight || l.transfersCompete():
 		c.sizing = onProbation
 		c.roundTripMillis = uint8(min(roundTrip.Milliseconds(), math.MaxUint8))
@@ -131,7 +139,7 @@ func (l *loop) beforeWrite(c *conn, n int) {
 	}
 	if !m.Begun() {
 		if m.AddFirst(n) {
-			m.Begin(flow.Top, l.now)
+			m.Begin(l.now)
 			l.limitUnsent(c)
 		}
 		return

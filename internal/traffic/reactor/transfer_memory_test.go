@@ -118,3 +118,24 @@ func TestLargeTransfersAreRefusedNearTheMemoryLimit(t *testing.T) {
 		t.Errorf("after the others have left, a download got %.40q, want a 200", client.out)
 	}
 }
+
+func TestNearNodeGetsItsBufferOnceMemoryIsNoLongerTight(t *testing.T) {
+	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+	s.loop.engine.opts.TotalMemory = 16 << 20
+	var others []*fakeFD
+	for range 55 {
+		client, _ := s.stalledDownload(longHead, 0)
+		others = append(others, client)
+	}
+	client, node := s.stalledDownload(longHead, 0)
+	if s.readMore(client, node, 64<<10); node.receiveBuffer != 0 {
+		t.Fatalf("while memory is tight, the receive buffer has grown to %d", node.receiveBuffer)
+	}
+	for _, other := range others {
+		other.receiveReset()
+	}
+	s.run(time.Second, nil)
+	if s.readMore(client, node, 64<<10); node.receiveBuffer != flow.Slow.Buffer() {
+		t.Errorf("after the others have left, the receive buffer is %d, want %d", node.receiveBuffer, flow.Slow.Buffer())
+	}
+}
