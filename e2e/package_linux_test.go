@@ -35,6 +35,7 @@ func TestPackageUnderSystemd(t *testing.T) {
 			scenario(newPackageSite(t, debian, deb), t)
 		})
 	}
+	t.Run("page on upgrading", func(t *testing.T) { followPageOnUpgrading(t, debian, deb) })
 	all := releasetest.All()
 	forReleases(t, all[len(all)-2:], func(t *testing.T, binary string) {
 		t.Parallel()

@@ -8,10 +8,9 @@ import (
 	"roost/e2e/releasetest"
 )
 
-// TestPageOnUpgrading runs the commands of docs/upgrading.md under systemd.
-func TestPageOnUpgrading(t *testing.T) {
+// followPageOnUpgrading runs the commands of docs/upgrading.md under systemd.
+func followPageOnUpgrading(t *testing.T, debian, deb string) {
 	t.Parallel()
-	debian, deb := newDebian(t), buildDeb(t)
 	commands := func(heading string) string {
 		_, section, _ := strings.Cut(readText(t, "../docs/upgrading.md"), "## "+heading+"\n")
 		_, block, _ := strings.Cut(section, "```sh\n")
