@@ -164,6 +164,7 @@ func (l *loop) startLinger(c *conn) {
 	c.state = lingering
 	l.freeInput(c)
 	c.discarded = 0
+	l.kernel.LockReceiveBuffer(c.fd, true) // discarding would look like a fast transfer, and grow the buffer
 	l.arm(c, lingerFor)
 	if !c.writeBlocked() {
 		l.closeWrite(c)

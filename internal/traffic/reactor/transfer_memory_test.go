@@ -102,6 +102,9 @@ func TestLargeTransfersAreRefusedNearTheMemoryLimit(t *testing.T) {
 	if s.turns(5); !hasStatus(upload, "503") {
 		t.Errorf("an upload got %q, want a 503", upload.out)
 	}
+	if !upload.locked {
+		t.Error("the receive buffer of the refused upload can still grow, want it locked")
+	}
 
 	// Responses without a length cannot be refused, so the newest are reset.
 	for range 10 {
