@@ -17,7 +17,8 @@ type sizing uint8
 const (
 	byKernel sizing = iota
 	byLevel         // the peer is near
-	// awaitingMemory keeps the buffer of a near peer at its first size, which may be small, while memory is tight.
+	// awaitingMemory is for a near peer that began while memory was tight. Its buffer keeps its first size, which may be
+	// small, until the transfer is fast or the default size fits.
 	awaitingMemory
 	// onProbation keeps the buffer of a distant peer at its first size, because many transfers compete for memory. The
 	// kernel takes over once the transfer is fast, or once the buffer limits it after probationTime.
@@ -61,14 +62,14 @@ func (l *loop) noteRead(c *conn, n int, emptied bool) {
 		}
 		return
 	}
-	if c.sizing == awaitingMemory && l.mayGrow(flow.Slow) {
+	if c.sizing == awaitingMemory && l.fitsDefaultBuffers() {
 		c.sizing = byLevel
 		l.kernel.GrowReceiveBuffer(c.fd, flow.Slow.Buffer())
-		l.transfers.changed += int64(flow.Slow.Buffer())
 	}
 	if want := m.Add(n, l.now); want > m.Level && l.mayGrow(want) {
 		m.Level = want
-		if c.sizing == byLevel {
+		if c.sizing == byLevel || c.sizing == awaitingMemory {
+			c.sizing = byLevel
 			l.kernel.GrowReceiveBuffer(c.fd, want.Buffer())
 		}
 	}

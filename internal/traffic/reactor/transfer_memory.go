@@ -214,6 +214,13 @@ func (l *loop) dialsSmall(d *dialing) bool {
 	return !d.http2 && !l.fitsInAQuarter(awaited, flow.Slow.Buffer())
 }
 
+// fitsDefaultBuffers reports whether a receive buffer that has stayed small may get the default size. It also counts the
+// transfers, because a measurement sees such buffers only once they have filled.
+func (l *loop) fitsDefaultBuffers() bool {
+	transfers := int64(len(l.transfers.watched) * len(l.engine.loops))
+	return !l.engine.transfersTight.Load() && l.fitsInAQuarter(transfers, flow.Slow.Buffer())
+}
+
 // transfersCompete reports whether there are too many transfers to let the kernel size their buffers.
 func (l *loop) transfersCompete() bool {
 	return !l.fitsInAQuarter(int64(len(l.transfers.watched)*len(l.engine.loops)), grownBuffer)

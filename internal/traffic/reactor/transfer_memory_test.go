@@ -134,7 +134,18 @@ func TestNearNodeGetsItsBufferOnceMemoryIsNoLongerTight(t *testing.T) {
 	if s.readMore(client, node, 64<<10); node.receiveBuffer != 0 {
 		t.Fatalf("while memory is tight, the receive buffer has grown to %d", node.receiveBuffer)
 	}
-	for _, other := range others {
+	for _, other := range others[35:] {
+		other.receiveReset()
+	}
+	for _, other := range others[:35] {
+		other.window += 64 << 10
+		other.changed = true
+	}
+	s.run(time.Second, nil)
+	if s.readMore(client, node, 64<<10); node.receiveBuffer != 0 || s.loop.engine.transfersTight.Load() {
+		t.Fatalf("beside 35 transfers, the receive buffer is %d; want no growth, although memory is not tight", node.receiveBuffer)
+	}
+	for _, other := range others[:35] {
 		other.receiveReset()
 	}
 	s.run(time.Second, nil)
