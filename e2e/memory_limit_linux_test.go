@@ -53,9 +53,10 @@ pools: { app: { nodes: [ %q ], health: { probe: none }, limits: { connect_timeou
 		path            string
 		clients, served int64
 	}{{"/file", 200, 200}, {"/file", 2000, 100}, {"/stream", 2000, 100}, {"/upload", 2000, 100}, {"/file", 200, 200}} {
-		crowd := slowCrowd{piece: 20 << 10}
+		crowd := slowCrowd{piece: 20 << 10, laterPause: 500 * time.Millisecond}
 		if load.clients > 200 { // at the full rate, an emulated CPU would be slower than its clients
 			crowd.piece, crowd.dialer.Control = 6<<10, receive32KiB
+			crowd.laterPause = 5 * time.Second
 		}
 		stop := crowd.start(t, b.addr, load.path, load.clients)
 		waittest.Within(t, 10*time.Minute, func() string {
@@ -123,6 +124,7 @@ func (l smallBuffers) Accept() (net.Conn, error) {
 // slowCrowd counts clients that download two pieces a second, or upload to a node that reads nothing.
 type slowCrowd struct {
 	piece          int64
+	laterPause     time.Duration // between the pieces of a download that counts as served
 	dialer         net.Dialer
 	served, failed atomic.Int64
 }
@@ -181,6 +183,7 @@ func (c *slowCrowd) download(conn net.Conn, path string) {
 	}
 	if read(12) {
 		c.served.Add(1)
+		tick = time.Tick(c.laterPause)
 		read(endless)
 		c.served.Add(-1)
 	}
