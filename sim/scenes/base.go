@@ -16,6 +16,8 @@ import (
 const (
 	// folder is the place of the simulator in a checkout.
 	folder = "sim/scenes"
+	// releases is the package with the table of releases, which the simulator imports.
+	releases = "e2e/releasetest"
 	// gateFigures came with the first commit that has the whole simulator.
 	gateFigures = "testdata/figures.txt"
 )
@@ -61,7 +63,7 @@ func buildBase(name string) (string, error) {
 	defer os.RemoveAll(dir)
 	archive := filepath.Join(dir, "source.tar")
 	if _, notFolder := os.Stat(filepath.Join(name, "go.mod")); notFolder == nil {
-		_, err = command("tar", "-C", name, "-cf", archive, "go.mod", "go.sum", "internal", "e2e/releasetest", folder)
+		_, err = command("tar", "-C", name, "-cf", archive, "go.mod", "go.sum", "internal", folder)
 	} else if name, err = commitOf(name); err == nil {
 		_, err = command("git", "archive", "-o", archive, name)
 	}
@@ -114,6 +116,12 @@ func isShared(path string, d fs.DirEntry) bool {
 
 // copyModels replaces the simulator in another checkout with ours, except for the files that connect Roost.
 func copyModels(checkout string) error {
+	if err := os.RemoveAll(filepath.Join(checkout, releases)); err != nil {
+		return err
+	}
+	if err := os.CopyFS(filepath.Join(checkout, releases), os.DirFS(releases)); err != nil {
+		return err
+	}
 	err := filepath.WalkDir(filepath.Join(checkout, folder), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !isShared(path, d) {
 			return err

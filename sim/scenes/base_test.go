@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"roost/e2e/releasetest"
 )
 
 // The models are also compiled in earlier releases, whose internal packages differ.
@@ -28,5 +30,19 @@ func TestModelsImportNoInternalPackage(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestModelsCompileInTheLatestRelease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a release; run make long")
+	}
+	release := releasetest.Source(t, releasetest.Latest())
+	t.Chdir("../..")
+	if err := copyModels(release); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := command("go", "build", "-C", release, "-trimpath", "-buildvcs=false", "-o", t.TempDir(), "./"+folder); err != nil {
+		t.Error(err)
 	}
 }

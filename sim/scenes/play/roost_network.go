@@ -331,8 +331,5 @@ func (n *network) LocalAddr(int32) netip.AddrPort                { return netip.
 func (n *network) Unwatch(int32)                                 {}
 func (n *network) SetOptions(int32)                              {}
 func (n *network) SetKeepAlive(int32, time.Duration)             {}
-func (n *network) LimitUnsent(int32, int)                        {}
 func (n *network) AckNow(int32)                                  {}
 func (n *network) ShutdownWrite(int32)                           {}
-
-func (n *network) LockReceiveBuffer(int32, bool) (time.Duration, bool) { return 0, false }
