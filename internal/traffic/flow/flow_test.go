@@ -17,7 +17,8 @@ func TestLevelFollowsTheRate(t *testing.T) {
 	for _, step := range []struct {
 		perSecond int
 		want      Level
-	}{{200_000, Slow}, {1_500_000, Slow}, {3_000_000, Fast}, {1e9, Top}, {20_000_000, Top}, {1_500_000, Fast}, {1e9, Top}, {10_000, Slow}} {
+	}{{200_000, Slow}, {1_500_000, Slow}, {3_000_000, Fast}, {1e9, Top}, {20_000_000, Top}, {5_000_000, Fast}, {20_000_000, Fast},
+		{1_500_000, Fast}, {1e9, Top}, {10_000, Slow}} {
 		const piece = 32 << 10
 		for end := now.Add(10 * time.Second); now < end; now = now.Add(piece * time.Second / time.Duration(step.perSecond)) {
 			m.Level = m.Add(piece, now)
