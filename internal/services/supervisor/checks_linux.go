@@ -46,7 +46,7 @@ func (p *program) checkHosts(ctx context.Context, address string, r core.Readine
 		return status, err
 	}
 	secondStatus, err := checkHTTP(ctx, address, second, r.HTTP)
-	if redirected && secondStatus/100 == 4 { // such as a site that requires a password
+	if redirected && rejectsHost(secondStatus, err) { // such as a site that requires a password
 		return status, nil
 	}
 	if passes(secondStatus) {

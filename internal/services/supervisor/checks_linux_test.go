@@ -26,17 +26,19 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 		{302, 302, true, "localhost shop shop"},
 		{301, 500, false, "localhost shop localhost shop"},
 		{301, 401, true, "localhost shop localhost shop"},
+		{301, closes, true, "localhost shop localhost shop"},
 	} {
 		hosts := make(chan string, 4)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			switch hosts <- r.Host; {
-			case r.Host != "localhost":
-				w.WriteHeader(c.shop)
-			case c.localhost == closes:
-				panic(http.ErrAbortHandler)
-			default:
-				w.WriteHeader(c.localhost)
+			hosts <- r.Host
+			status := c.shop
+			if r.Host == "localhost" {
+				status = c.localhost
 			}
+			if status == closes {
+				panic(http.ErrAbortHandler)
+			}
+			w.WriteHeader(status)
 		}))
 		p := &program{}
 		for range 2 {
