@@ -106,7 +106,8 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	if waiting < s.Queue-s.Queue/soonOver {
 		s.QueuedSince = 0 // the queue is shrinking fast enough, so restart the timer
 	}
-	if since(&s.QueuedSince, waiting > 0 && waiting >= ready, now); s.QueuedSince == now {
+	queued := waiting > 0 && (waiting >= ready || s.trial.isOpen(now))
+	if since(&s.QueuedSince, queued, now); s.QueuedSince == now {
 		s.Queue = waiting
 	}
 	anyShunned := slices.ContainsFunc(all, func(l Load) bool { return l.Shunned }) // its stand-in must stay

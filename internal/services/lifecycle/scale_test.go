@@ -232,8 +232,9 @@ func TestScaleKeepsInstancesThatAreInUse(t *testing.T) {
 // Ten long requests are always in progress, for half an hour after a burst has started four instances.
 func TestScaleFindsTheInstancesThatLongRequestsNeed(t *testing.T) {
 	for name, c := range map[string]struct{ threads, want, mostScaleUps int }{
-		"long polls": {threads: 1000, want: 1},
-		"slow jobs":  {threads: 4, want: 3, mostScaleUps: 3},
+		"long polls":                 {threads: 1000, want: 1},
+		"slow jobs":                  {threads: 4, want: 3, mostScaleUps: 3},
+		"one job too many for three": {threads: 3, want: 4, mostScaleUps: 3},
 	} {
 		s, scaleUps := Scale{Next: 1, Want: 4}, 0
 		var wrong time.Duration

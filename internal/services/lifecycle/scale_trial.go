@@ -36,8 +36,13 @@ func (t *trial) observe(now int64, calm bool, work time.Duration, remaining int,
 	return shortRequests < lowLoadShare*float64(remaining)
 }
 
+// isOpen reports whether the last trial can still fail. Until then, even one waiting request is a queue.
+func (t *trial) isOpen(now int64) bool {
+	return t.began != 0 && now-t.began < int64(trialWindow) && now >= t.notBefore
+}
+
 func (t *trial) noteScaleUp(now int64) {
-	if t.began != 0 && now-t.began < int64(trialWindow) {
+	if t.isOpen(now) {
 		t.notBefore = now + int64(maxScaleDownDelay)
 	}
 }
