@@ -102,6 +102,7 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 		i.unwatch()
 		i.refuseOwnCalls()
 		p.terminating, p.brieflyFrozen = true, false
+		p.publishTaken()
 		i.warn("failed to stop the program", errors.Join(p.group.End(), p.group.Thaw()))
 		if p.group.awaitsContainer() {
 			return lifecycle.Unready{}

@@ -28,11 +28,9 @@ type gate struct {
 	shunned atomic.Bool                 // closed while working instances accept from the same queue
 	probes  atomic.Pointer[probeSocket] // nil unless checks are running
 
-	calls       atomic.Pointer[callSocket] // nil until the program listens
-	sharesQueue atomic.Bool
+	calls     atomic.Pointer[callSocket] // nil until the program listens
+	hasOpened atomic.Bool                // no further calls go to that socket
 }
-
-func (g *gate) admits() bool { return g.open.Load() && !g.shunned.Load() }
 
 type probeSocket struct {
 	*socket
@@ -51,7 +49,7 @@ func (g *gate) state() (open bool, probes syscall.Conn) {
 		probes = s.file
 		queued, _ = sockets.Queued(probes)
 	}
-	return g.admits() && queued == 0, probes
+	return g.open.Load() && !g.shunned.Load() && queued == 0, probes
 }
 
 // hasQueuedCheck reports whether the program has yet to accept its latest check.
@@ -72,6 +70,7 @@ func (p *program) admit(open bool) {
 	if p.gate == nil || p.gate.open.Swap(open) || !open {
 		return
 	}
+	p.gate.hasOpened.Store(true)
 	p.wakeForQueued()
 }
 
@@ -151,8 +150,7 @@ func (i *instance) wakeForProbe(p *program) {
 	wake := !p.gate.open.Load()
 	if !wake {
 		i.service.do(func() {
-			serves := i.machine.State == lifecycle.Running || i.machine.State == lifecycle.Draining
-			wake = i.program == p && serves && i.queued() == 0
+			wake = i.program == p && i.machine.State == lifecycle.Running && i.queued() == 0
 			if wake {
 				i.ignoreArrival()
 			}

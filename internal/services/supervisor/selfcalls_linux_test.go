@@ -52,13 +52,14 @@ func (h *host) checkSelfCalls(ids ...core.ServiceID) {
 	}
 }
 
-// callsItselfAtStart calls its own port twenty times, and exits if another process responds.
+// callsItselfAtStart calls its own port twenty times, and exits if another process responds. It is ready after that.
 const callsItselfAtStart = `
 const http = require("http"), port = process.argv[1]
-const call = left => left == 0 ? console.log("reached itself") : http.get({host: "127.0.0.1", port, agent: false}, a => {
+let ready = false
+const call = left => (ready = left == 0) ? console.log("reached itself") : http.get({host: "127.0.0.1", port, agent: false}, a => {
 	a.headers.pid == process.pid ? a.resume().on("end", () => call(left - 1)) : process.exit(1)
 })
-http.createServer((q, a) => a.setHeader("pid", process.pid).end()).listen(port, () => call(20))`
+http.createServer((q, a) => a.writeHead(ready ? 200 : 503, {pid: process.pid}).end()).listen(port, () => call(20))`
 
 func TestEachInstanceReachesItselfAlsoInADeployment(t *testing.T) {
 	t.Parallel()
@@ -74,4 +75,50 @@ func TestEachInstanceReachesItselfAlsoInADeployment(t *testing.T) {
 			h.untilWritten("reached itself", 4)
 		})
 	}
+}
+
+// callsItselfForAPage has a single thread, so another instance must respond to its call.
+const callsItselfForAPage = `
+import http.server, sys, urllib.request
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path == "/page":
+            urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[1]}/part").read()
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"done")
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()`
+
+func TestInstancesThatShareAQueueServeEachOthersCalls(t *testing.T) {
+	t.Parallel()
+	port, h := porttest.FreePort(t), newHost(t)
+	h.apply(core.Service{Command: command(t, "python3", "-c", callsItselfForAPage, fmt.Sprint(port)), Port: uint16(port),
+		Ready: core.Readiness{HTTP: "/up"}, Min: 2, Max: 2})
+	h.untilLogged("shop#2: listens")
+	for range 3 {
+		if got, err := get("127.0.0.1", h.address(), "/page"); got != "done" {
+			t.Fatalf("GET /page = %q, %v; want done", got, err)
+		}
+	}
+}
+
+// callsItselfAtExit closes its listener at SIGTERM, and then calls its own port.
+const callsItselfAtExit = `
+const http = require("http"), port = process.argv[1]
+const server = http.createServer((q, a) => a.end()).listen(port)
+process.on("SIGTERM", () => server.close(() => http.get({host: "127.0.0.1", port, agent: false}, () => {
+	console.log("got a response")
+	process.exit()
+}).on("error", () => process.exit())))`
+
+func TestSuccessorServesCallsAfterSIGTERM(t *testing.T) {
+	t.Parallel()
+	port, h := porttest.FreePort(t), newHost(t)
+	h.apply(core.Service{Command: command(t, "node", "-e", callsItselfAtExit, fmt.Sprint(port)), Port: uint16(port),
+		Ready: core.Readiness{HTTP: "/up"}, Min: 1, Max: 1, Deploy: core.Overlap})
+	h.untilLogged("shop: listens")
+	if err := h.Restart(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	h.untilWritten("got a response", 1)
 }

@@ -6,13 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
 )
 
-// A program's call to itself must reach no other instance. The kernel steers it to the program's own queue. If the
-// program's gate is closed, or it shares that queue, the gate hands it over from a private socket instead.
+// A program's call to itself goes to its own queue, to which the kernel steers it. Until a gated program is ready, the
+// gate hands the call over from a private socket instead. Two kinds of calls may reach another instance, because the caller
+// might never accept them: those in a shared queue, since the caller may have a single thread, and those after SIGTERM.
 
-// callSocket queues a gated program's calls to itself.
+// callSocket queues a gated program's calls to itself while it starts.
 type callSocket struct {
 	*probeSocket
 	address string
@@ -21,7 +23,7 @@ type callSocket struct {
 
 // target returns the address to which the program's calls to itself are forwarded.
 func (p *program) target() string {
-	if s := p.callSocket(); s != nil && (!p.gate.admits() || p.gate.sharesQueue.Load()) {
+	if s := p.callSocket(); s != nil && !p.gate.hasOpened.Load() {
 		return s.address
 	}
 	return p.address.target()
@@ -34,8 +36,14 @@ func (p *program) callSocket() *callSocket {
 	return p.gate.calls.Load()
 }
 
-// publishTaken copies p.taken for the goroutines that forward calls.
-func (p *program) publishTaken() { p.ownSockets.Store(new(slices.Clone(p.taken))) }
+// publishTaken copies p.taken for the goroutines that forward calls. After SIGTERM, it withdraws the copy.
+func (p *program) publishTaken() {
+	if p.terminating {
+		p.ownSockets.Store(nil)
+		return
+	}
+	p.ownSockets.Store(new(slices.Clone(p.taken)))
+}
 
 // callsItself is called just before the supervisor dials to for such a call. The program will see source as its client.
 func (p *program) callsItself(source netip.AddrPort, to string) {
@@ -62,9 +70,9 @@ func (p *program) calledItself(source netip.AddrPort, to string) {
 	}
 }
 
-// openCallSocket gives a gated program its callSocket, until it exits.
+// openCallSocket gives a starting, gated program its callSocket, until it exits.
 func (i *instance) openCallSocket(p *program) error {
-	if p.gate == nil || p.callSocket() != nil {
+	if p.gate == nil || p.callSocket() != nil || i.machine.State != lifecycle.Starting {
 		return nil
 	}
 	private, err := openProbeSocket()
@@ -95,16 +103,6 @@ func (i *instance) wakeForCalls(p *program, s *callSocket) {
 		if n, _ := sockets.Queued(s.file); n > 0 {
 			i.wakeForProbe(p)
 			again = time.After(wait)
-		}
-	}
-}
-
-// noteSharedQueue marks the programs whose queue another instance accepts from.
-func (s *service) noteSharedQueue() {
-	shared := slices.ContainsFunc(s.others, (*instance).shares)
-	for _, i := range s.instances() {
-		if p := i.program; p != nil && p.gate != nil {
-			p.gate.sharesQueue.Store(shared && i.usesFront())
 		}
 	}
 }

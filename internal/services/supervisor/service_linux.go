@@ -130,7 +130,6 @@ func (s *service) update() {
 		s.resize()
 	}
 	s.followChecks()
-	s.noteSharedQueue()
 	s.publish()
 	s.requestTurn()
 	if s.first.machine.State == lifecycle.Removed {
