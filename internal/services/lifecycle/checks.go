@@ -62,12 +62,16 @@ func (m *Machine) Failing() string {
 	return m.Checks.Failure
 }
 
-// Hangs reports whether a failing program responds to neither its check nor its clients.
+// Hangs reports whether a failing program responds to neither its check nor its clients. Its pool's fallback then gets
+// all clients, so the verdict expires after stallTime without one, and the next client tests it. A program that does not
+// even accept its check needs no such test.
 func (m *Machine) Hangs() bool {
 	p := &m.Progress
 	silent := m.Failing() != "" && m.Checks.Error == ""
 	stalled := p.StalledAt != 0 && m.ObservedAt-p.StalledAt >= int64(checkPause)
-	return silent && (stalled || p.Unconfirmed.clientsGiveUp())
+	accepts := m.Checks.MissedAt < m.ObservedAt // see judgeChecks
+	expired := accepts && m.ObservedAt-max(p.ClientAt, m.Checks.ReportedAt) >= int64(stallTime)
+	return silent && !expired && (stalled || p.Unconfirmed.clientsGiveUp())
 }
 
 // resetChecks treats the program as if it had just passed its first check.

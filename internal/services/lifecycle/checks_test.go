@@ -38,7 +38,7 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
 		m.Step(began, Listening{Instance: 1, Port: 3000})
 		var reported, ended time.Duration
-		checks := 0
+		checks, hung := 0, false
 		for at := first; at <= time.Hour && ended == never; at = time.Duration(m.Next - began) {
 			now, seen := began+int64(at), test.seen
 			if checks == 0 {
@@ -57,6 +57,7 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 					m.Step(now, Checked{Instance: 1, Error: test.error})
 				}
 			}
+			hung = hung || m.Hangs()
 			if reported == never && m.Failing() != "" {
 				reported = at - first
 				m.Step(now, Shun{On: test.shunned})
@@ -66,8 +67,8 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 			t.Errorf("program that %s: reported after %v, stopped after %v (0 is never), %d checks; want %v, %v, at most %d",
 				name, reported, ended, checks, test.reported, test.ended, test.mostChecks)
 		}
-		if m.Hangs() != test.hangs {
-			t.Errorf("program that %s: Hangs() = %v, want %v", name, m.Hangs(), test.hangs)
+		if hung != test.hangs {
+			t.Errorf("program that %s: Hangs() was true at some time: %v, want %v", name, hung, test.hangs)
 		}
 		if ended == never {
 			if m.Step(m.Next, Checked{Instance: 1}); m.Failing() != "" || m.Shunned() {

@@ -32,7 +32,7 @@ func TestProgramHangsOnlyIfItsClientsMakeNoProgress(t *testing.T) {
 		"a client waits":                {silent, observations(one, one), hangs(true)},
 		"a second one waits too":        {silent, observations(one, Observed{Unanswered: 2, LastArrival: justNow}), hangs(true)},
 		"one of two is served":          {silent, observations(two, one), hangs(false)},
-		"one of two gives up":           {silent, steps{during{40 * time.Second, two}, observations(one)}, hangs(true)},
+		"one of two gives up":           {silent, steps{during{40 * time.Second, two}, observations(Observed{Unanswered: 1, LastByte: justNow})}, hangs(true)},
 		"one leaves the queue":          {silent, observations(Observed{Waiting: 2}, Observed{Waiting: 1, LastArrival: justNow}), hangs(true)},
 		"another comes and goes":        {running(shared, ignoresChecks), comesAndGoes, hangs(false)},
 		"the same, shunned in a pool":   {steps{silent, Shun{On: true}}, comesAndGoes, hangs(false)},
@@ -44,6 +44,20 @@ func TestProgramHangsOnlyIfItsClientsMakeNoProgress(t *testing.T) {
 		"its check has not failed":      {running(withCheck), observations(one, one), hangs(false)},
 		"its check returns errors":      {running(withCheck, failsChecks), steps{observations(one, one), checkFails}, hangs(false)},
 		"a client waited before a pass": {silent, steps{observations(one), checkPasses, Recheck{}, during{time.Minute, one}}, hangs(false)},
+	})
+}
+
+// While the fallback has all clients, the program cannot show that its pages work.
+func TestHungProgramGetsAClientNowAndThen(t *testing.T) {
+	waits := Observed{Unanswered: 1}
+	hung := running(withCheck, ignoresChecks, observations(Observed{Unanswered: 1, LastArrival: justNow}, waits))
+	unvisited := steps{hung, during{stallTime, waits}}
+	checkScenarios(t, map[string]scenario{
+		"a client came lately":  {hung, during{stallTime / 2, waits}, hangs(true)},
+		"none has come since":   {hung, during{stallTime, waits}, hangs(false)},
+		"it does not accept":    {hung, during{stallTime, Observed{Unanswered: 1, CheckQueued: true}}, hangs(true)},
+		"the next client waits": {unvisited, observations(Observed{Unanswered: 2, LastArrival: justNow}), hangs(true)},
+		"the next is served":    {unvisited, observations(Observed{Unanswered: 1, LastArrival: justNow, LastSent: justNow}), hangs(false)},
 	})
 }
 
