@@ -111,9 +111,6 @@ func (c *calls) answer(call *notification, reply *response) bool {
 	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
 		return c.accept(call, reply)
 	case unix.SYS_GETSOCKNAME:
-		if c.program.NameCalls != nil {
-			c.program.NameCalls.Add(1)
-		}
 		return c.withSocket(call, func(own tcpSocket) bool {
 			hasOtherPort := own.given || c.unused[own.cookie]
 			return hasOtherPort && writeName(call, own.fd, c.program.Port) == nil

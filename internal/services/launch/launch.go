@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"sync/atomic"
 	"syscall"
 )
 
@@ -38,8 +37,6 @@ type Program struct {
 	// trip to this process, which costs far more than the call itself, and Go programs make that
 	// call for every connection. It is unnecessary if the two ports are equal.
 	HidePort bool
-	// NameCalls, if not nil, counts those calls.
-	NameCalls *atomic.Int64
 
 	// Listener returns the socket that replaces the program's own when the program binds Port. It
 	// is called for each bind; some programs bind repeatedly, or once per family. The caller keeps

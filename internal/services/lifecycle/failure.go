@@ -109,12 +109,11 @@ func (m *Machine) listenerHasItsPort() bool {
 }
 
 func (m *Machine) failed(e Failed) {
-	expected := m.State == Starting || m.State == Ending || m.State == Running && e.Again
-	if e.Instance != m.Instance || !expected {
+	if e.Instance != m.Instance || m.State != Starting && m.State != Ending {
 		return
 	}
 	if e.Again {
-		if m.State != Ending {
+		if m.State == Starting {
 			m.log(false, "%s", e.Why)
 			m.Then = ThenStart
 		}

@@ -32,8 +32,6 @@ type program struct {
 	taken         []*socket                 // sockets of address that it holds or is about to get
 	asked         map[*socket]launch.Family // family requested for each socket; empty after an upgrade
 	given         bool                      // it has received one of the sockets
-	givenAt       int64                     // when it last did; 0 after an upgrade
-	queuedAtBind  int                       // clients that were waiting then
 	noSocket      bool                      // it is a successor, and no socket could be opened for it
 	listens       bool
 	terminating   bool          // SIGTERM was sent
@@ -46,7 +44,6 @@ type program struct {
 	arrivals   atomic.Pointer[sockets.Arrivals] // see watchArrivals
 	ownCalls   ownCalls
 	ownSockets atomic.Pointer[[]*socket] // see publishTaken
-	nameCalls  atomic.Int64              // as in launch.Program
 	wantsHost  atomic.Bool               // its HTTP check has passed only with Readiness.Host
 }
 
@@ -111,7 +108,7 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 // describe returns the launch.Program for p, for starting it or for resuming it after an upgrade.
 func (i *instance) describe(p *program, relayed bool) launch.Program {
 	of := i.machine.Service
-	what := launch.Program{Command: of.Command, Dir: of.Dir, Port: of.Port, HidePort: p.hidePort, NameCalls: &p.nameCalls, Shares: i.shares()}
+	what := launch.Program{Command: of.Command, Dir: of.Dir, Port: of.Port, HidePort: p.hidePort, Shares: i.shares()}
 	if relayed {
 		return what
 	}
@@ -144,10 +141,11 @@ func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
 		return nil, errShuttingDown
 	}
 	if s := i.service; !p.given && i.machine.Service.Port != p.address.port() {
-		cluster := hasNodeWorkers(p)
-		s.learn(func(t *traits) { t.NodeCluster = cluster })
-		if cluster && !p.hidePort { // the filter of a running program cannot be changed
-			p.problem, p.again = "uses the cluster module of node.js; restarting it with cluster support", true
+		checker := findPortChecker(p)
+		s.learn(func(t *traits) { t.ChecksPort = checker != "" })
+		if checker != "" && !p.hidePort { // the filter of a running program cannot be changed
+			p.problem = fmt.Sprintf("uses %s; restarting it so that it reads back its own port", checker)
+			p.again = true
 			i.warn("failed to kill the program", p.group.Kill())
 			return nil, errShuttingDown
 		}
@@ -164,8 +162,6 @@ func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
 		p.taken = append(p.taken, taken)
 	}
 	p.asked[taken] = f
-	p.givenAt = now()
-	p.queuedAtBind = i.queued()
 	p.publishTaken()
 	return taken.file, nil
 }
@@ -313,7 +309,6 @@ func (i *instance) await(p *program) {
 }
 
 func (i *instance) ended(p *program, e lifecycle.Ended) {
-	i.learnFromExit(p, e)
 	if e.Left > 0 {
 		if p.problem == "" {
 			i.step(e)

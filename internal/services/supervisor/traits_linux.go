@@ -10,23 +10,20 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"roost/internal/core"
 	"roost/internal/services/launch"
-	"roost/internal/services/lifecycle"
 )
 
 // traits holds facts about a program that are needed before it starts, but can be observed only
 // while it runs. They are stored in NAME.traits.
 type traits struct {
-	Families    []launch.Family // families in which it binds its port; nil if unknown
-	NodeCluster bool            // it needs launch.Program.HidePort
-	ChecksPort  bool            // it may need that too; see learnFromExit
+	Families   []launch.Family // families in which it binds its port; nil if unknown
+	ChecksPort bool            `json:"NodeCluster"` // it needs launch.Program.HidePort; the JSON name is that of earlier releases
 }
 
 func (t *traits) needHiddenPort(command []string) bool {
-	return t.NodeCluster || t.ChecksPort || namesNode(command)
+	return t.ChecksPort || namesNode(command) || portChecker(command) != ""
 }
 
 func traitsPath(state string, id core.ServiceID) string {
@@ -54,38 +51,6 @@ func (s *service) learn(change func(*traits)) {
 	s.first.warn("failed to save the program's detected traits", err)
 }
 
-const (
-	// portCheckTime is how soon after its bind a program exits if it rejects the port that it reads back.
-	portCheckTime = 5 * time.Second
-	// maxNameCalls is the number of intercepted getsockname calls in one run that cost about as much as a second start.
-	maxNameCalls = 10_000
-)
-
-// learnFromExit decides whether the next start hides the listener's port. That slows each getsockname call, so only a
-// program that fails just after its bind gets it, and is started again at once. The failure may have had another
-// cause. The guess is therefore dropped if it does not help, and tested again if it has been costly.
-func (i *instance) learnFromExit(p *program, e lifecycle.Ended) {
-	s, state := i.service, i.machine.State
-	unexpected := p.problem == "" && (state == lifecycle.Starting || state == lifecycle.Running)
-	justBound := p.givenAt != 0 && now()-p.givenAt < int64(portCheckTime)
-	hasServed := i.queued() < p.queuedAtBind || state == lifecycle.Running && hasChecks(p.ready)
-	failed := e.Status > 0 || e.Signal == "SIGABRT"
-	failedAtOnce := unexpected && failed && justBound && !hasServed
-	switch {
-	case p.hidePort:
-		if failedAtOnce || p.nameCalls.Load() > maxNameCalls {
-			s.learn(func(t *traits) { t.ChecksPort = false })
-		}
-	case failedAtOnce && i.machine.Service.Port != p.address.port():
-		s.learn(func(t *traits) { t.ChecksPort = true })
-		if e.Left == 0 { // otherwise they are stopped as after any failure
-			p.again = true
-			p.problem = fmt.Sprintf("failed just after binding its port, perhaps because it read back %d; restarting it so that it reads %d; last output: %s",
-				p.address.port(), i.machine.Service.Port, e.ExitReason)
-		}
-	}
-}
-
 // namesNode reports whether a command runs node.js directly. Detecting this in advance spares a
 // program that uses the cluster module a second start.
 func namesNode(command []string) bool {
@@ -109,6 +74,33 @@ func procFiles(p *program, name string) (all [][]byte) {
 // requested.
 func hasNodeWorkers(p *program) bool {
 	return slices.ContainsFunc(procFiles(p, "environ"), func(text []byte) bool { return bytes.Contains(text, []byte("NODE_UNIQUE_ID=")) })
+}
+
+// portChecker returns the name of the program that a command runs, if it is known to exit when it reads back
+// another port than it has bound. An early exit alone does not show that, and hiding the port slows other servers.
+func portChecker(command []string) string {
+	for i, word := range command {
+		name := path.Base(word)
+		serves := i+1 < len(command) && command[i+1] == "serve"
+		if name == "chromedriver" || serves && (name == "bokeh" || name == "panel") {
+			return name
+		}
+	}
+	return ""
+}
+
+// findPortChecker returns the part of a running program that checks its port, or "". Unlike the configured
+// command, the processes also show what a script has started.
+func findPortChecker(p *program) string {
+	if hasNodeWorkers(p) {
+		return "the cluster module of node.js"
+	}
+	for _, line := range procFiles(p, "cmdline") {
+		if name := portChecker(strings.Split(string(line), "\x00")); name != "" {
+			return name
+		}
+	}
+	return ""
 }
 
 func isApache(p *program) bool {

@@ -1,6 +1,8 @@
 package supervisor
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"roost/internal/core"
@@ -18,26 +20,55 @@ server.serve_forever()`
 
 func TestProgramThatChecksItsPortStarts(t *testing.T) {
 	t.Parallel()
-	h := newHost(t)
-	h.apply(core.Service{Command: command(t, "python3", "-c", checksItsPort), Dir: t.TempDir()})
-	for _, starts := range []int{2, 3} { // only the first start is repeated
-		requestConcurrently(t, 3, h.address())
-		if err := h.Stop(t.Context(), "shop"); err != nil {
-			t.Fatal(err)
-		}
-		if s := h.until("stopped", func(s protocol.Status) bool { return s.State == "stopped" && s.Starts >= starts }); s.Starts != starts || s.Problem != "" {
-			t.Errorf("status after Stop = %+v, want %d starts and no problem", s, starts)
+	for name, c := range map[string]struct {
+		command     []string
+		extraStarts int // only the first start is repeated
+	}{
+		"directly":        {[]string{"python3", "bokeh", "serve"}, 0},
+		"behind a script": {[]string{"sh", "-c", "exec python3 bokeh serve"}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			command(t, "python3")
+			dir := t.TempDir()
+			write(t, filepath.Join(dir, "bokeh"), checksItsPort)
+			h := newHost(t)
+			h.apply(core.Service{Command: c.command, Dir: dir})
+			for _, starts := range []int{1 + c.extraStarts, 2 + c.extraStarts} {
+				requestConcurrently(t, 3, h.address())
+				if err := h.Stop(t.Context(), "shop"); err != nil {
+					t.Fatal(err)
+				}
+				if s := h.until("stopped", func(s protocol.Status) bool { return s.State == "stopped" && s.Starts >= starts }); s.Starts != starts || s.Problem != "" {
+					t.Errorf("status after Stop = %+v, want %d starts and no problem", s, starts)
+				}
+			}
+		})
+	}
+}
+
+func TestPortCheckersAreRecognizedByTheirCommand(t *testing.T) {
+	for line, want := range map[string]string{
+		"/usr/bin/chromedriver --port=9515":       "chromedriver",
+		"python3 -m bokeh serve app.py":           "bokeh",
+		"uv run panel serve app.py":               "panel",
+		"gunicorn --chdir /srv/panel app:app":     "",
+		"php -S 127.0.0.1:3000 -t /var/www/panel": "",
+	} {
+		if got := portChecker(strings.Fields(line)); got != want {
+			t.Errorf("portChecker(%q) = %q, want %q", line, got, want)
 		}
 	}
 }
 
-// failsTwice fails after its first two binds, and then prints whether it sees the listener's port.
-const failsTwice = `
+// failsOnce fails after its first bind, as gunicorn does if its database is late, and then prints whether
+// it sees the listener's port.
+const failsOnce = `
 import os, signal, socket
 server = socket.socket()
 server.bind(("127.0.0.1", 3000))
 os.mkdir(str(os.getpid()))
-assert len(os.listdir()) > 2
+assert len(os.listdir()) > 1
 print("hidden:", server.getsockname()[1] == 3000, flush=True)
 server.listen()
 signal.pause()`
@@ -45,7 +76,7 @@ signal.pause()`
 func TestOtherFailureDoesNotHideThePort(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.apply(core.Service{Command: command(t, "python3", "-c", failsTwice), Dir: t.TempDir(), Min: 1, Max: 1})
+	h.apply(core.Service{Command: command(t, "python3", "-c", failsOnce), Dir: t.TempDir(), Min: 1, Max: 1})
 	h.untilWritten("hidden: False", 1)
 }
 
