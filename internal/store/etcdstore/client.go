@@ -38,6 +38,8 @@ type client struct {
 	mu      sync.Mutex // guards the fields below
 	current int        // index of the endpoint in use
 	token   string     // auth token from etcd; "" before the first login
+
+	answeredAt time.Time // when a request or a login last succeeded
 }
 
 func newClient(a *address) *client {
@@ -70,22 +72,23 @@ func (c *client) request(ctx context.Context, path string, question, answer any)
 		var got loggedIn
 		if err = c.post(ctx, at, "", "auth/authenticate", login{c.user, c.password}, &got); err == nil {
 			c.mu.Lock()
-			c.token = got.Token
+			c.token, c.answeredAt = got.Token, time.Now()
 			c.mu.Unlock()
 			err = c.post(ctx, at, got.Token, path, question, answer)
 		}
 	}
-	if isUnavailable(err) || isTimeout(err) {
-		c.mu.Lock()
-		// A token has the log index of its login, and etcd holds requests until it has reached that index. After
-		// a restore, it counts from the start again.
-		if isTimeout(err) && c.token == token {
-			c.token = ""
-		}
-		if c.current == at { // another call may have switched already
-			c.current = (at + 1) % len(c.endpoints)
-		}
-		c.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil {
+		c.answeredAt = time.Now()
+	}
+	// A token has the log index of its login, and etcd holds all requests until it has reached that index. After a
+	// restore, it counts from the start again. An etcd that is merely slow must not get a login, which is a write too.
+	if isTimeout(err) && time.Since(c.answeredAt) >= maxTimeout {
+		c.token = ""
+	}
+	if (isUnavailable(err) || isTimeout(err)) && c.current == at { // another call may have switched already
+		c.current = (at + 1) % len(c.endpoints)
 	}
 	return err
 }

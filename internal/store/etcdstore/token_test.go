@@ -2,6 +2,8 @@ package etcdstore
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -37,10 +39,33 @@ func TestTokenFromBeforeARestoreIsReplaced(t *testing.T) {
 		defer cancel()
 		return c.request(ctx, "kv/range", map[string][]byte{"key": []byte("a")}, new(any))
 	}
+	c.answeredAt = c.answeredAt.Add(-maxTimeout)
 	if err := read(firstTimeout); !isTimeout(err) {
 		t.Fatalf("request with the old token = %v, want a timeout", err)
 	}
 	if err := read(waittest.HangTimeout); err != nil {
 		t.Errorf("next request = %v, want nil", err)
+	}
+}
+
+func TestTokenOutlastsASlowRequest(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v3/slow" {
+			w.WriteHeader(http.StatusGatewayTimeout)
+		}
+		w.Write([]byte("{}"))
+	}))
+	defer s.Close()
+	c := newClient(&address{endpoints: []string{s.URL}, user: "roost"})
+	defer c.http.CloseIdleConnections()
+	c.token = "token.1"
+	if err := c.request(t.Context(), "fast", struct{}{}, &struct{}{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.request(t.Context(), "slow", struct{}{}, &struct{}{}); !isTimeout(err) {
+		t.Fatalf("slow request = %v, want a timeout", err)
+	}
+	if c.token == "" {
+		t.Error("the token was dropped, although etcd had just accepted it")
 	}
 }
