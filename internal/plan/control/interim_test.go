@@ -122,12 +122,29 @@ func TestNodeThatReplacesNoneGetsItsShareOnceTheStoreReturns(t *testing.T) {
 }
 
 func TestRoomsReturnToANodeThatRestartsWhileTheStoreFails(t *testing.T) {
-	s := withoutStore(t, "me", cacheConfig("abc", withOwners), "p, q")
-	before := s.pool().Table
-	s.do(Configured{cacheConfig("c", withOwners)}, Configured{cacheConfig("bc", withOwners)}, Configured{cacheConfig("abc", withOwners)})
-	for slot := range uint32(before.Slots()) {
-		if got, want := s.pool().Table.Row(slot)[0], before.Row(slot)[0]; got != want {
-			t.Fatalf("slot %d is on node %d, want it back on %d", slot, got, want)
+	for _, lists := range [][]string{{"c", "bc"}, {"bcd", "d", "", "c", "ac", "acd"}, {"", "bd"}, {"ab", "cd"}} {
+		s := withoutStore(t, "me", cacheConfig("abcd", withOwners), "p, q")
+		before := s.pool().Table
+		for _, nodes := range append(lists, "abcd") {
+			s.do(Configured{cacheConfig(nodes, withOwners)})
+		}
+		for slot := range uint32(before.Slots()) {
+			if got, want := s.pool().Table.Row(slot)[0], before.Row(slot)[0]; got != want {
+				t.Errorf("after the lists %q, slot %d is on node %d, want it back on %d", lists, slot, got, want)
+				break
+			}
+		}
+	}
+}
+
+func TestNodesThatJoinAnEmptiedPoolOneByOneAllGetSlots(t *testing.T) {
+	s := withoutStore(t, "me", cacheConfig("abcd", withOwners), "p, q")
+	for _, nodes := range []string{"", "e", "ef", "efg", "efgh"} {
+		s.do(Configured{cacheConfig(nodes, withOwners)})
+	}
+	for ref, slots := range s.homeSlots() {
+		if n := s.pool().Table.Roster[ref]; n.IsOpen() && slots < 900 {
+			t.Errorf("node %s has %d slots, want about 1024", n.ID, slots)
 		}
 	}
 }

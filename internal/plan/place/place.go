@@ -138,8 +138,13 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	}
 	d := ws.newDraft(t)
 	switch {
-	case prev == nil || prev.Hash != in.Hash || !d.inherit(prev, changed):
+	case prev == nil || prev.Hash != in.Hash:
 		d.buildFirst()
+	case !d.inherit(prev, changed):
+		d.buildFirst()
+		if in.Succession != nil && len(d.nodes) > 0 {
+			d.succeed(prev, in.Succession)
+		}
 	case in.Succession != nil && !reweighs(prev, t, changed):
 		d.succeed(prev, in.Succession)
 	case len(changed) > 0, in.FillsEmpty && d.hasEmptyNode(), !in.KeepSlots && (in.Policy.Owner == core.Shared || reopens(prev, t)):

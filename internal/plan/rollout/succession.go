@@ -24,6 +24,20 @@ func NextSuccession(s place.Succession, prev, t *core.Table) place.Succession {
 		}
 	}
 	all := slices.Concat(s.Vacancies, place.Vacated(prev, t.Roster, s.Vacancies))
-	isTaken := func(v place.Vacancy) bool { return is[v.Node].open || gains.findHeirs(t, &v) }
-	return place.Succession{Vacancies: slices.DeleteFunc(all, isTaken)}
+	// Each node fills one vacancy: its own, or else the oldest. It only stands in for the others, even if it has all their slots.
+	for _, v := range all {
+		delete(gains, v.Node)
+	}
+	heirs := len(gains)
+	var next place.Succession
+	for _, v := range all {
+		switch {
+		case is[v.Node].open:
+		case heirs > 0 && gains.findHeirs(t, &v):
+			heirs--
+		default:
+			next.Vacancies = append(next.Vacancies, v)
+		}
+	}
+	return next
 }
