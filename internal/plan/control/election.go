@@ -107,7 +107,7 @@ func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
 // conditionChanged records a new Condition of this balancer, which may decide whether it leads.
 func (w *World) conditionChanged(now mono.Time, to Condition) {
 	w.cluster.condition, w.facts = to, nil
-	if to.StoreFails {
+	if w.cluster.doesWithoutStore() {
 		w.cluster.adoptUnconfirmed(now)
 	}
 	w.rebuildWithSameInputs(now)

@@ -23,7 +23,7 @@ import (
 //  4. It moves no session or room for a node that merely joins; see [place.Succession].
 //  5. The next holder of the lease waits until it has stopped, and stores its last tables.
 //
-// Both sides of a partition may then make manifests in one term; see stride.
+// Both sides of a partition may then make manifests in one term; see stride. A side without a voter waits for the store.
 
 const (
 	// handBackTimeout is how long a new holder of the lease waits for the interim leader to stop.
@@ -36,10 +36,19 @@ const (
 	leaseStride    = 1000 * majorityStride
 )
 
+// doesWithoutStore reports whether the store fails, and these rules apply. That takes gossip and a reachable voter. Otherwise
+// the holder of the lease may not know of this balancer, and its tables would not replace the interim ones.
+func (c *clusterState) doesWithoutStore() bool {
+	if !c.condition.StoreFails || c.self.ID == "" {
+		return false
+	}
+	return c.manifest == nil || slices.ContainsFunc(c.manifest.Voters, c.isReachable)
+}
+
 // isInterimLeader applies rule 1.
 func (c *clusterState) isInterimLeader(now mono.Time) bool {
 	switch {
-	case !c.condition.StoreFails || c.manifest == nil:
+	case !c.doesWithoutStore() || c.manifest == nil:
 		return false
 	case c.leaseTerm != 0:
 		return c.holdsLease() && !c.awaitsHandBack(now)
@@ -107,7 +116,7 @@ func reportsInterim(s *State) bool { return s.Interim }
 
 // inInterim reports whether this side of the cluster does without its store, also between two interim leaders.
 func (c *clusterState) inInterim() bool {
-	return c.interimTerm != 0 && c.interimTerm == c.epoch().Term || c.condition.StoreFails && c.peerThat(reportsLease) == ""
+	return c.interimTerm != 0 && c.interimTerm == c.epoch().Term || c.doesWithoutStore() && c.peerThat(reportsLease) == ""
 }
 
 // adoptUnconfirmed applies rule 2. Otherwise that manifest could return with the store, and undo the interim tables.

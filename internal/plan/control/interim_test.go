@@ -53,6 +53,24 @@ func TestFollowerWithAWorkingStoreWaitsForTheLease(t *testing.T) {
 	s.want("nodes in the table", len(s.pool().Nodes), 1)
 }
 
+func TestBalancerThatOthersMayNotKnowWaitsForTheStore(t *testing.T) {
+	withoutGossip := savedBy("p", "")
+	withoutGossip.Self.ID = ""
+	for name, o := range map[string]Origin{"without gossip": withoutGossip, "without a reachable voter": savedBy("p", "p")} {
+		s := newStage(t, withStore(withTable(t, o, cacheConfig("a"))))
+		s.do(Configured{cacheConfig("a")})
+		s.setStoreFails(true)
+		s.do(Configured{cacheConfig("ab")})
+		s.run(time.Minute)
+		s.want(name+": nodes in the outage", s.tableNodes(), "a")
+		s.takeLease()
+		s.do(ProposalInDoubt{s.proposals[0].Epoch})
+		s.want(name+": nodes after a failed write", s.tableNodes(), "a")
+		s.run(proposeRetry)
+		s.want(name+": proposals", len(s.proposals), 2)
+	}
+}
+
 func TestProposalThatTheStoreMayHaveCommittedTakesEffect(t *testing.T) {
 	for name, fail := range map[string]func(*stage){
 		"its write fails": func(s *stage) { s.do(ProposalInDoubt{s.proposals[0].Epoch}) },
