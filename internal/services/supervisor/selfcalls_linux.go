@@ -25,6 +25,7 @@ import (
 type selfCalls struct {
 	forwards *forwards
 	running  sync.WaitGroup
+	resuming sync.WaitGroup // after an upgrade, calls stay queued until their programs are added again
 
 	mu        sync.Mutex // guards the fields below
 	listeners []selfListener
@@ -89,6 +90,7 @@ func (c *selfCalls) serve(l selfListener) {
 	c.listeners = append(c.listeners, l)
 	c.running.Go(func() {
 		defer l.file.Close()
+		c.resuming.Wait()
 		for {
 			err := c.forwards.accept(l.file, func(client netip.AddrPort) (string, *program) { return c.target(l, client) })
 			if errors.Is(err, unix.EINVAL) { // it was shut down

@@ -1,8 +1,10 @@
 package supervisor
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"sync"
 	"testing"
 
 	"roost/internal/core"
@@ -20,6 +22,45 @@ func TestProgramsSharingAPortNumberReachThemselves(t *testing.T) {
 	h.checkSelfCalls("a", "b")
 	if got, err := get("127.0.0.1", fmt.Sprint("127.0.0.1:", port), "/name"); err == nil {
 		t.Errorf("an outside process reached service %s at the program's own port, want a connection error", got)
+	}
+}
+
+func TestOwnCallsSucceedDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	path, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, h := porttest.FreePort(t), newHost(t)
+	var services []core.Service
+	for _, id := range []string{"a", "b", "c", "d"} {
+		services = append(services, core.Service{ID: core.ServiceID(id), Command: []string{"/proc/self/exe", "serve", fmt.Sprint(port)},
+			Port: uint16(port), Environment: []string{"NAME=" + id}})
+	}
+	h.apply(services...)
+	ctx, stop := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer stop()
+	for _, s := range services {
+		address := h.untilOf(s.ID, "bound to an address", func(s protocol.Status) bool { return s.Address != "" }).Address
+		callsItself := func() bool {
+			got, err := get("127.0.0.1", address, "/self")
+			if got != string(s.ID) {
+				t.Errorf("service %s called its own port and got %q, %v; want its own name", s.ID, got, err)
+			}
+			return got == string(s.ID)
+		}
+		callsItself() // starts the program
+		clients.Go(func() {
+			for ctx.Err() == nil && callsItself() {
+			}
+		})
+	}
+	for range 3 {
+		if err := h.Upgrade(t.Context(), path); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

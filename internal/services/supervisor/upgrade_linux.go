@@ -394,6 +394,8 @@ func (s *supervisor) resume() (*protocol.Conn, error) {
 	for _, f := range saved.Forwards {
 		s.forwards.resume(f)
 	}
+	s.selfCalls.resuming.Add(1)
+	defer s.selfCalls.resuming.Done()
 	for _, from := range saved.Services {
 		if err := s.resumeService(from, places, taken); err != nil {
 			return nil, err
