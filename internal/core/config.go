@@ -497,6 +497,8 @@ type Readiness struct {
 	Protocol string        `setting:"protocol"` // "postgres", or ""
 	Command  []string      `setting:"command"`  // must exit with status 0
 	Host     string        `setting:"-"`        // for the HTTP check; package services takes it from the routes
+
+	HostIsGuess bool `setting:"-"` // the routes have only wildcards, so the program may not know Host
 }
 
 // Node returns the node ID of an instance in the pools that use the service. Instances are numbered

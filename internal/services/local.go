@@ -108,8 +108,8 @@ func (s *Services) wokenBy(status *protocol.Status) string {
 	return status.WokenBy
 }
 
-// routedHost returns a host for which routes lead to a service, or "". It prefers one without a wildcard.
-func routedHost(cfg *core.Config, id core.ServiceID) (host string) {
+// routedHost returns a host for which routes lead to a service, or "". If they have only wildcards, it guesses a name.
+func routedHost(cfg *core.Config, id core.ServiceID) (host string, isGuess bool) {
 	pools := poolsOf(cfg, id)
 	for i := range cfg.Listeners {
 		for _, r := range cfg.Listeners[i].Routes {
@@ -117,11 +117,11 @@ func routedHost(cfg *core.Config, id core.ServiceID) (host string) {
 				continue
 			}
 			if at := slices.IndexFunc(r.Match.Hosts, func(h string) bool { return h[0] != '*' }); at >= 0 {
-				return r.Match.Hosts[at]
+				return r.Match.Hosts[at], false
 			} else if host == "" && len(r.Match.Hosts) > 0 {
 				host = strings.Replace(r.Match.Hosts[0], "*", "www", 1)
 			}
 		}
 	}
-	return host
+	return host, host != ""
 }

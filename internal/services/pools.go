@@ -41,7 +41,7 @@ func supervised(cfg *core.Config) (all []core.Service) {
 			all, instances[s.ID] = append(all, s), []core.ServiceID{s.ID}
 			continue
 		}
-		s.Ready.Host = routedHost(cfg, s.ID)
+		s.Ready.Host, s.Ready.HostIsGuess = routedHost(cfg, s.ID)
 		s.GetsRawTCP = getsRawTCP(cfg, s.ID)
 		s.OwnsKeys = slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID && p.Intent.Policy.Owner != core.Shared })
 		for i := 1; i <= s.Max; i++ {

@@ -15,18 +15,21 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 	const closes = 0
 	for _, c := range []struct {
 		localhost, shop int
+		shopIsGuess     bool
 		passes          bool
 		asked           string // in two checks
 	}{
-		{200, 200, true, "localhost localhost"},
-		{502, 200, false, "localhost localhost"},
-		{400, 200, true, "localhost shop shop"},
-		{closes, 200, true, "localhost shop shop"},
-		{301, 200, true, "localhost shop shop"},
-		{302, 302, true, "localhost shop shop"},
-		{301, 500, false, "localhost shop localhost shop"},
-		{301, 401, true, "localhost shop localhost shop"},
-		{301, closes, true, "localhost shop localhost shop"},
+		{200, 200, false, true, "localhost localhost"},
+		{502, 200, false, false, "localhost localhost"},
+		{400, 200, false, true, "localhost shop shop"},
+		{closes, 200, false, true, "localhost shop shop"},
+		{301, 200, false, true, "localhost shop shop"},
+		{302, 302, false, true, "localhost shop shop"},
+		{301, 500, false, false, "localhost shop localhost shop"},
+		{301, 401, false, true, "localhost shop localhost shop"},
+		{301, closes, false, true, "localhost shop localhost shop"},
+		{301, 500, true, true, "localhost localhost"},
+		{400, 200, true, true, "localhost shop shop"},
 	} {
 		hosts := make(chan string, 4)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +45,7 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 		}))
 		p := &program{}
 		for range 2 {
-			err := p.checkServer(t.Context(), core.Readiness{HTTP: "/up", Host: "shop"}, server.Listener.Addr().(*net.TCPAddr).Port)
+			err := p.checkServer(t.Context(), core.Readiness{HTTP: "/up", Host: "shop", HostIsGuess: c.shopIsGuess}, server.Listener.Addr().(*net.TCPAddr).Port)
 			if (err == nil) != c.passes {
 				t.Errorf("status %d for localhost and %d for shop: checkServer() = %v, want a pass: %v", c.localhost, c.shop, err, c.passes)
 			}

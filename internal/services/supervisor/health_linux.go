@@ -25,7 +25,8 @@ func (i *instance) check(a lifecycle.Check) {
 	if p.gate == nil {
 		i.ignoreArrival()
 	}
-	ready := core.Readiness{HTTP: i.machine.Service.Ready.HTTP, Host: i.machine.Service.Ready.Host}
+	all := i.machine.Service.Ready
+	ready := core.Readiness{HTTP: all.HTTP, Host: all.Host, HostIsGuess: all.HostIsGuess}
 	i.probe(p, func(ctx context.Context, port int, err error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
