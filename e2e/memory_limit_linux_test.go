@@ -72,9 +72,9 @@ pools: { app: { nodes: [ %q ], health: { probe: none }, limits: { connect_timeou
 			t.Errorf("want at least %d", load.served)
 		}
 		client := newClient(t, false)
-		if status := statusOf(t, client, b.url("/small")); status != http.StatusOK {
-			t.Errorf("a small request got status %d, want 200", status)
-		}
+		began := time.Now()
+		get(t, client, b.url("/small"))
+		t.Logf("a small request took %v", time.Since(began).Round(time.Millisecond))
 		client.CloseIdleConnections()
 		stop()
 		b.awaitConnections(t, 0)

@@ -2,7 +2,6 @@ package peers
 
 import (
 	"context"
-	"encoding/json"
 	"reflect"
 	"slices"
 	"testing"
@@ -76,12 +75,21 @@ func TestHistoriesArriveInPages(t *testing.T) {
 	for _, id := range "abcdefghi" {
 		all = append(all, moves.History{Pool: core.PoolID(id), Displaced: []moves.Displaced{{Slots: slices.Repeat([]uint32{500_000}, 150_000)}}})
 	}
-	for older, want := range map[bool][]moves.History{false: all, true: all[:3]} {
+	// Encode the pages in advance. Under the race detector, that can take longer than a request may.
+	pages := map[core.PoolID][]byte{}
+	for _, id := range []core.PoolID{"", "b", "d", "f", "h"} { // a page holds two
+		page, err := historyPage(slices.Clone(all), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pages[id] = page
+	}
+	for older, want := range map[bool][]moves.History{false: all, true: all[:2]} {
 		p := requester(t, func(q wire.Question) ([]byte, error) {
-			if older {
-				return json.Marshal(want)
+			if older { // it ignores HistoryAfter
+				return pages[""], nil
 			}
-			return historyPage(slices.Clone(want), *q.HistoryAfter)
+			return pages[*q.HistoryAfter], nil
 		})
 		if got, err := p.collectHistories(t.Context(), "b"); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("older peer %t: got %d histories and error %v, want the %d that it has", older, len(got), err, len(want))
