@@ -102,6 +102,12 @@ func (socketOptions) SocketMemory(fd int32) int {
 	return int(m[unix.SK_MEMINFO_RMEM_ALLOC] + m[unix.SK_MEMINFO_WMEM_QUEUED] + m[unix.SK_MEMINFO_FWD_ALLOC])
 }
 
+func (socketOptions) Delivered(fd int32) (int64, time.Duration) {
+	// Data is also sent to a dead peer, and a peer that does not read still acknowledges window probes.
+	info := tcpInfo(fd)
+	return int64(info.Bytes_acked), time.Duration(max(info.Last_data_sent, info.Last_ack_recv)) * time.Millisecond
+}
+
 func memoryInfo(fd int32) [unix.SK_MEMINFO_VARS]uint32 {
 	m, _ := getsockopt[[unix.SK_MEMINFO_VARS]uint32](fd, unix.SOL_SOCKET, unix.SO_MEMINFO)
 	return m

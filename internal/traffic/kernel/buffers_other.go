@@ -11,5 +11,6 @@ func (socketOptions) UnlockReceiveBuffer(int32)                           {}
 func (socketOptions) GrowReceiveBuffer(int32, int)                        {}
 func (socketOptions) ShrinkReceiveBuffer(int32, int) bool                 { return true }
 func (socketOptions) SocketMemory(int32) int                              { return 0 }
+func (socketOptions) Delivered(int32) (int64, time.Duration)              { return 0, 0 }
 
 func startSmall(int32) {}

@@ -66,6 +66,9 @@ type Buffers interface {
 	ShrinkReceiveBuffer(fd int32, size int) bool
 	// SocketMemory returns the bytes that are charged for both buffers.
 	SocketMemory(fd int32) int
+	// Delivered returns the bytes that the peer has acknowledged in all, and how long ago data last flowed to it.
+	// bytes is 0 if the system does not report that.
+	Delivered(fd int32) (bytes int64, ago time.Duration)
 }
 
 // Token identifies the target of an event: the connection with this slab index and generation, or

@@ -159,6 +159,19 @@ func (l *loop) limitUnsent(c *conn) {
 	l.kernel.LimitUnsent(c.fd, limit)
 }
 
+// stillDelivers returns the bytes that c's peer has acknowledged, and how much of a send timeout is left since data last
+// flowed to it. A socket becomes writable only after it has sent up to 80 KiB, which can take longer on a slow link.
+func (l *loop) stillDelivers(c *conn, timeout time.Duration) (delivered int64, left time.Duration) {
+	if c.isStream() {
+		return 0, 0
+	}
+	delivered, ago := l.kernel.Delivered(c.fd)
+	if delivered == 0 {
+		return 0, 0
+	}
+	return delivered, timeout - ago
+}
+
 // hasSlowReader reports whether a stream from a near peer goes to a socket that has not shown a high rate. The first
 // bytes only fill the buffers on the way, so their speed is no reason to grow the stream's window.
 func (st *stream) hasSlowReader() bool {

@@ -103,6 +103,38 @@ func TestClientMustReadAtMinimumRate(t *testing.T) {
 	}
 }
 
+// deliver returns a function that lets the peer acknowledge n bytes, after which the socket is still not writable.
+func (s *testLoop) deliver(f *fakeFD, n int64) func() {
+	return func() {
+		f.delivered += n
+		f.deliveredAt = s.kernel.now
+	}
+}
+
+func TestAcknowledgedBytesCountAsProgressOfAWrite(t *testing.T) {
+	for _, tc := range []struct{ request, head string }{{getRequest, unlimitedHead}, {upgradeRequest, upgradeResponse}} {
+		s := newTestLoop(t, withMinBodyRate, oneNode)
+		c := s.client(1000, tc.request)
+		s.node(0).receive([]byte(tc.head + strings.Repeat(".", 100_000)))
+		if s.run(10*paceGrace, s.deliver(c, 250)); c.closed {
+			t.Fatalf("after %q, a client on a slow link was closed: %+v", tc.head, s.last())
+		}
+		if r := s.endsAfter(paceGrace-time.Second, nil); !r.Aborted {
+			t.Errorf("after %q and a dead link: record = %+v, want Aborted", tc.head, r)
+		}
+	}
+}
+
+func TestAcknowledgedBytesMustReachMinimumRate(t *testing.T) {
+	s := newTestLoop(t, withMinBodyRate, oneNode)
+	c := s.client(1000, getRequest)
+	s.node(0).receive([]byte(unlimitedHead + strings.Repeat(".", 100_000)))
+	c.delivered = 1 << 20
+	if s.run(4*paceGrace, s.deliver(c, 1)); !c.closed || s.last().Fault != core.FaultClientSlow {
+		t.Errorf("at one byte a second: closed %v, records %+v; want fault %v", c.closed, s.records, core.FaultClientSlow)
+	}
+}
+
 // passChunks checks that ten chunks are forwarded, each after a pause.
 func (s *testLoop) passChunks(from, to *fakeFD, pause time.Duration) {
 	s.t.Helper()

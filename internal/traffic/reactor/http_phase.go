@@ -112,7 +112,14 @@ func (l *loop) sendTimeout(ex *exchange) {
 		l.arm(ex.client, ex.limits.send)
 		return
 	}
-	l.clientTooSlow(ex, errClientWriteTimeout)
+	delivered, left := l.stillDelivers(ex.client, ex.limits.send)
+	if left <= 0 || ex.downloadPace.Moved(delivered-ex.delivered, l.now) {
+		l.clientTooSlow(ex, errClientWriteTimeout)
+		return
+	}
+	ex.delivered = delivered
+	ex.downloadPace.Wait(l.now)
+	l.arm(ex.client, left)
 }
 
 // clientTooSlow ends an exchange whose client reads too slowly, or not at all.

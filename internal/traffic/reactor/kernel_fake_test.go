@@ -67,6 +67,8 @@ type fakeFD struct {
 	roundTrip                  time.Duration
 	locked                     bool
 	receiveBuffer, unsentLimit int
+	delivered                  int64 // only a test advances it
+	deliveredAt                time.Time
 
 	// An end of a pipe.
 	pipe  *fakePipe
@@ -268,6 +270,11 @@ func (k *fakeKernel) ShrinkReceiveBuffer(fd int32, size int) bool {
 
 func (k *fakeKernel) SocketMemory(fd int32) int {
 	return len(k.at(fd).in)
+}
+
+func (k *fakeKernel) Delivered(fd int32) (int64, time.Duration) {
+	f := k.at(fd)
+	return f.delivered, k.now.Sub(f.deliveredAt)
 }
 
 func (k *fakeKernel) AckNow(fd int32) { k.at(fd) }

@@ -348,6 +348,10 @@ func (l *loop) tunnelTimeout(c *conn) {
 	case c.writeBlocked() && l.blockedByOtherStreams(c, t.sendTimeout.duration()):
 		l.setTunnelTimeout(t, c)
 	case c.writeBlocked():
+		if _, left := l.stillDelivers(c, t.sendTimeout.duration()); left > 0 {
+			l.arm(c, left)
+			return
+		}
 		l.endTunnel(t, true, causeWriteTimeout, l.abort)
 	case t.endedByNode():
 		l.endTunnel(t, false, "", l.close)
