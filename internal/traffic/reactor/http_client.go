@@ -22,9 +22,11 @@ import (
 const (
 	// lingerFor and lingerBytes limit for how long, and how much of, an unread request is
 	// discarded. Closing immediately would make the kernel reset the connection, and the client
-	// could lose the response (RFC 9112, 9.6).
+	// could lose the response (RFC 9112, 9.6). Many clients read only after they have sent the whole body.
 	lingerFor   = 2 * time.Second
-	lingerBytes = 256 << 10
+	lingerBytes = 16 << 20
+	// tightLingerBytes applies while memory is tight, because the budget of transfers does not count lingering sockets.
+	tightLingerBytes = 256 << 10
 	// maxSessionLinger is the linger limit for an HTTP/2 client, which keeps sending window updates
 	// while it reads the data still queued in the kernel.
 	maxSessionLinger = 30 * time.Second
@@ -190,6 +192,10 @@ func (l *loop) discardInput(c *conn) {
 	if c.closeAfterFlush {
 		return
 	}
+	limit := int32(lingerBytes)
+	if l.engine.transfersTight.Load() {
+		limit = tightLingerBytes
+	}
 	for range readBudget {
 		n, errno := l.kernel.Recv(c.fd, l.readBuf)
 		switch {
@@ -200,7 +206,7 @@ func (l *loop) discardInput(c *conn) {
 			continue
 		}
 		c.discarded += int32(n)
-		if errno != 0 || n == 0 || c.discarded > lingerBytes {
+		if errno != 0 || n == 0 || c.discarded > limit {
 			if c.writeBlocked() && errno == 0 {
 				c.closeAfterFlush = true // a client may half-close before it has read the response
 				return

@@ -153,3 +153,25 @@ func TestNearNodeGetsItsBufferOnceMemoryIsNoLongerTight(t *testing.T) {
 		t.Errorf("after the others have left, the receive buffer is %d, want %d", node.receiveBuffer, flow.Slow.Buffer())
 	}
 }
+
+func TestClientMayFinishItsUploadAfterAnEarlyResponse(t *testing.T) {
+	for _, tc := range []struct {
+		stalled, mebibytes int
+		wantClosed         bool
+	}{{0, 8, false}, {0, 17, true}, {55, 1, true}} {
+		s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+		s.loop.engine.opts.TotalMemory = 16 << 20
+		for range tc.stalled {
+			s.stalledDownload(longHead, 0)
+		}
+		client := s.client(1000, "PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 100000000\r\n\r\n")
+		s.turns(5)
+		s.node(tc.stalled).receive([]byte("HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n"))
+		s.turns(5)
+		client.receive(make([]byte, tc.mebibytes<<20))
+		if s.run(time.Second, nil); !bytes.HasPrefix(client.out, []byte("HTTP/1.1 401")) || client.closed != tc.wantClosed {
+			t.Errorf("after %d MiB more, beside %d stalled downloads: response %q, closed %v; want a 401 and %v",
+				tc.mebibytes, tc.stalled, client.out, client.closed, tc.wantClosed)
+		}
+	}
+}
