@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"math"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -32,6 +33,16 @@ func Memory(root fs.FS) int64 {
 		return 0
 	}
 	return least
+}
+
+// MemoryOmitsSockets reports whether the limit that Memory returns does not apply to the buffers of sockets. That holds for
+// a cgroup of version 1.
+func MemoryOmitsSockets(root fs.FS) bool {
+	least := Memory(root)
+	return slices.ContainsFunc(groups(root, "memory"), func(dir string) bool {
+		limit, ok := number(root, dir, "memory.limit_in_bytes")
+		return ok && limit == least
+	})
 }
 
 // memoryLimit returns the lowest limit of the cgroup in dir, or math.MaxInt64. That includes

@@ -44,6 +44,10 @@ func TestMemoryIsMinimumOfHostAndCgroupLimits(t *testing.T) {
 		if got := cgroup.Memory(tree(x.files)); got != x.want {
 			t.Errorf("%s: Memory = %d, want %d", name, got, x.want)
 		}
+		want := name == "version 1" || name == "version 1 in a container"
+		if got := cgroup.MemoryOmitsSockets(tree(x.files)); got != want {
+			t.Errorf("%s: MemoryOmitsSockets = %v, want %v", name, got, want)
+		}
 	}
 }
 

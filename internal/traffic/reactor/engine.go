@@ -65,6 +65,8 @@ type Options struct {
 	Memory int64
 	// TotalMemory is like Memory, but includes the buffers of sockets (transfer_memory.go).
 	TotalMemory int64
+	// TotalOmitsSockets is true if the kernel does not charge those buffers to that limit after all.
+	TotalOmitsSockets bool
 	// MemoryInUse, if not nil, measures the bytes that count against Memory (tls_schedule.go).
 	MemoryInUse func() int64
 	// StreamMemory limits the bytes that the streams of HTTP/2 clients may hold (h2_memory.go).

@@ -69,6 +69,7 @@ type fakeFD struct {
 	receiveBuffer, unsentLimit int
 	delivered                  int64 // only a test advances it
 	deliveredAt                time.Time
+	unacknowledged             int // bytes that are still charged to the send buffer
 
 	// An end of a pipe.
 	pipe  *fakePipe
@@ -269,7 +270,7 @@ func (k *fakeKernel) ShrinkReceiveBuffer(fd int32, size int) bool {
 }
 
 func (k *fakeKernel) SocketMemory(fd int32) int {
-	return len(k.at(fd).in)
+	return len(k.at(fd).in) + k.at(fd).unacknowledged
 }
 
 func (k *fakeKernel) Delivered(fd int32) (int64, time.Duration) {

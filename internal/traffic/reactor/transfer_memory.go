@@ -21,7 +21,7 @@ import (
 //   - Above half of the budget, no level or window grows (conn_flow.go).
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
 //   - Above 9/8 of it, transfers are reset until they fit: stalled ones first, and of those the unusually
-//     large ones, then the newest.
+//     large ones, then the newest. A transfer whose data is all on its way is spared, because it frees that by itself.
 
 // transferMemory is a loop's accounting of transfers.
 type transferMemory struct {
@@ -109,7 +109,7 @@ func (l *loop) memoryOf(c *conn) int64 {
 	if c.pipe != nil {
 		n += c.pipe.N
 	}
-	if !c.isStream() {
+	if !c.isStream() && !l.engine.opts.TotalOmitsSockets {
 		n += l.kernel.SocketMemory(c.fd)
 	}
 	if ex := c.exchange; ex != nil && !c.toNode {
@@ -128,7 +128,7 @@ func (l *loop) checkTransfers() {
 	own := l.measureTransfers()
 	all, budget := e.heldByTransfers(), e.opts.TotalMemory/8*5
 	if leastBudget := e.opts.TotalMemory / 8; all > leastBudget/2 && e.opts.MemoryInUse != nil {
-		budget = max(budget-e.opts.MemoryInUse()-e.descriptors.open.Load()*emptySocket, leastBudget)
+		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
 	if all > budget/8*9 {
 		l.shedTransfers(int64(float64(all-budget) / float64(all) * float64(own)))
@@ -166,6 +166,14 @@ func (e *Engine) heldByTransfers() (n int64) {
 	return n
 }
 
+// heldBySockets returns the memory that all sockets take without their data.
+func (e *Engine) heldBySockets() int64 {
+	if e.opts.TotalOmitsSockets {
+		return 0
+	}
+	return e.descriptors.open.Load() * emptySocket
+}
+
 // shedTransfers resets transfers until want bytes are free.
 func (l *loop) shedTransfers(want int64) {
 	m := &l.transfers
@@ -176,7 +184,7 @@ func (l *loop) shedTransfers(want int64) {
 			if c == nil || want <= 0 || t.bytes <= above {
 				continue
 			}
-			if c.isStalled() || !onlyStalled {
+			if c.isStalled() || !onlyStalled && c.hasBacklog() {
 				l.shedTransfer(c)
 				want -= t.bytes
 				m.held.Add(-t.bytes)
@@ -239,6 +247,12 @@ func (c *conn) isStalled() bool {
 		return c.writeBlocked() || node.writeBlocked()
 	}
 	return c.writeBlocked() || c.state == exchanging && !ex.ReqBody.Body.Done()
+}
+
+// hasBacklog reports whether a client's transfer has data that the loop has yet to read.
+func (c *conn) hasBacklog() bool {
+	node := c.node()
+	return c.hasUnread() || node != nil && node.hasUnread()
 }
 
 // admitsUpload reports whether there is memory for the body of a request that has just arrived.

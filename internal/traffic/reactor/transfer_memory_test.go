@@ -122,6 +122,40 @@ func TestLargeTransfersAreRefusedNearTheMemoryLimit(t *testing.T) {
 	}
 }
 
+func TestSocketsThatAreNotChargedRefuseNoTransfer(t *testing.T) {
+	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
+	s.loop.engine.opts.TotalMemory = 4 << 20
+	s.loop.engine.opts.TotalOmitsSockets = true
+	for i := range 30 {
+		if client, _ := s.stalledDownload(longHead, 0); !bytes.HasPrefix(client.out, []byte("HTTP/1.1 200")) {
+			t.Fatalf("download %d got %.40q, want a 200", i, client.out)
+		}
+	}
+}
+
+func TestBroadcastThatIsOnItsWayResetsNoClient(t *testing.T) {
+	s := newTestLoop(t, func(s *setup) { s.pool.BodyTimeout = time.Hour }, "10.0.0.1:80")
+	s.loop.engine.opts.TotalMemory = 1 << 20
+	const message = 18 << 10
+	var clients []*fakeFD
+	for range 60 {
+		client := s.client(1<<20, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+		client.unacknowledged = message
+		clients = append(clients, client)
+		s.turns(5)
+		s.dialled[len(s.dialled)-1].receive([]byte(unlimitedHead + strings.Repeat("x", message)))
+		s.turns(5)
+	}
+	if !s.loop.engine.transfersFull.Load() {
+		t.Fatal("the messages fit into the budget, want them to exceed it")
+	}
+	for i, client := range clients {
+		if client.closed {
+			t.Fatalf("client %d was reset, want it to get its message", i)
+		}
+	}
+}
+
 func TestNearNodeGetsItsBufferOnceMemoryIsNoLongerTight(t *testing.T) {
 	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
 	s.loop.engine.opts.TotalMemory = 16 << 20
