@@ -39,8 +39,11 @@ func (w *World) recordRequests(now mono.Time, p *pool, n *node, passive *health.
 		o.Symptom = outage.Refusal
 	case passive.ConnectFail > 0:
 		o.Symptom = outage.Silence
-	case passive.Good == 0:
+	case passive.Good > passive.Aborted:
+	case passive.Errors+passive.Broken > 0:
 		o.Symptom = outage.Errors
+	default:
+		return // clients also leave the streams of a dead node
 	}
 	n.outage.NoteRequests(o)
 	w.hurryChecks(now, p, n)

@@ -136,3 +136,16 @@ func TestRestartsOfTheOtherNodeOnlyPauseTheGrace(t *testing.T) {
 	play(10, checkPasses)
 	s.want("KeepsSessions after 35 s beside a working node", s.node("a").KeepsSessions, false)
 }
+
+func TestClientsThatLeaveItsStreamsDoNotKeepSessionsOnASilentNode(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	for second := range 10 {
+		s.node("a").Live.Aborted.Add(1)
+		s.node("a").Live.Requests.Add(1)
+		s.run(tickEvery)
+		s.silence("a", time.Second)
+		if second >= 5 {
+			s.want("KeepsSessions", s.node("a").KeepsSessions, false)
+		}
+	}
+}

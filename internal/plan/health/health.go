@@ -61,6 +61,7 @@ type Probe struct {
 // Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
+	Aborted                           uint64 // the part of Good that was cut off; see core.Live
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
 	NotListening                      bool   // the last connection has failed because nothing listens
 	Rejected                          bool   // as in core.DialError, for the last connection

@@ -55,6 +55,8 @@ func countResponse(a *core.Attempt, o *core.Outcome, late bool, now mono.Time) {
 	if isServerError(o) && !late {
 		noteBad(a, o, core.Failed)
 		a.Live.Errors.Add(1)
+	} else if o.Fault != core.NoFault {
+		a.Live.Aborted.Add(1)
 	}
 	countAnswer(a.Live, o.Nanos)
 }

@@ -94,3 +94,18 @@ func TestAvoidedKeyGoesToItsNextHome(t *testing.T) {
 		}
 	}
 }
+
+func TestGoodResponseThatIsCutOffCountsAsAborted(t *testing.T) {
+	for o, want := range map[core.Outcome]uint64{
+		{Stage: core.StageDone, Status: 200}:                              0,
+		{Stage: core.StageBody, Status: 200, Fault: core.FaultClientGone}: 1,
+		{Stage: core.StageBody, Status: 200, Fault: core.FaultTimeout}:    1,
+		{Stage: core.StageBody, Status: 500, Fault: core.FaultClientGone}: 0,
+	} {
+		p := pool(t, shared, 1)
+		sampled(t, p, key("k"), o)
+		if got := p.Nodes[0].Live.Aborted.Load(); got != want {
+			t.Errorf("status %d, fault %v: Aborted = %d, want %d", o.Status, o.Fault, got, want)
+		}
+	}
+}
