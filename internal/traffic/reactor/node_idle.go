@@ -23,6 +23,7 @@ type idleConns struct {
 	closed bool // the node was removed, or is now reached differently
 
 	replaced mono.Time // Live.Replaced when this pool was created
+	backoff  mono.Time // Live.BackoffUntil when dropAfterFailure last emptied it
 
 	keepAlive keepAlive // HTTP/1.1 only
 	wanted    int64     // the part of live.IdleWanted that this pool has caused or responded to
@@ -196,6 +197,20 @@ func (conns *idleConns) remove(l *loop, node *conn) {
 // too.
 func (l *loop) closeIdle(conns *idleConns) {
 	conns.closed = true
+	l.emptyIdle(conns)
+}
+
+// dropAfterFailure closes the connections from before the node's last failed connect. Sessions keep using a silent node,
+// and a request that has been sent on a dead connection may not be repeatable. One that is still dialing always is.
+func (l *loop) dropAfterFailure(conns *idleConns) {
+	if until := conns.live.BackoffUntil.Load(); until > conns.backoff && conns.via == "" {
+		conns.backoff = until
+		l.emptyIdle(conns)
+	}
+}
+
+// emptyIdle closes the pool's idle connections, and lets its HTTP/2 connections end with their streams.
+func (l *loop) emptyIdle(conns *idleConns) {
 	for len(conns.sessions) > 0 {
 		l.stopNewStreams(conns.sessions[0])
 	}
