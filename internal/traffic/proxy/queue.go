@@ -88,11 +88,16 @@ func (x *attempts) asOutage(r core.Refusal) core.Refusal {
 	return r
 }
 
-// sessionWait is the age at which a request stops trying the silent node of its session. A dead node loses its
+// SessionWait is the age at which a request stops trying the silent node of its session. A dead node loses its
 // sessions well before that, unless no other node responds either.
-const sessionWait = 10 * time.Second
+const SessionWait = 10 * time.Second
 
-// hasWaitedOutSilence reports whether a request should fail instead of waiting for its node once more.
+// hasWaitedOutSilence reports whether a request should fail instead of waiting for its node once more. While no
+// node works, it waits only as long as any other request does.
 func (x *attempts) hasWaitedOutSilence(r core.Refusal, now mono.Time) bool {
-	return r == core.RefusedOwnerInDoubt && x.Pool.KeepsSessions() && now.Sub(x.Record.Start) >= sessionWait
+	if r != core.RefusedOwnerInDoubt || !x.Pool.KeepsSessions() {
+		return false
+	}
+	isLongOutage := x.Pool.ActiveNodes == 0 && !x.awaitsNodes(core.RefusedEmpty)
+	return isLongOutage || now.Sub(x.Record.Start) >= SessionWait
 }

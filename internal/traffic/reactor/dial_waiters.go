@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/proxy"
 )
 
 // An exchange or TCP session may have to wait before it can dial. This is rare, so all waiting
@@ -96,7 +97,10 @@ func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool 
 	if pool.MajorityInDoubt {
 		limit = core.MajorityWait
 	}
-	if refusal == core.RefusedEmpty || pool.KeepsSessions() {
+	if pool.KeepsSessions() {
+		limit = proxy.SessionWait
+	}
+	if refusal == core.RefusedEmpty {
 		limit = core.NodeWait
 	}
 	if !l.mayPark(d, limit) {

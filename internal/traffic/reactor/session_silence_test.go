@@ -3,6 +3,7 @@
 package reactor
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/proxy"
 )
 
 // newLoopWithSession returns a loop whose first node has the session of the path /k.
@@ -43,5 +45,37 @@ func TestSessionAvoidsConnectionsFromBeforeItsNodeFellSilent(t *testing.T) {
 		s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
 		post("after a failed connect", 2)
 		post("after the node has returned", 2)
+	}
+}
+
+func TestLimitsOfTheWaitForASilentNode(t *testing.T) {
+	noneWorks := func(p *core.PoolView) {
+		p.RecentlyUp = true
+		for i := range p.Nodes {
+			p.Nodes[i].Health, p.Nodes[i].EffectiveWeight, p.Nodes[i].InGrace = core.Unhealthy, 0, true
+		}
+	}
+	for name, c := range map[string]struct {
+		change func(*core.PoolView)
+		want   time.Duration
+	}{
+		"another node works": {func(*core.PoolView) {}, proxy.SessionWait},
+		"short outage":       {noneWorks, proxy.SessionWait},
+		"long outage":        {func(p *core.PoolView) { noneWorks(p); p.RecentlyUp = false }, 0},
+		"no queue":           {func(p *core.PoolView) { noneWorks(p); p.Settings.QueueLen = 0 }, 0},
+		"fallback pool":      {func(p *core.PoolView) { noneWorks(p); p.Settings.Fallback = "spare" }, 0},
+	} {
+		s := newLoopWithSession(t, func(set *setup) { set.pool.QueueLen = 1 }, oneNode, otherNode)
+		s.dialsHang = true
+		s.client(1<<20, getRequest)
+		s.changePool(c.change)
+		s.node(0).finishConnect(syscall.EHOSTUNREACH)
+		began := s.kernel.now
+		for s.turns(1); len(s.records) == 0; s.turns(1) {
+			s.live().BackoffUntil.Store(never) // as if other requests kept failing
+		}
+		if took := s.kernel.now.Sub(began); (took-c.want).Abs() > time.Second || s.last().Status != 502 {
+			t.Errorf("%s: status %d after %v, want 502 after %v", name, s.last().Status, took, c.want)
+		}
 	}
 }
