@@ -100,13 +100,15 @@ func CountUnacked(p *core.PoolView, a *core.Attempt, began, now mono.Time) {
 // HasAlternative reports whether an unacknowledged attempt should be retried. That requires that
 // the request may be retried, and that p, the current view of the pool, offers another node or
 // another path to the same node. Otherwise it is better to keep waiting, because the kernel keeps
-// retransmitting. The history of r must refer to the nodes of p.
+// retransmitting. For sessions, see session_silence.go. The history of r must refer to the nodes of p.
 func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, r *Request, rnd uint64, now mono.Time) bool {
 	if _, forbidden := retry.ForbidsResend(p, replay, sent); forbidden {
 		return false
 	}
-	if r.own == atOwnNode && keepsSessionsOnSamePath(p, a) {
-		return false
+	if r.own == atOwnNode {
+		if n := keeperOf(p, a); n != nil {
+			return sent && needsEvidence(p, n, now)
+		}
 	}
 	s := search{pool: p, request: r, key: k, rnd: rnd, now: now, total: nextLoad(p), ending: a.Live}
 	s.locateKey()

@@ -1,11 +1,15 @@
 package pick
 
-import "roost/internal/core"
+import (
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
 
 // A request never takes its session from a silent node. It waits until the node responds, or until the control plane has
 // found that the fault is the node's own:
 //
-//   - An attempt that is under way goes on, because the kernel keeps retransmitting.
+//   - An attempt that is under way goes on, because the kernel keeps retransmitting. But that gives the control plane
+//     no further evidence, so a request that has been sent dials anew if no other has failed there for a second.
 //   - After a failed attempt, the request waits for the end of the node's backoff, and tries again.
 
 // ownNode is the relation of a request to the node that has its session.
@@ -38,12 +42,17 @@ func (s *search) hasJustRefused(ref core.NodeRef) bool {
 	return cause != nil && cause.Rejected
 }
 
-// keepsSessionsOnSamePath reports whether another attempt of a session would only repeat a.
-func keepsSessionsOnSamePath(p *core.PoolView, a *core.Attempt) bool {
+// keeperOf returns the node of a if another attempt of its session would take the same node and path, or else nil.
+func keeperOf(p *core.PoolView, a *core.Attempt) *core.NodeView {
 	for i := range p.Nodes {
-		if n := &p.Nodes[i]; n.Live == a.Live {
-			return n.KeepsSessions && n.Via == a.Via
+		if n := &p.Nodes[i]; n.Live == a.Live && n.KeepsSessions && n.Via == a.Via {
+			return n
 		}
 	}
-	return false
+	return nil
+}
+
+// needsEvidence reports whether a silent node's sessions could move, but no request has tested it lately.
+func needsEvidence(p *core.PoolView, n *core.NodeView, now mono.Time) bool {
+	return n.InGrace && n.Via == nil && !n.InBackoff(now) && p.ActiveNodes > 0
 }

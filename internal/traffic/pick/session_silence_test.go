@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
@@ -48,5 +49,30 @@ func TestSessionThatAvoidedARefusingNodeStaysOnItsNewOne(t *testing.T) {
 	live.BackoffUntil.Store(0)
 	if got := visit(t, p, k, 0, now); got == own || got != a.Node {
 		t.Errorf("the session went from node %d to %d and then to %d, want one move", own, a.Node, got)
+	}
+}
+
+// With probe: none or a long interval, nothing else would show that the node stays silent.
+func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
+	const own, other = 0, 1
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
+	k, r := cookieOf(p, own, 1), &pick.Request{}
+	a := begin(t, p, k, r, own, core.WhyCookie)
+	pick.CountUnacked(p, &a, now, now)
+	p.Nodes[own].Health, p.Nodes[own].InGrace = core.Unhealthy, true
+	out(p, own)
+	later := mono.Time(now).Add(pick.Backoff)
+	if pick.HasAlternative(p, &a, k, true, replays[get], r, 1, later-1) {
+		t.Error("HasAlternative() = true during the backoff")
+	}
+	if !pick.HasAlternative(p, &a, k, true, replays[get], r, 1, later) {
+		t.Error("HasAlternative() = false after the backoff")
+	}
+	if pick.HasAlternative(p, &a, k, false, replays[get], r, 1, later) {
+		t.Error("HasAlternative() = true for a dial, which has its own timeout")
+	}
+	out(p, other)
+	if pick.HasAlternative(p, &a, k, true, replays[get], r, 1, later) {
+		t.Error("HasAlternative() = true although no node could take the session")
 	}
 }
