@@ -94,6 +94,9 @@ func (p *pool) surveyNodes(now mono.Time) {
 			present = true
 			allSilent = allSilent && n.via == nil && n.outage.IsSilent(now)
 			respondedAt = max(respondedAt, p.respondedAt(now, n))
+		} else if at := n.outage.FailedOnlyCheckAt(); at != 0 && p.isLastResortForSessions(n) {
+			allSilent = false
+			respondedAt = max(respondedAt, at)
 		}
 		anyOwner = anyOwner || p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood()
 		p.needsWitness = p.needsWitness || n.listed && n.via == nil && n.outage.NeedsWitness()
@@ -117,6 +120,12 @@ func (p *pool) canTakeOver(now mono.Time, n *node) bool {
 		return !n.outage.HasFailedForAll()
 	}
 	return n.via != nil || n.health.State != core.Unhealthy && !n.outage.KeepsFailing(now)
+}
+
+// isLastResortForSessions reports whether n gets sessions although it is unhealthy. The check may be wrong if all nodes
+// fail it, so n is better for them than a dead node.
+func (p *pool) isLastResortForSessions(n *node) bool {
+	return p.inPanic && !p.hasOwners() && n.listed && p.table.Roster[n.ref].IsOpen() && !p.isBarred(n)
 }
 
 // respondedAt returns when n was last known to be reachable, or 0 if it is silent.

@@ -149,3 +149,22 @@ func TestClientsThatLeaveItsStreamsDoNotKeepSessionsOnASilentNode(t *testing.T) 
 		}
 	}
 }
+
+func TestSessionsLeaveASilentNodeForOneThatOnlyFailsItsCheck(t *testing.T) {
+	for result, keeps := range map[core.Result]bool{core.Succeeded: false, core.Failed: true} {
+		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+		play := func(seconds int, ofA core.ProbeResult) {
+			for range seconds {
+				s.deliverCheck("a", ofA)
+				s.deliverCheck("b", checkGets404)
+				s.respond("b", result)
+				s.run(time.Second)
+			}
+		}
+		play(60, checkGets404)
+		play(3, checkTimesOut)
+		s.want("KeepsSessions after a short silence", s.node("a").KeepsSessions, true)
+		play(3, checkTimesOut)
+		s.want("KeepsSessions after a longer silence", s.node("a").KeepsSessions, keeps)
+	}
+}

@@ -31,9 +31,10 @@ type Record struct {
 	comparedAt   mono.Time     // of the last call of Compare
 	paused       time.Duration // the part of failures during which no other node could take over
 
-	symptom   Symptom // of the latest failure; None once the outage is over
-	lastCheck Symptom
-	doubt     doubt
+	symptom      Symptom // of the latest failure; None once the outage is over
+	lastCheck    Symptom
+	lastRequests Symptom
+	doubt        doubt
 }
 
 // run holds the times of the first and the last of consecutive failures, or zeros.
@@ -72,6 +73,7 @@ func (r *Record) NoteCheck(o Observation, usesTrafficPort bool) {
 
 // NoteRequests records the result of requests. A good response does not disprove a failed check.
 func (r *Record) NoteRequests(o Observation) {
+	r.lastRequests = o.Symptom
 	switch {
 	case o.Symptom == None && r.lastCheck == None:
 		r.end()
@@ -162,6 +164,14 @@ func (r *Record) HasFailedForAll() bool { return r.agreement.holds }
 
 // RejectsChecks reports whether the last check has failed although the node's machine responded.
 func (r *Record) RejectsChecks() bool { return r.lastCheck == Errors || r.lastCheck == Refusal }
+
+// FailedOnlyCheckAt returns the time of the last check if that has had a bad response while requests succeed, and otherwise 0.
+func (r *Record) FailedOnlyCheckAt() mono.Time {
+	if r.lastCheck != Errors || r.lastRequests != None {
+		return 0
+	}
+	return r.failures.last
+}
 
 // PassedAt returns the time of the last check if it passed, and otherwise 0.
 func (r *Record) PassedAt() mono.Time { return r.passedAt }
