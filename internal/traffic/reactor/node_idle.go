@@ -200,8 +200,8 @@ func (l *loop) closeIdle(conns *idleConns) {
 	l.emptyIdle(conns)
 }
 
-// dropAfterFailure closes the connections from before the node's last failed connect. Sessions keep using a silent node,
-// and a request that has been sent on a dead connection may not be repeatable. One that is still dialing always is.
+// dropAfterFailure closes the connections from before the node's last failed connect. Sessions and rooms keep using a silent
+// node, and a request that has been sent on a dead connection may not be repeatable. One that is still dialing always is.
 func (l *loop) dropAfterFailure(conns *idleConns) {
 	if until := conns.live.BackoffUntil.Load(); until > conns.backoff && conns.via == "" {
 		conns.backoff = until

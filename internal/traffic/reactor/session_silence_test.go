@@ -79,3 +79,18 @@ func TestLimitsOfTheWaitForASilentNode(t *testing.T) {
 		}
 	}
 }
+
+func TestRoomAvoidsConnectionsFromBeforeItsOwnerFellSilent(t *testing.T) {
+	s := newTestLoop(t, nil, oneNode)
+	s.changePool(func(p *core.PoolView) {
+		p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 3*time.Second
+		p.Nodes[0].InGrace = true
+	})
+	s.client(1<<20, emptyPost)
+	s.node(0).receive([]byte(noContent))
+	s.turns(2)
+	s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
+	if s.client(1<<20, emptyPost); len(s.dialled) != 2 {
+		t.Errorf("%d dials in all after a failed connect, want 2", len(s.dialled))
+	}
+}
