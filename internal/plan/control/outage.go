@@ -21,7 +21,7 @@ const servingFor = 2 * time.Minute
 func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
 	return outage.Decide(&n.outage, &outage.Facts{
 		Now:         now,
-		Others:      p.others,
+		Others:      *p.othersOf(n),
 		HasSessions: p.conf.Settings.Keeps == core.KeepsSessions && !p.hasOwners(),
 		HasOwners:   p.hasOwners(),
 		HasGroups:   n.hasGroups,

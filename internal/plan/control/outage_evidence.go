@@ -76,21 +76,33 @@ func (p *pool) weighSilence(now mono.Time, n *node) {
 	if n.via != nil {
 		n.outage.NoteRelayed(now)
 	} else {
-		n.outage.Compare(now, &p.others, n.health.State == core.Unhealthy)
+		n.outage.Compare(now, p.othersOf(n), n.health.State == core.Unhealthy)
 	}
 }
 
 // surveyNodes updates the facts about the whole pool on which the verdicts for its failing nodes depend.
 func (p *pool) surveyNodes(now mono.Time) {
 	if !p.holdsState() {
-		p.others, p.stranded, p.needsWitness = outage.Others{}, false, false
+		p.others, p.working, p.stranded, p.needsWitness = outage.Others{}, outage.Others{}, false, false
 		return
 	}
-	var respondedAt mono.Time
-	present, allSilent, anyOwner := false, true, false
+	p.survey(now, &p.others, func(n *node) bool { return p.canTakeOver(now, n) })
+	p.survey(now, &p.working, func(n *node) bool { return p.canTakeOver(now, n) || p.failsOnlyChecks(n) })
+	anyOwner := false
 	p.needsWitness = false
 	for _, n := range p.nodes {
-		if p.canTakeOver(now, n) {
+		anyOwner = anyOwner || p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood()
+		p.needsWitness = p.needsWitness || n.listed && n.via == nil && n.outage.NeedsWitness()
+	}
+	p.stranded = !anyOwner
+}
+
+// survey updates others with the nodes for which chosen returns true.
+func (p *pool) survey(now mono.Time, others *outage.Others, chosen func(*node) bool) {
+	var respondedAt mono.Time
+	present, allSilent := false, true
+	for _, n := range p.nodes {
+		if chosen(n) {
 			present = true
 			allSilent = allSilent && n.via == nil && n.outage.IsSilent(now)
 			respondedAt = max(respondedAt, p.respondedAt(now, n))
@@ -98,11 +110,23 @@ func (p *pool) surveyNodes(now mono.Time) {
 			allSilent = false
 			respondedAt = max(respondedAt, at)
 		}
-		anyOwner = anyOwner || p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood()
-		p.needsWitness = p.needsWitness || n.listed && n.via == nil && n.outage.NeedsWitness()
 	}
-	p.others.Update(now, present, allSilent, respondedAt)
-	p.stranded = !anyOwner
+	others.Update(now, present, allSilent, respondedAt)
+}
+
+// othersOf returns the nodes that could take over from n. An owner that fails only its checks is better than one
+// that is down, but not than one that fails them too.
+func (p *pool) othersOf(n *node) *outage.Others {
+	if n.outage.IsDown() {
+		return &p.working
+	}
+	return &p.others
+}
+
+// failsOnlyChecks reports whether n is an owner that rejects its checks, but serves its connections.
+func (p *pool) failsOnlyChecks(n *node) bool {
+	isOpen := n.listed && p.table.Roster[n.ref].IsOpen()
+	return isOpen && n.rooms == outage.RoomsServed && n.outage.RespondsToSome()
 }
 
 // hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.

@@ -79,6 +79,31 @@ func TestFailingNodeKeepsWhatTheGuidePromises(t *testing.T) {
 	}
 }
 
+func TestOwnerThatIsDownLosesItsRoomsToOneThatOnlyFailsItsCheck(t *testing.T) {
+	for _, tt := range []struct {
+		a, b core.ProbeResult
+		dead string
+	}{
+		{checkIsRefused, checkGets404, "[a]"},
+		{checkTimesOut, checkGets404, "[a]"},
+		{checkGets404, checkGets404, "[]"},   // the check may be wrong
+		{checkTimesOut, checkTimesOut, "[]"}, // the network may pass only established connections
+	} {
+		s := standalone(t, roomsConfig("ab", withGrace, withDefaultTimes))
+		s.openRooms()
+		b := s.node("b").Live
+		b.Conns.Store(100)
+		for range 60 {
+			s.deliverCheck("a", tt.a)
+			s.deliverCheck("b", tt.b)
+			s.run(tickEvery)
+			b.LastData.Store(s.now)
+			s.run(time.Second - tickEvery)
+		}
+		s.want("dead after a: "+tt.a.Reason+", b: "+tt.b.Reason, s.dead(), tt.dead)
+	}
+}
+
 func TestFallbackTakesOverFromOwnersThatAreAllSilent(t *testing.T) {
 	for fallback, closes := range map[core.PoolID]bool{"spare": true, "": false} {
 		s := standalone(t, roomsConfig("ab", withGrace, func(p *core.Pool) { p.Settings.Fallback = fallback }))

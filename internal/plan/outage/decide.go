@@ -19,6 +19,7 @@ import (
 //  3. Sessions leave as soon as a refusal or silence counts. After other failures, they leave when sessionGrace is over.
 //  4. Rooms stay while the node serves their connections, and then for the pool's grace.
 //  5. No grace runs while no other node could take over. When the first one returns, at least returnTime of it is left.
+//     An owner that fails its checks but serves its connections can take over from one that is down.
 //  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
 //     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
 

@@ -162,6 +162,12 @@ func (r *Record) pauseGraces(now mono.Time) {
 // HasFailedForAll reports whether the balancers agree on the node's failure.
 func (r *Record) HasFailedForAll() bool { return r.agreement.holds }
 
+// RespondsToSome reports whether the node has failed for all balancers, although its machine responds to one.
+func (r *Record) RespondsToSome() bool { return r.agreement.holds && r.agreement.Responds }
+
+// IsDown reports whether the node refuses connections, or responds to no balancer.
+func (r *Record) IsDown() bool { return r.lastCheck == Refusal || !r.RespondsToSome() }
+
 // RejectsChecks reports whether the last check has failed although the node's machine responded.
 func (r *Record) RejectsChecks() bool { return r.lastCheck == Errors || r.lastCheck == Refusal }
 
