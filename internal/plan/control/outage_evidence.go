@@ -106,27 +106,33 @@ func (p *pool) survey(now mono.Time, others *outage.Others, chosen func(*node) b
 			present = true
 			allSilent = allSilent && n.via == nil && n.outage.IsSilent(now)
 			respondedAt = max(respondedAt, p.respondedAt(now, n))
-		} else if at := n.outage.FailedOnlyCheckAt(); at != 0 && p.isLastResortForSessions(n) {
-			allSilent = false
-			respondedAt = max(respondedAt, at)
 		}
 	}
 	others.Update(now, present, allSilent, respondedAt)
 }
 
-// othersOf returns the nodes that could take over from n. An owner that fails only its checks is better than one
+// othersOf returns the nodes that could take over from n. A node that fails only its checks is better than one
 // that is down, but not than one that fails them too.
 func (p *pool) othersOf(n *node) *outage.Others {
-	if n.outage.IsDown() {
+	isDown := n.outage.IsDown()
+	if p.hasOwners() { // as in canTakeOver
+		isDown = n.outage.IsDownForAll()
+	}
+	if isDown {
 		return &p.working
 	}
 	return &p.others
 }
 
-// failsOnlyChecks reports whether n is an owner that rejects its checks, but serves its connections.
+// failsOnlyChecks reports whether n rejects its checks, but serves its clients.
 func (p *pool) failsOnlyChecks(n *node) bool {
-	isOpen := n.listed && p.table.Roster[n.ref].IsOpen()
-	return isOpen && n.rooms == outage.RoomsServed && n.outage.RespondsToSome()
+	switch {
+	case !n.listed || !p.table.Roster[n.ref].IsOpen():
+		return false
+	case p.hasOwners():
+		return n.rooms == outage.RoomsServed && n.outage.RespondsToSome()
+	}
+	return n.outage.FailedOnlyCheckAt() != 0 && !p.isBarred(n)
 }
 
 // hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.
@@ -146,12 +152,6 @@ func (p *pool) canTakeOver(now mono.Time, n *node) bool {
 	return n.via != nil || n.health.State != core.Unhealthy && !n.outage.KeepsFailing(now)
 }
 
-// isLastResortForSessions reports whether n gets sessions although it is unhealthy. The check may be wrong if all nodes
-// fail it, so n is better for them than a dead node.
-func (p *pool) isLastResortForSessions(n *node) bool {
-	return p.inPanic && !p.hasOwners() && n.listed && p.table.Roster[n.ref].IsOpen() && !p.isBarred(n)
-}
-
 // respondedAt returns when n was last known to be reachable, or 0 if it is silent.
 func (p *pool) respondedAt(now mono.Time, n *node) mono.Time {
 	switch {
@@ -162,5 +162,5 @@ func (p *pool) respondedAt(now mono.Time, n *node) mono.Time {
 	case p.healthSettings(n).Kind == core.HealthNone:
 		return now // only the requests of the silent node may be there to find out
 	}
-	return max(n.outage.PassedAt(), n.live.LastData.Load())
+	return max(n.outage.PassedAt(), n.outage.FailedOnlyCheckAt(), n.live.LastData.Load())
 }

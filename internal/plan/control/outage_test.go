@@ -120,6 +120,20 @@ func TestFallbackTakesOverFromOwnersThatAreAllSilent(t *testing.T) {
 	}
 }
 
+func TestRoomsThatUsedTheFallbackGetNoSecondGrace(t *testing.T) {
+	for fallback, dead := range map[core.PoolID]string{"spare": "[a]", "": "[]"} {
+		s := standalone(t, roomsConfig("ab", func(p *core.Pool) {
+			withGrace(p)
+			p.Settings.Moves.Grace = time.Minute
+			p.Settings.Fallback = fallback
+		}))
+		s.openRooms()
+		s.silence("ab", 2*time.Minute)
+		s.silence("a", 15*time.Second)
+		s.want("dead soon after the first has returned", s.dead(), dead)
+	}
+}
+
 func TestNodeThatStaysSilentAfterACommonOutageLosesItsSessions(t *testing.T) {
 	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
 	s.silence("ab", time.Minute)

@@ -19,7 +19,7 @@ import (
 //  3. Sessions leave as soon as a refusal or silence counts. After other failures, they leave when sessionGrace is over.
 //  4. Rooms stay while the node serves their connections, and then for the pool's grace.
 //  5. No grace runs while no other node could take over. When the first one returns, at least returnTime of it is left.
-//     An owner that fails its checks but serves its connections can take over from one that is down.
+//     A node that fails only its checks can take over from one that is down. For rooms, so can a fallback pool.
 //  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
 //     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
 
@@ -120,7 +120,10 @@ func (r *Record) rooms(f *Facts) Rooms {
 	case a.Serving && f.Now.Sub(a.since) >= fullAfter:
 		return RoomsServed
 	}
-	grace := a.grace(f)
+	grace, paused := a.grace(f), a.paused
+	if f.HasFallback {
+		paused = 0
+	}
 	switch {
 	case a.Serving || f.Now.Sub(a.graceFrom) < grace:
 		return RoomsInGrace
@@ -128,7 +131,7 @@ func (r *Record) rooms(f *Facts) Rooms {
 		return RoomsLost
 	case f.Others.Absent:
 		return RoomsStranded
-	case !a.Counts || f.Now < f.Others.endOfGrace(a.graceFrom.Add(a.paused), grace):
+	case !a.Counts || f.Now < f.Others.endOfGrace(a.graceFrom.Add(paused), grace):
 		return RoomsInGrace
 	}
 	return RoomsLost

@@ -165,8 +165,11 @@ func (r *Record) HasFailedForAll() bool { return r.agreement.holds }
 // RespondsToSome reports whether the node has failed for all balancers, although its machine responds to one.
 func (r *Record) RespondsToSome() bool { return r.agreement.holds && r.agreement.Responds }
 
-// IsDown reports whether the node refuses connections, or responds to no balancer.
-func (r *Record) IsDown() bool { return r.lastCheck == Refusal || !r.RespondsToSome() }
+// IsDown reports whether the node refuses this balancer's connections, or is silent.
+func (r *Record) IsDown() bool { return r.symptom == Refusal || r.symptom == Silence }
+
+// IsDownForAll reports whether the node refuses connections, or responds to no balancer.
+func (r *Record) IsDownForAll() bool { return r.lastCheck == Refusal || !r.RespondsToSome() }
 
 // RejectsChecks reports whether the last check has failed although the node's machine responded.
 func (r *Record) RejectsChecks() bool { return r.lastCheck == Errors || r.lastCheck == Refusal }

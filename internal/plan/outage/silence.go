@@ -24,7 +24,7 @@ const (
 type Others struct {
 	Absent      bool      // there is no such node
 	BackAt      mono.Time // when the first one returned after there was none, or 0
-	RespondedAt mono.Time // the latest response from one that is not silent itself, or from a last resort that works, or 0
+	RespondedAt mono.Time // the latest response from one that is not silent itself, or 0
 
 	allSilent      bool // that happens before they are unhealthy, and so Absent
 	silenceEndedAt mono.Time
@@ -78,7 +78,7 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 		if !unhealthy {
 			r.doubt = noDoubt
 		}
-	case others.Absent && others.RespondedAt == 0:
+	case others.Absent:
 		r.forgetWitness()
 	case others.RespondedAt <= s.first.Add(noticeTime):
 		s.witnessedAt = 0
