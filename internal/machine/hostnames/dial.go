@@ -30,6 +30,14 @@ func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string
 	if len(ips) == 0 {
 		return nil, &net.DNSError{Name: host, Err: "no address", IsNotFound: true}
 	}
+	c, err := dialAddresses(ctx, d, ips, port)
+	if err != nil {
+		r.noteDialFailed(host)
+	}
+	return c, err
+}
+
+func dialAddresses(ctx context.Context, d *net.Dialer, ips []netip.Addr, port string) (net.Conn, error) {
 	var preferred, fallback []string
 	for _, ip := range ips {
 		to := net.JoinHostPort(ip.Unmap().String(), port)

@@ -3,7 +3,9 @@
 // passes its checks can also be dialed.
 //
 //  1. Each call queries the resolver, or joins a query in progress. An answer replaces the addresses.
-//  2. A name that is reported not to exist loses its addresses. Any other error keeps them.
+//  2. A name that is reported not to exist loses its addresses. Any other error keeps them. But Docker's resolver
+//     also reports a server failure for a removed container, whose address soon goes to another. So after such
+//     an answer, the addresses last only until a Dial to them fails.
 //  3. For a name with addresses, a call waits only briefly, and not at all after a recent failure.
 //     The query continues, and its answer serves later calls.
 package hostnames
@@ -155,6 +157,15 @@ func (r *Resolver) refresh(host string, n *name) {
 	n.pending = nil
 }
 
+// noteDialFailed applies rule 2 after a failed connection to the addresses of host.
+func (r *Resolver) noteDialFailed(host string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.names[host]; n != nil && isServerFailure(n.err) {
+		delete(r.names, host)
+	}
+}
+
 // Addresses returns the last addresses of all names, for the next process.
 func (r *Resolver) Addresses() map[string][]netip.Addr {
 	r.mu.Lock()
@@ -200,4 +211,10 @@ func (r *Resolver) leastRecent() (oldest string) {
 func isGone(err error) bool {
 	e, ok := errors.AsType[*net.DNSError](err)
 	return ok && e.IsNotFound
+}
+
+// isServerFailure reports whether a server has answered with an error code. Package net has no field for that.
+func isServerFailure(err error) bool {
+	e, ok := errors.AsType[*net.DNSError](err)
+	return ok && e.Err == "server misbehaving"
 }

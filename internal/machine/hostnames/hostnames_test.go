@@ -14,6 +14,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/clocktest"
+	"roost/internal/machine/waittest"
 )
 
 type queryFunc = func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
@@ -164,6 +165,31 @@ func TestDialTriesAllAddressesWithAndWithoutTheResolver(t *testing.T) {
 			}
 			r.refreshes.Wait()
 			r.query = fails
+		}
+	}
+}
+
+func TestAddressThatFailsIsDroppedOnlyIfTheServerRejectsItsName(t *testing.T) {
+	for cause, keeps := range map[string]bool{"server misbehaving": false, "i/o timeout": true} {
+		r := start(t, func(context.Context, string, bool) ([]netip.Addr, error) {
+			return nil, &net.DNSError{Err: cause, IsTemporary: true}
+		})
+		r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
+		waittest.Until(t, func() string {
+			r.Lookup(t.Context(), "app", 0)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if r.names["app"].err == nil {
+				return "the query has not failed yet"
+			}
+			return ""
+		})
+		refuses := &net.Dialer{Control: func(string, string, syscall.RawConn) error { return syscall.ECONNREFUSED }}
+		if _, err := r.Dial(t.Context(), refuses, "tcp", "app:80"); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Fatalf("%s: Dial() = %v, want a refusal from the old address", cause, err)
+		}
+		if _, _, err := r.Lookup(t.Context(), "app", 0); (err == nil) != keeps {
+			t.Errorf("%s: Lookup() after a failed Dial = %v, want the old address: %v", cause, err, keeps)
 		}
 	}
 }
