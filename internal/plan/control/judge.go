@@ -194,10 +194,13 @@ func (p *pool) healthSettings(n *node) *core.HealthSettings {
 }
 
 // counters are the cumulative counts of a core.Live.
-type counters struct{ requests, connectFail, broken, errors, aborted, doubleEnds uint64 }
+type counters struct {
+	requests, connectFail, broken, errors uint64
+	aborted, doubleEnds                   uint32 // they may wrap; see the size of node
+}
 
 func readCounters(l *core.Live) counters {
-	return counters{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load(), l.Aborted.Load(), l.DoubleEnds.Load()}
+	return counters{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load(), uint32(l.Aborted.Load()), uint32(l.DoubleEnds.Load())}
 }
 
 // readPassive returns the request outcomes since the last call. doubled is true the first time that
@@ -206,7 +209,7 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	was := n.counters
 	n.counters = readCounters(n.live)
 	passive = health.Passive{ConnectFail: n.counters.connectFail - was.connectFail, Broken: n.counters.broken - was.broken,
-		Errors: n.counters.errors - was.errors, Aborted: n.counters.aborted - was.aborted}
+		Errors: n.counters.errors - was.errors, Aborted: uint64(n.counters.aborted - was.aborted)}
 	// The counters are not read atomically, so the failures may exceed the total for one tick.
 	bad := passive.ConnectFail + passive.Broken + passive.Errors
 	if ended := n.counters.requests - was.requests; ended > bad {

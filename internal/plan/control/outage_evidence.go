@@ -83,11 +83,14 @@ func (p *pool) weighSilence(now mono.Time, n *node) {
 // surveyNodes updates the facts about the whole pool on which the verdicts for its failing nodes depend.
 func (p *pool) surveyNodes(now mono.Time) {
 	if !p.holdsState() {
-		p.others, p.working, p.stranded, p.needsWitness = outage.Others{}, outage.Others{}, false, false
+		p.others, p.working, p.stranded, p.needsWitness = outage.Others{}, nil, false, false
 		return
 	}
+	if p.working == nil {
+		p.working = new(outage.Others)
+	}
 	p.survey(now, &p.others, func(n *node) bool { return p.canTakeOver(now, n) })
-	p.survey(now, &p.working, func(n *node) bool { return p.canTakeOver(now, n) || p.failsOnlyChecks(n) })
+	p.survey(now, p.working, func(n *node) bool { return p.canTakeOver(now, n) || p.failsOnlyChecks(n) })
 	anyOwner := false
 	p.needsWitness = false
 	for _, n := range p.nodes {
@@ -118,8 +121,8 @@ func (p *pool) othersOf(n *node) *outage.Others {
 	if p.hasOwners() { // as in canTakeOver
 		isDown = n.outage.IsDownForAll()
 	}
-	if isDown {
-		return &p.working
+	if isDown && p.working != nil {
+		return p.working
 	}
 	return &p.others
 }

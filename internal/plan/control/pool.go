@@ -39,7 +39,7 @@ type pool struct {
 	succession     place.Succession // empty unless the store fails
 	createdAt      mono.Time
 	others         outage.Others
-	working        outage.Others // like others, with the nodes that fail only their checks; see othersOf
+	working        *outage.Others // also has the nodes that fail only their checks; nil unless the pool holds state
 
 	view         core.PoolView // as last published
 	viewedAt     mono.Time     // when view was built

@@ -22,9 +22,9 @@ const (
 
 // Others describes the nodes that could take over from a failing one.
 type Others struct {
-	Absent      bool      // there is no such node
 	BackAt      mono.Time // when the first one returned after there was none, or 0
 	RespondedAt mono.Time // the latest response from one that is not silent itself, or 0
+	Absent      bool      // there is no such node
 
 	allSilent      bool // that happens before they are unhealthy, and so Absent
 	silenceEndedAt mono.Time
