@@ -288,10 +288,10 @@ type DialError struct {
 	Rejected     bool   // the failure is definite, and cannot be due to lost packets or to the resolver
 }
 
-// NoteData records that data arrived from the node at now. It writes at most once a
+// NoteData records that data arrived from the node at now. It writes at most ten times a
 // second, so it is cheap enough to call on every read.
 func (l *Live) NoteData(now mono.Time) {
-	if now.Sub(l.LastData.Load()) >= time.Second {
+	if now.Sub(l.LastData.Load()) >= time.Second/10 {
 		l.LastData.Store(now)
 	}
 }

@@ -23,7 +23,7 @@ type idleConns struct {
 	closed bool // the node was removed, or is now reached differently
 
 	replaced mono.Time // Live.Replaced when this pool was created
-	backoff  mono.Time // Live.BackoffUntil when dropAfterFailure last emptied it
+	backoff  mono.Time // Live.BackoffUntil when dropIfSilent last emptied it
 
 	keepAlive keepAlive // HTTP/1.1 only
 	wanted    int64     // the part of live.IdleWanted that this pool has caused or responded to
@@ -200,10 +200,13 @@ func (l *loop) closeIdle(conns *idleConns) {
 	l.emptyIdle(conns)
 }
 
-// dropAfterFailure closes the connections from before the node's last failed connect. Sessions and rooms keep using a silent
-// node, and a request that has been sent on a dead connection may not be repeatable. One that is still dialing always is.
-func (l *loop) dropAfterFailure(conns *idleConns) {
-	if until := conns.live.BackoffUntil.Load(); until > conns.backoff && conns.via == "" {
+// dropIfSilent closes the connections to a node that has failed a connect, and sends nothing on them either. Sessions and
+// rooms keep using a silent node, and a request that has been sent on a dead connection may not be repeatable. One that
+// is still dialing always is. A node that still sends may have a full accept queue, and then only these connections work.
+func (l *loop) dropIfSilent(conns *idleConns) {
+	until := conns.live.BackoffUntil.Load()
+	hasFailedSince := until > conns.backoff && conns.via == ""
+	if hasFailedSince && l.now.Sub(conns.live.LastData.Load()) >= firstAckCheck {
 		conns.backoff = until
 		l.emptyIdle(conns)
 	}

@@ -43,7 +43,10 @@ func TestSessionAvoidsConnectionsFromBeforeItsNodeFellSilent(t *testing.T) {
 		post("at first", 1)
 		post("while the node works", 1)
 		s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
-		post("after a failed connect", 2)
+		s.live().LastData.Store(s.loop.now)
+		post("after a failed connect, while the node still sends", 1)
+		s.live().LastData.Store(s.loop.now.Add(-firstAckCheck))
+		post("after a failed connect and silence", 2)
 		post("after the node has returned", 2)
 	}
 }
@@ -90,6 +93,7 @@ func TestRoomAvoidsConnectionsFromBeforeItsOwnerFellSilent(t *testing.T) {
 	s.node(0).receive([]byte(noContent))
 	s.turns(2)
 	s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
+	s.live().LastData.Store(s.loop.now.Add(-firstAckCheck))
 	if s.client(1<<20, emptyPost); len(s.dialled) != 2 {
 		t.Errorf("%d dials in all after a failed connect, want 2", len(s.dialled))
 	}
