@@ -21,7 +21,7 @@ import (
 //   - Above half of the budget, no level or window grows (conn_flow.go).
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
 //   - Above 9/8 of it, transfers are reset until they fit: stalled ones first, and of those the unusually
-//     large ones, then the newest. A transfer whose data is all on its way is spared, because it frees that by itself.
+//     large ones, then the newest. One whose data is all on its way first gets a second to deliver it.
 
 // transferMemory is a loop's accounting of transfers.
 type transferMemory struct {
@@ -35,6 +35,7 @@ type transferMemory struct {
 type transfer struct {
 	client kernel.Token
 	bytes  int64
+	since  mono.Time // when it began to hold data
 }
 
 // accounting is the state of a client in its loop's transferMemory.
@@ -56,6 +57,9 @@ const (
 	// grownBuffer is the size to which most kernels grow a receive buffer by default.
 	grownBuffer = 6 << 20
 
+	// deliveryTime is how long a message may wait for its acknowledgment before its connection can be reset.
+	deliveryTime = time.Second
+
 	// A measurement takes about 2 µs for each transfer. The pause keeps that below 1 % of the time.
 	measureEvery     = 100 * time.Millisecond
 	pausePerTransfer = 200 * time.Microsecond
@@ -70,7 +74,7 @@ func (l *loop) watchMemory(c *conn) {
 		return
 	}
 	client.accounting = isWatched
-	m.watched = append(m.watched, transfer{client: client.token()})
+	m.watched = append(m.watched, transfer{client: client.token(), since: l.now})
 	level := client.inflow.Level
 	if node := client.node(); node != nil {
 		level = max(level, node.inflow.Level)
@@ -184,7 +188,8 @@ func (l *loop) shedTransfers(want int64) {
 			if c == nil || want <= 0 || t.bytes <= above {
 				continue
 			}
-			if c.isStalled() || !onlyStalled && c.hasBacklog() {
+			mayDeliver := !c.hasBacklog() && l.now.Sub(t.since) < deliveryTime
+			if c.isStalled() || !onlyStalled && !mayDeliver {
 				l.shedTransfer(c)
 				want -= t.bytes
 				m.held.Add(-t.bytes)

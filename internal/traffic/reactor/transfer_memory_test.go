@@ -2,6 +2,7 @@ package reactor
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,7 +135,7 @@ func TestSocketsThatAreNotChargedRefuseNoTransfer(t *testing.T) {
 }
 
 func TestBroadcastThatIsOnItsWayResetsNoClient(t *testing.T) {
-	s := newTestLoop(t, func(s *setup) { s.pool.BodyTimeout = time.Hour }, "10.0.0.1:80")
+	s := newTestLoop(t, func(s *setup) { s.pool.HeadTimeout, s.pool.BodyTimeout = time.Hour, time.Hour }, "10.0.0.1:80")
 	s.loop.engine.opts.TotalMemory = 1 << 20
 	const message = 18 << 10
 	var clients []*fakeFD
@@ -142,10 +143,11 @@ func TestBroadcastThatIsOnItsWayResetsNoClient(t *testing.T) {
 		client := s.client(1<<20, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		client.unacknowledged = message
 		clients = append(clients, client)
-		s.turns(5)
-		s.dialled[len(s.dialled)-1].receive([]byte(unlimitedHead + strings.Repeat("x", message)))
-		s.turns(5)
 	}
+	for _, node := range s.dialled {
+		node.receive([]byte(unlimitedHead + strings.Repeat("x", message)))
+	}
+	s.run(deliveryTime/2, nil)
 	if !s.loop.engine.transfersFull.Load() {
 		t.Fatal("the messages fit into the budget, want them to exceed it")
 	}
@@ -153,6 +155,11 @@ func TestBroadcastThatIsOnItsWayResetsNoClient(t *testing.T) {
 		if client.closed {
 			t.Fatalf("client %d was reset, want it to get its message", i)
 		}
+	}
+	s.run(2*deliveryTime, nil)
+	open := slices.DeleteFunc(clients, func(c *fakeFD) bool { return c.closed })
+	if len(open) < 30 || len(open) > 40 {
+		t.Errorf("%d clients that acknowledge nothing are left, want the 30 to 40 that fit", len(open))
 	}
 }
 
