@@ -28,7 +28,8 @@ var memoryCgroup = flag.String("memory.cgroup", "", "`path` of a cgroup of versi
 // Without -memory.cgroup, which make hosts passes, the balancer has the same limits, but the kernel does not enforce them.
 func TestSlowTransfersIn128MiB(t *testing.T) {
 	node := listenOn(t, "127.0.0.1:0")
-	serveNode(t, smallBuffers{node}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	// This server has no timeouts. On an emulated CPU, the balancer can take a minute from a connect to its request.
+	serveWith(t, smallBuffers{node}, &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/file":
 			w.Header().Set("Content-Length", strconv.Itoa(endless))
@@ -38,7 +39,7 @@ func TestSlowTransfersIn128MiB(t *testing.T) {
 		case "/upload":
 			<-t.Context().Done()
 		}
-	}))
+	})})
 	admin := porttest.Free(t)
 	file := files(t.TempDir()).write(t, "roost.yaml", fmt.Appendf(nil, `
 admin: { listen: %q }

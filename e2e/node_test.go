@@ -39,8 +39,9 @@ func newNode(t testing.TB, h http.Handler) string {
 	return ln.Addr().String()
 }
 
-func serveNode(t testing.TB, ln net.Listener, h http.Handler) {
-	s := newServer(h)
+func serveNode(t testing.TB, ln net.Listener, h http.Handler) { serveWith(t, ln, newServer(h)) }
+
+func serveWith(t testing.TB, ln net.Listener, s *http.Server) {
 	done := make(chan struct{})
 	go func() { // ends with the test
 		defer close(done)
