@@ -17,7 +17,7 @@ import (
 //     counts as new.
 //  2. If its node is at the hard limit but below the load limit, a request that runs the model waits there for 3 s or
 //     more, even if other nodes are idle (generation.go). It does not wait if the queue is full, or if its key has
-//     another request in flight. A side request does not count (generation.go).
+//     another request in flight. A side request counts only after 3 s (generation.go).
 //  3. cache.go decides for a new key that does not fit into the memory, and for any key while another balancer is
 //     unreachable.
 //  4. A conversation whose node is drained, down or removed takes a node that has joined in the current rollout, and

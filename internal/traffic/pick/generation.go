@@ -63,7 +63,8 @@ func (s *search) waited() time.Duration {
 // waitsForOwn reports whether the request should wait if its node is full. A key that has a request
 // in flight may stand for many conversations with the same beginning.
 func (s *search) waitsForOwn() bool {
-	sharesKey := s.keyLoad.InFlight > 0 && !s.affinity.followsSideRequest
+	awaitsSideRequest := s.affinity.followsSideRequest && s.waited() < minAffinityWait // a short prompt may have a long response
+	sharesKey := s.keyLoad.InFlight > 0 && !awaitsSideRequest
 	if s.request.Kind != core.Generation || sharesKey {
 		return false
 	}

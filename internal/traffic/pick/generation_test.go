@@ -198,3 +198,12 @@ func TestTurnWaitsBehindSideRequestsButNotBehindAParallelAgent(t *testing.T) {
 		})
 	}
 }
+
+func TestTurnStopsWaitingBehindAShortPromptWithALongResponse(t *testing.T) {
+	p, k, o := conversations(t, 1)
+	k.Size = 2 << 10
+	begin(t, p, k, generation(0), o[0], core.WhyLeastBusy)
+	k.Size = 100 << 10
+	waitsFor(t, p, k, generation(2*time.Second), o[0])
+	begin(t, p, k, generation(3*time.Second), o[1], core.WhyLeastBusy)
+}
