@@ -163,6 +163,7 @@ func (m *Manager) openAccount(ctx context.Context, client *acme.Client, conf *co
 		account, err = client.NewAccount(ctx, account)
 	}
 	if err != nil {
+		m.restoreAccount(conf.Directory)
 		return account, err
 	}
 	m.o.Log.Info("registered an account for automatic certificates", "account", account.Location)
@@ -200,6 +201,15 @@ func (m *Manager) dropAccount(url string) {
 	defer m.mu.Unlock()
 	if m.account != nil && m.account.URL == url {
 		m.account, m.droppedAccount = nil, m.account
+	}
+}
+
+// restoreAccount undoes dropAccount after a failed registration, because the old account may only have been suspended.
+func (m *Manager) restoreAccount(directory string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if a := m.droppedAccount; m.account == nil && a != nil && a.Directory == directory {
+		m.account, m.droppedAccount = a, nil
 	}
 }
 

@@ -317,3 +317,20 @@ func TestOnlyADeactivatedAccountIsReplaced(t *testing.T) {
 		t.Errorf("the stored account is %s, of generation %d; want a new one that earlier ones do not replace", stored.URL, stored.Generation)
 	}
 }
+
+func TestAccountIsKeptIfNoOtherCanBeRegistered(t *testing.T) {
+	t.Parallel()
+	b, _ := obtain(t, acmetest.Start(t, acmetest.Options{}), t.TempDir())
+	conf := *b.current().ACME
+	client := b.newClient(&conf)
+	defer client.close()
+	old, _ := b.currentAccount(conf.Directory)
+	b.dropAccount(old.Location)
+	conf.Email = "no address"
+	if _, err := b.openAccount(t.Context(), client.Client, &conf); err == nil {
+		t.Fatal("openAccount succeeded with an invalid contact, want an error")
+	}
+	if got, _ := b.currentAccount(conf.Directory); got.Location != old.Location {
+		t.Errorf("the account after a failed registration is %q, want %q", got.Location, old.Location)
+	}
+}
