@@ -23,7 +23,7 @@ func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string
 	if !hasName {
 		return d.DialContext(ctx, network, addr)
 	}
-	ips, _, err := r.Lookup(ctx, host, timeLeft(ctx))
+	ips, _, err := r.lookup(ctx, host, timeLeft(ctx), true)
 	if err != nil {
 		return nil, err
 	}

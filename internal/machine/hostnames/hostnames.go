@@ -5,7 +5,7 @@
 //  1. Each call queries the resolver, or joins a query in progress. An answer replaces the addresses.
 //  2. A name that is reported not to exist loses its addresses. Any other error keeps them. But Docker's resolver
 //     also reports a server failure for a removed container, whose address soon goes to another. So after such
-//     an answer, the addresses last only until a Dial to them fails.
+//     an answer, addresses last only if checks watch them, which use Dial, and only until one fails to connect.
 //  3. For a name with addresses, a call waits only briefly, and not at all after a recent failure.
 //     The query continues, and its answer serves later calls.
 package hostnames
@@ -45,6 +45,7 @@ type Resolver struct {
 // name is a host name that has been resolved before.
 type name struct {
 	addrs     []netip.Addr
+	watched   bool          // Dial has been called for it
 	queriedAt time.Time     // start of the latest query
 	pending   chan struct{} // closed when the query in progress ends; nil if there is none
 
@@ -81,11 +82,15 @@ func (r *Resolver) Run(ctx context.Context) error {
 // Lookup returns the addresses of host, which the caller must not modify. stale is true if they come
 // from an earlier query. timeout is the caller's time for resolving and connecting, or 0 for no limit.
 func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error) {
-	n, done, wait := r.startRefresh(host, timeout)
+	return r.lookup(ctx, host, timeout, false)
+}
+
+func (r *Resolver) lookup(ctx context.Context, host string, timeout time.Duration, watches bool) (addrs []netip.Addr, stale bool, err error) {
+	n, done, wait := r.startRefresh(host, timeout, watches)
 	if n == nil {
 		addrs, err = r.query(ctx, host, false)
 		if err == nil {
-			r.add(host, addrs)
+			r.add(host, addrs, watches)
 		}
 		return addrs, false, err
 	}
@@ -96,7 +101,7 @@ func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duratio
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if isGone(n.err) {
+	if n.losesAddresses(n.err) {
 		return nil, false, n.err
 	}
 	return n.addrs, n.err != nil || n.pending == done, nil
@@ -104,13 +109,14 @@ func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duratio
 
 // startRefresh ensures that a query for host is in progress, and returns how long to wait for it. n is
 // nil if host has no addresses, or if Run has ended.
-func (r *Resolver) startRefresh(host string, timeout time.Duration) (n *name, done chan struct{}, wait time.Duration) {
+func (r *Resolver) startRefresh(host string, timeout time.Duration, watches bool) (n *name, done chan struct{}, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n = r.names[host]
 	if n == nil || r.ctx.Err() != nil {
 		return nil, nil, 0
 	}
+	n.watched = n.watched || watches
 	if n.pending == nil {
 		n.pending = make(chan struct{})
 		n.queriedAt = time.Now()
@@ -124,6 +130,11 @@ func (r *Resolver) startRefresh(host string, timeout time.Duration) (n *name, do
 		wait = min(wait, timeout/waitDivisor)
 	}
 	return n, n.pending, wait - time.Since(n.queriedAt)
+}
+
+// losesAddresses applies rule 2 to the error of a query.
+func (n *name) losesAddresses(err error) bool {
+	return isGone(err) || isServerFailure(err) && !n.watched
 }
 
 func (n *name) failedWithin(d time.Duration) bool { return n.err != nil && time.Since(n.failedAt) < d }
@@ -144,7 +155,7 @@ func (r *Resolver) refresh(host string, n *name) {
 	switch {
 	case err == nil:
 		n.addrs = addrs
-	case isGone(err):
+	case n.losesAddresses(err):
 		delete(r.names, host)
 	default:
 		if n.err == nil {
@@ -180,12 +191,12 @@ func (r *Resolver) Addresses() map[string][]netip.Addr {
 // Restore takes over the Addresses of the previous process.
 func (r *Resolver) Restore(all map[string][]netip.Addr) {
 	for host, addrs := range all {
-		r.add(host, addrs)
+		r.add(host, addrs, false)
 	}
 }
 
 // add stores the first addresses of host.
-func (r *Resolver) add(host string, addrs []netip.Addr) {
+func (r *Resolver) add(host string, addrs []netip.Addr, watched bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.names[host] != nil {
@@ -194,7 +205,7 @@ func (r *Resolver) add(host string, addrs []netip.Addr) {
 	if len(r.names) >= maxNames {
 		delete(r.names, r.leastRecent())
 	}
-	r.names[host] = &name{addrs: addrs, queriedAt: time.Now()}
+	r.names[host] = &name{addrs: addrs, watched: watched, queriedAt: time.Now()}
 }
 
 // leastRecent returns the name that was queried longest ago. The caller holds mu.

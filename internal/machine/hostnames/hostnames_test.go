@@ -176,7 +176,7 @@ func TestAddressThatFailsIsDroppedOnlyIfTheServerRejectsItsName(t *testing.T) {
 		})
 		r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
 		waittest.Until(t, func() string {
-			r.Lookup(t.Context(), "app", 0)
+			r.lookup(t.Context(), "app", 0, true)
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			if r.names["app"].err == nil {
@@ -192,4 +192,16 @@ func TestAddressThatFailsIsDroppedOnlyIfTheServerRejectsItsName(t *testing.T) {
 			t.Errorf("%s: Lookup() after a failed Dial = %v, want the old address: %v", cause, err, keeps)
 		}
 	}
+}
+
+func TestUncheckedNameLosesItsAddressesIfTheServerRejectsIt(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		r := start(t, func(context.Context, string, bool) ([]netip.Addr, error) {
+			return nil, &net.DNSError{Err: "server misbehaving", IsTemporary: true}
+		})
+		r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
+		if addrs, _, err := r.Lookup(t.Context(), "app", 0); err == nil {
+			t.Errorf("Lookup() = %v, want an error", addrs)
+		}
+	})
 }
