@@ -255,7 +255,7 @@ type Live struct {
 	// PacedUntil is the end of the pause after the last request, while the node is NodeView.Paced.
 	PacedUntil mono.Atomic
 
-	// LastData is the time when data last arrived from the node, accurate to a second. Lost is the
+	// LastData is the time when data last arrived from the node, accurate to 0.1 s. Lost is the
 	// time when package control decided to close all connections to the node because it is
 	// unhealthy and sends nothing, or 0.
 	LastData mono.Atomic

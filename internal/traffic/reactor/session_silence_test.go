@@ -4,6 +4,7 @@ package reactor
 
 import (
 	"syscall"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,6 +81,18 @@ func TestLimitsOfTheWaitForASilentNode(t *testing.T) {
 		if took := s.kernel.now.Sub(began); (took-c.want).Abs() > time.Second || s.last().Status != 502 {
 			t.Errorf("%s: status %d after %v, want 502 after %v", name, s.last().Status, took, c.want)
 		}
+	}
+}
+
+func TestRepeatableRequestKeepsTheConnectionsToASilentNode(t *testing.T) {
+	s := newLoopWithSession(t, func(*setup) {}, oneNode, otherNode)
+	s.client(1<<20, emptyPost)
+	s.node(0).receive([]byte(noContent))
+	s.turns(2)
+	s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
+	s.live().LastData.Store(s.loop.now.Add(-firstAckCheck))
+	if s.client(1<<20, strings.Replace(emptyPost, "POST", "GET", 1)); len(s.dialled) != 1 {
+		t.Errorf("%d dials in all after a failed connect, want 1", len(s.dialled))
 	}
 }
 
