@@ -44,10 +44,11 @@ type Resolver struct {
 
 // name is a host name that has been resolved before.
 type name struct {
-	addrs     []netip.Addr
-	watched   bool          // Dial has been called for it
-	queriedAt time.Time     // start of the latest query
-	pending   chan struct{} // closed when the query in progress ends; nil if there is none
+	addrs      []netip.Addr
+	watched    bool          // Dial has been called for it
+	restoredAt time.Time     // zero unless it is from the previous process
+	queriedAt  time.Time     // start of the latest query
+	pending    chan struct{} // closed when the query in progress ends; nil if there is none
 
 	err          error     // of the last finished query
 	failedAt     time.Time // valid if err is set
@@ -134,7 +135,8 @@ func (r *Resolver) startRefresh(host string, timeout time.Duration, watches bool
 
 // losesAddresses applies rule 2 to the error of a query.
 func (n *name) losesAddresses(err error) bool {
-	return isGone(err) || isServerFailure(err) && !n.watched
+	awaitsFirstCheck := time.Since(n.restoredAt) < queryTimeout
+	return isGone(err) || isServerFailure(err) && !n.watched && !awaitsFirstCheck
 }
 
 func (n *name) failedWithin(d time.Duration) bool { return n.err != nil && time.Since(n.failedAt) < d }
@@ -192,6 +194,11 @@ func (r *Resolver) Addresses() map[string][]netip.Addr {
 func (r *Resolver) Restore(all map[string][]netip.Addr) {
 	for host, addrs := range all {
 		r.add(host, addrs, false)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, n := range r.names {
+		n.restoredAt = time.Now()
 	}
 }
 

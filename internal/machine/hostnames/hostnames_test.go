@@ -200,6 +200,10 @@ func TestUncheckedNameLosesItsAddressesIfTheServerRejectsIt(t *testing.T) {
 			return nil, &net.DNSError{Err: "server misbehaving", IsTemporary: true}
 		})
 		r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
+		if _, _, err := r.Lookup(t.Context(), "app", 0); err != nil {
+			t.Errorf("Lookup() just after an upgrade = %v, want the old address until a check could have run", err)
+		}
+		time.Sleep(queryTimeout)
 		if addrs, _, err := r.Lookup(t.Context(), "app", 0); err == nil {
 			t.Errorf("Lookup() = %v, want an error", addrs)
 		}
