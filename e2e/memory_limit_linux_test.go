@@ -72,6 +72,9 @@ pools: { app: { nodes: [ %q ], health: { probe: none }, limits: { connect_timeou
 		if served < load.served {
 			t.Errorf("want at least %d", load.served)
 		}
+		if load.path == "/upload" { // status lists a refusal only for a minute
+			b.awaitInStatus(t, "out_of_resources")
+		}
 		client := newClient(t, false)
 		began := time.Now()
 		get(t, client, b.url("/small"))
@@ -80,7 +83,6 @@ pools: { app: { nodes: [ %q ], health: { probe: none }, limits: { connect_timeou
 		stop()
 		b.awaitConnections(t, 0)
 	}
-	b.awaitInStatus(t, "out_of_resources")
 }
 
 func in128MiB(t *testing.T, args ...string) *exec.Cmd {
