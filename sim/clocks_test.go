@@ -16,8 +16,9 @@ const (
 	// firstDay is the time of day at the start of a history.
 	firstDay = 1_800_000_000 * time.Second
 	// drainDeadline is longer than any history, so no drain may reach it.
-	drainDeadline = 30 * time.Minute
-	largestStep   = 365 * 24 * time.Hour
+	drainDeadline  = 30 * time.Minute
+	longestHistory = 5 * time.Minute
+	largestStep    = 365 * 24 * time.Hour
 )
 
 // clock returns the monotonic time as the process reads it.
@@ -47,6 +48,10 @@ func (sim *simulation) planClockSteps(begin time.Duration) {
 	for range rnd.IntN(3) {
 		b := sim.balancers[rnd.IntN(len(sim.balancers))]
 		step := time.Duration(math.Pow(largestStep.Seconds(), rnd.Float64())) * time.Second
+		// A drain that is misdated by a little less than its deadline would rightly end while the cluster must be idle.
+		if step < drainDeadline && step > drainDeadline-longestHistory {
+			step = drainDeadline
+		}
 		if rnd.IntN(2) == 0 {
 			step = -step
 		}
