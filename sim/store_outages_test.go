@@ -13,6 +13,15 @@ import (
 
 func TestStoreOutages(t *testing.T) { testSeeds(t, RunStoreOutages, seedCount()) }
 
+// In these histories, a new node gets most slots of a vacancy that the restarted leader has forgotten, and all of another.
+func TestVacancyOfAForgetfulLeaderMovesNoSessionLater(t *testing.T) {
+	for _, seed := range []uint64{4727, 8433} {
+		if r := RunStoreOutages(seed, false); r.Failure != "" {
+			t.Errorf("seed %d: %s", seed, r.Failure)
+		}
+	}
+}
+
 // RunStoreOutages plays a history in which a registry replaces nodes while the shared store fails.
 func RunStoreOutages(seed uint64, transcript bool) Result {
 	return playHistory(seed, transcript, func(sim *simulation) {

@@ -24,17 +24,20 @@ func NextSuccession(s place.Succession, prev, t *core.Table) place.Succession {
 		}
 	}
 	all := slices.Concat(s.Vacancies, place.Vacated(prev, t.Roster, s.Vacancies))
-	// Each node fills one vacancy: its own, or else the oldest. It only stands in for the others, even if it has all their slots.
 	for _, v := range all {
-		delete(gains, v.Node)
+		delete(gains, v.Node) // it has returned to its own
 	}
-	heirs := len(gains)
+	// The first node of an emptied pool gets all slots, but fills only one vacancy, and stands in for the others.
+	fillable := len(gains)
+	if slices.ContainsFunc(prev.Roster, func(n core.RosterNode) bool { return n.IsOpen() }) {
+		fillable = len(all)
+	}
 	var next place.Succession
 	for _, v := range all {
 		switch {
 		case is[v.Node].open:
-		case heirs > 0 && gains.findHeirs(t, &v):
-			heirs--
+		case fillable > 0 && gains.findHeirs(t, &v):
+			fillable--
 		default:
 			next.Vacancies = append(next.Vacancies, v)
 		}
