@@ -120,7 +120,8 @@ func (r *Record) rooms(f *Facts) Rooms {
 	case a.Serving && f.Now.Sub(a.since) >= fullAfter:
 		return RoomsServed
 	}
-	grace, paused := a.grace(f), a.paused
+	grace := a.grace(f)
+	paused := a.paused
 	if f.HasFallback {
 		paused = 0
 	}
