@@ -3,8 +3,8 @@
 package reactor
 
 import (
-	"syscall"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
