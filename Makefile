@@ -121,7 +121,7 @@ scenes: ## generated scenes in which the tree is worse or better than BASE: rele
 
 .PHONY: mutate
 mutate: ## plant faults in the packages that decide, and fail if their tests catch under 90 %; SEED=n repeats the samples
-	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/retry internal/plan/health internal/plan/outlier internal/plan/rollout internal/core/keyload
+	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/retry internal/plan/health internal/plan/outlier internal/plan/outage+internal/plan/control internal/plan/rollout internal/core/keyload
 	@seed=$(SEED); failed=0; echo "seed $$seed"; for package in $(SAMPLED); do \
 	  $(GO) run ./testrun/mutate -sample 100 -seed $$seed $(ARGS) $$package || failed=1; done; exit $$failed
 
