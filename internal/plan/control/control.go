@@ -185,8 +185,9 @@ type Targets struct{ Nodes []core.Target }
 
 // ProbeNow requests an immediate probe of a node that appears to be failing.
 type ProbeNow struct {
-	Pool core.PoolID
-	Node core.NodeID
+	Pool    core.PoolID
+	Node    core.NodeID
+	Awaited bool // clients wait for the result, so a long interval must not delay it
 }
 
 // Refuse reports that the event was rejected and that nothing has changed.

@@ -264,7 +264,7 @@ func (w *World) recheckNodes(now mono.Time, chosen func(nodeKey) bool) {
 			n.via = w.findRelay(p, n)
 			p.checkView(now, n)
 			if !before && w.cluster.isReported(key) && !mine.unreachable() && p.healthSettings(n).Kind != core.HealthNone {
-				w.do(ProbeNow{p.conf.ID, n.conf.ID})
+				w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID})
 			}
 		}
 	}

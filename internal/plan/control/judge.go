@@ -32,7 +32,7 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 	if !r.OK && mayHaveClients {
 		// It takes several failed probes to declare a node dead. Do not wait a full interval for
 		// each.
-		w.do(ProbeNow{r.Pool, r.Node})
+		w.do(ProbeNow{Pool: r.Pool, Node: r.Node})
 	}
 	p.noteListenersByCheck(n, r)
 	n.unproven = n.unproven && n.health.State == core.Unhealthy
@@ -111,7 +111,7 @@ func (w *World) judgeTraffic(now mono.Time, p *pool, n *node, passive health.Pas
 			p.outliers.NoteEjection()
 		}
 		if trouble && before.State != core.Unhealthy && settings.Kind != core.HealthNone {
-			w.do(ProbeNow{p.conf.ID, n.conf.ID})
+			w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID})
 		}
 	}
 	if n.isEjectedForResponses() && p.outliers.Needs(&n.outlier, now) {

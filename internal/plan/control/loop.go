@@ -49,7 +49,7 @@ type Options struct {
 
 	// Targets and ProbeNow give work to the prober.
 	Targets  func([]core.Target)
-	ProbeNow func(core.PoolID, core.NodeID)
+	ProbeNow func(pool core.PoolID, node core.NodeID, awaited bool)
 	// Keep stores the manifest now in effect and its new tables. The next process starts from them,
 	// so that a restart moves no keys. That process must supply edits and listings before its first
 	// configuration.
@@ -354,7 +354,7 @@ func (l *Loop) perform(actions []Action) (err error) {
 			}
 		case ProbeNow:
 			if l.opts.ProbeNow != nil {
-				l.opts.ProbeNow(a.Pool, a.Node)
+				l.opts.ProbeNow(a.Pool, a.Node, a.Awaited)
 			}
 		case Refuse:
 			err = a.Err

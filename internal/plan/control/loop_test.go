@@ -50,8 +50,12 @@ func newRig(from Origin) *rig {
 		return 0
 	}
 	r.Loop = New(Options{Snapshot: &r.snapshot, Log: slog.New(slog.NewTextHandler(&r.log, nil)), Origin: from, Version: "1.2.3",
-		Targets:  func(targets []core.Target) { r.mu.Lock(); r.targets = append(r.targets, targets); r.mu.Unlock() },
-		ProbeNow: func(_ core.PoolID, n core.NodeID) { r.mu.Lock(); r.probedNow = append(r.probedNow, n); r.mu.Unlock() },
+		Targets: func(targets []core.Target) { r.mu.Lock(); r.targets = append(r.targets, targets); r.mu.Unlock() },
+		ProbeNow: func(_ core.PoolID, n core.NodeID, _ bool) {
+			r.mu.Lock()
+			r.probedNow = append(r.probedNow, n)
+			r.mu.Unlock()
+		},
 		Keep: func(m *core.Manifest, ts []*core.Table) {
 			r.mu.Lock()
 			r.calls = append(r.calls, fmt.Sprintf("snapshot %d: keep %d.%d.%d with %d new tables", seq(), m.Epoch.Era, m.Epoch.Term, m.Epoch.Seq, len(ts)))

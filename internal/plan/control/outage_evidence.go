@@ -58,14 +58,14 @@ func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
 	if !canDecide || !n.outage.NeedsChecks() || n.via != nil {
 		return
 	}
-	w.do(ProbeNow{p.conf.ID, n.conf.ID})
+	w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID, Awaited: true})
 	if !n.outage.NeedsWitness() {
 		return
 	}
 	p.needsWitness = true
 	for i, asked := 1, 0; i < len(p.nodes) && asked < witnesses; i++ {
 		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.canTakeOver(now, o) && !o.outage.IsSilent(now) {
-			w.do(ProbeNow{p.conf.ID, o.conf.ID})
+			w.do(ProbeNow{Pool: p.conf.ID, Node: o.conf.ID, Awaited: true})
 			asked++
 		}
 	}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"testing"
@@ -206,4 +207,12 @@ func TestSessionsLeaveASilentNodeForOneThatOnlyFailsItsCheck(t *testing.T) {
 		play(3, checkTimesOut)
 		s.want("KeepsSessions after a longer silence", s.node("a").KeepsSessions, keeps)
 	}
+}
+
+func TestOnlyChecksThatDecideASilenceAreAwaited(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	s.deliverCheck("a", checkGets404)
+	s.want("awaited checks after a bad response", fmt.Sprint(s.awaited), "[]")
+	s.deliverCheck("a", checkTimesOut)
+	s.want("awaited checks after silence", fmt.Sprint(s.awaited), "[a b]")
 }

@@ -39,6 +39,7 @@ type stage struct {
 	targets   []core.Target
 	rebuilds  int // each sets the targets
 	probedNow []core.NodeID
+	awaited   []core.NodeID // those of probedNow for which clients wait
 	log       bytes.Buffer
 }
 
@@ -58,7 +59,12 @@ func newStage(t *testing.T, o Origin) *stage {
 		Propose:      func(m *core.Manifest, tables []*core.Table) { s.proposals = append(s.proposals, Propose{m, tables}) },
 		Announced:    func(by []core.Announcer) { s.announced = append(s.announced, by) },
 		Targets:      func(targets []core.Target) { s.targets, s.rebuilds = targets, s.rebuilds+1 },
-		ProbeNow:     func(_ core.PoolID, id core.NodeID) { s.probedNow = append(s.probedNow, id) },
+		ProbeNow: func(_ core.PoolID, id core.NodeID, awaited bool) {
+			s.probedNow = append(s.probedNow, id)
+			if awaited {
+				s.awaited = append(s.awaited, id)
+			}
+		},
 	})
 	return s
 }

@@ -69,6 +69,7 @@ type schedule struct {
 	target   core.Target
 	cancel   context.CancelFunc
 	probeNow chan struct{}   // capacity 1, so repeated calls of ProbeNow coalesce
+	awaited  atomic.Bool     // clients wait for the result of one of those calls
 	after    <-chan struct{} // closed when the schedule that this one replaces has ended
 	done     chan struct{}
 }
@@ -112,13 +113,17 @@ func (p *Prober) Set(targets []core.Target) {
 }
 
 // ProbeNow requests an immediate probe of a node that appears to be failing. It never blocks, and
-// ignores unknown nodes.
-func (p *Prober) ProbeNow(pool core.PoolID, node core.NodeID) {
+// ignores unknown nodes. Repeated calls are limited by the node's interval, or by the default
+// interval if clients await the result.
+func (p *Prober) ProbeNow(pool core.PoolID, node core.NodeID, awaited bool) {
 	p.mu.Lock()
 	s := p.schedules[nodeKey{pool, node}]
 	p.mu.Unlock()
 	if s == nil {
 		return
+	}
+	if awaited {
+		s.awaited.Store(true)
 	}
 	select {
 	case s.probeNow <- struct{}{}:
@@ -166,6 +171,7 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 	}
 	var timing Timing
 	var last Dialect
+	var began time.Time // of the last probe
 	timer := time.NewTimer(timing.First(&s.target, rand.Float64()))
 	defer timer.Stop()
 	for {
@@ -174,14 +180,18 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 			return
 		case <-timer.C:
 		case <-s.probeNow:
+			awaited := s.awaited.Swap(false)
 			if !timing.Hurry(time.Now()) {
+				if wait, ok := timing.Advance(time.Since(began)); ok && awaited {
+					timer.Reset(wait)
+				}
 				continue
 			}
 		}
 		if ctx.Err() != nil {
 			return // select chose another ready case over ctx.Done
 		}
-		began := time.Now()
+		began = time.Now()
 		p.probe(ctx, &s.target, &last)
 		timer.Reset(timing.Next(time.Since(began), rand.Float64()))
 	}

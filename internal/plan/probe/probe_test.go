@@ -258,12 +258,12 @@ func TestTargetsWithoutProbesAreLeftAlone(t *testing.T) {
 
 func TestProbeNowStartsABurstAtOnce(t *testing.T) {
 	withProber(t, func(t *testing.T, w *world, p *Prober) {
-		p.ProbeNow("p", "n0") // has no effect on an unknown target
+		p.ProbeNow("p", "n0", false) // has no effect on an unknown target
 		p.Set([]core.Target{target(0, 10*time.Second, time.Second), target(1, 10*time.Second, time.Second)})
 		pass(5 * time.Second)
 		start := time.Now()
 		for range 30 { // repeated for three seconds, as failing requests would
-			p.ProbeNow("p", "n0")
+			p.ProbeNow("p", "n0", false)
 			pass(100 * time.Millisecond)
 		}
 		at := w.probes("n0:80", start)[1:]
@@ -278,10 +278,31 @@ func TestProbeNowStartsABurstAtOnce(t *testing.T) {
 			t.Errorf("the other node was probed %d times, want at most 2", n)
 		}
 		at = w.probes("n0:80", start)
-		p.ProbeNow("p", "n0")
+		p.ProbeNow("p", "n0", false)
 		pass(time.Second)
 		if n := len(w.started["n0:80"]); n != len(at)+burstProbes {
 			t.Errorf("ProbeNow an interval later started %d probes, want %d", n-len(at), burstProbes)
+		}
+	})
+}
+
+func TestAwaitedProbesIgnoreALongInterval(t *testing.T) {
+	withProber(t, func(t *testing.T, w *world, p *Prober) {
+		p.Set([]core.Target{target(0, time.Minute, time.Second)})
+		pass(5 * time.Second)
+		start := time.Now()
+		for range 100 {
+			p.ProbeNow("p", "n0", true)
+			pass(30 * time.Millisecond)
+		}
+		pass(17 * time.Second)
+		p.ProbeNow("p", "n0", true) // a second incident within the interval
+		pass(time.Second)
+		p.ProbeNow("p", "n0", false)
+		pass(20 * time.Second)
+		want := []time.Duration{0, burstGap, 2 * burstGap, 2*burstGap + 2*time.Second, 2*burstGap + 4*time.Second, 20 * time.Second}
+		if at := w.probes("n0:80", start)[1:]; !slices.Equal(at, want) {
+			t.Errorf("probes ran at %v, want %v", at, want)
 		}
 	})
 }

@@ -20,10 +20,13 @@ const (
 
 	// ProbeNow triggers burstProbes probes, burstGap apart. That satisfies any usual rise or fall
 	// threshold within 300 ms, and the gap lets a restarting process make progress. Further calls
-	// within one interval are ignored, so a node that keeps failing gets at most four times its
-	// usual probes.
+	// within one interval start no burst, so a node that keeps failing gets at most four times its
+	// usual probes, unless clients wait for them.
 	burstProbes = 3
 	burstGap    = 100 * time.Millisecond
+
+	// awaitedInterval replaces a longer interval while clients wait for a result. It is the default of health.interval.
+	awaitedInterval = 2 * time.Second
 )
 
 // Timing decides when one target is probed. Its methods take a random number from 0 to 1.
@@ -50,6 +53,12 @@ func (t *Timing) Hurry(now time.Time) bool {
 	t.burstLeft = burstProbes
 	t.noBurstUntil = now.Add(t.interval)
 	return true
+}
+
+// Advance handles a ProbeNow that Hurry has declined, although clients wait for the result. It takes the time since the last
+// probe began, and returns the time until the next. ok is false if that one is due soon enough already.
+func (t *Timing) Advance(sinceLast time.Duration) (wait time.Duration, ok bool) {
+	return max(0, awaitedInterval-sinceLast), t.interval > awaitedInterval && t.burstLeft == 0
 }
 
 // Next returns the time from the end of a probe until the next one.

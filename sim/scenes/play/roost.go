@@ -91,7 +91,7 @@ func (r *roost) assemble() {
 	}
 	r.control = control.New(control.Options{Snapshot: &r.snapshot, Log: log, Clock: r.readClock, Origin: control.Origin{Self: r.self},
 		Targets:    r.setTargets,
-		ProbeNow:   func(_ core.PoolID, id core.NodeID) { r.checks[id].hurry() },
+		ProbeNow:   func(_ core.PoolID, id core.NodeID, _ bool) { r.checks[id].hurry() },
 		Keep:       r.keep,
 		SetMissing: r.SetMissing,
 		PublishTopic: func(body any) {

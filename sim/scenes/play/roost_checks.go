@@ -33,7 +33,7 @@ func (r *roost) setTargets(targets []core.Target) {
 	}
 }
 
-// hurry handles ProbeNow. c may be nil.
+// hurry handles ProbeNow. c may be nil. Scenes have the default interval, so Timing.Advance does not apply.
 func (c *roostCheck) hurry() {
 	switch {
 	case c == nil:
