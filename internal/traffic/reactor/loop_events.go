@@ -160,8 +160,10 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	u := &ex.upload
 	uploads := !u.complete && l.now.Sub(u.lastProgress) < ex.Settings().BodyTimeout
 	switch {
+	case ex.node.writeBlocked() && ex.phase == phaseResponseHead: // nodeWriteTimeout includes the time for the head
+		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
 	case ex.node.writeBlocked():
-		l.stopUpload(ex) // the node may still respond
+		l.stopUpload(ex) // the response may go on
 	case ex.client.writeBlocked(): // the client is slow, not the node
 		if ex.client.deadline == 0 {
 			ex.downloadPace.Wait(l.now)

@@ -39,8 +39,8 @@ func (l *loop) awaitHead(ex *exchange) {
 	}
 	if ex.InSubrequest() { // the subrequest's timeout also covers sending it
 		ex.headDeadline = min(ex.headDeadline, l.now.Add(ex.SubrequestTimeLeft(l.now)))
-	} else if ex.node.writeBlocked() { // the body timeout applies until the request is flushed
-		l.arm(ex.node, ex.Settings().BodyTimeout)
+	} else if ex.node.writeBlocked() {
+		l.arm(ex.node, ex.nodeWriteTimeout())
 		return
 	}
 	l.armHeadTimeout(ex, firstAckCheck)

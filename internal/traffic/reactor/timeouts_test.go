@@ -254,7 +254,7 @@ func TestNodeThatStopsReadingTheBodyAndNeverRespondsTimesOut(t *testing.T) {
 	})
 	s.nodeWindow = 1000
 	c := s.send(1<<20, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000\r\n\r\n"+strings.Repeat("a", 1<<20))
-	s.expire(2 * shortTimeout) // one for the body, then one for the head
+	s.expire(shortTimeout) // the two timeouts do not add up
 	if got := replyOn(c); got.status != 504 || !got.complete {
 		t.Errorf("the client received %+v, want a complete 504", got)
 	}
