@@ -371,10 +371,7 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now mono.Time) (fa
 	if fault = core.FaultConnect; x.Attempt.Via != nil {
 		fault = core.FaultRelay
 	}
-	replay := x.replay()
-	if x.HTTP2() && x.method != h1.GET && x.method != h1.HEAD {
-		replay.Idempotent = false // cannot be withdrawn from a shared connection
-	}
+	replay := x.replayIfUnacked()
 	if x.Sent && x.Attempt.Via == nil && x.began < x.Attempt.Live.RecoveredAt.Load() {
 		// The node has recovered since the attempt began, so only this connection is dead. A
 		// firewall may have dropped its state.
@@ -387,6 +384,23 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now mono.Time) (fa
 		pick.CountUnacked(x.Pool, &x.Attempt, x.began, now)
 	}
 	return fault, retry
+}
+
+// replayIfUnacked is like replay, for a request that may still reach its node.
+func (x *Exchange) replayIfUnacked() core.Replay {
+	replay := x.replay()
+	if x.HTTP2() && x.method != h1.GET && x.method != h1.HEAD {
+		replay.Idempotent = false // cannot be withdrawn from a shared connection
+	}
+	return replay
+}
+
+// SurvivesDeadConnection reports whether RetryUnacked could still retry the request after it has been sent.
+func (x *Exchange) SurvivesDeadConnection() bool {
+	replay := x.replayIfUnacked()
+	replay.Replayable = x.Repeatable()
+	_, forbidden := retry.ForbidsResend(x.Pool, replay, true)
+	return !forbidden
 }
 
 // hasAlternative reports whether the snapshot has another node, or another path to the node, for

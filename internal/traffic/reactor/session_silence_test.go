@@ -84,15 +84,29 @@ func TestLimitsOfTheWaitForASilentNode(t *testing.T) {
 	}
 }
 
-func TestRepeatableRequestKeepsTheConnectionsToASilentNode(t *testing.T) {
-	s := newLoopWithSession(t, func(*setup) {}, oneNode, otherNode)
-	s.client(1<<20, emptyPost)
-	s.node(0).receive([]byte(noContent))
-	s.turns(2)
-	s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
-	s.live().LastData.Store(s.loop.now.Add(-firstAckCheck))
-	if s.client(1<<20, strings.Replace(emptyPost, "POST", "GET", 1)); len(s.dialled) != 1 {
-		t.Errorf("%d dials in all after a failed connect, want 1", len(s.dialled))
+func TestOnlyRequestsThatWouldBeRetriedUseTheConnectionsToASilentNode(t *testing.T) {
+	for _, c := range []struct {
+		method       string
+		protocol     core.NodeProtocol
+		tries, dials int
+	}{
+		{"GET", core.ProtocolHTTP1, 3, 1},
+		{"PUT", core.ProtocolHTTP1, 3, 1},
+		{"GET", core.ProtocolH2C, 3, 1},
+		{"PUT", core.ProtocolH2C, 3, 2},
+		{"GET", core.ProtocolHTTP1, 1, 2},
+	} {
+		s := newLoopWithSession(t, func(set *setup) { set.pool.Protocol, set.pool.MaxTries = c.protocol, c.tries }, oneNode, otherNode)
+		s.client(1<<20, emptyPost)
+		if c.protocol == core.ProtocolHTTP1 {
+			s.node(0).receive([]byte(noContent))
+		}
+		s.turns(2)
+		s.live().BackoffUntil.Store(s.loop.now.Add(pick.Backoff))
+		s.live().LastData.Store(s.loop.now.Add(-firstAckCheck))
+		if s.client(1<<20, strings.Replace(emptyPost, "POST", c.method, 1)); len(s.dialled) != c.dials {
+			t.Errorf("%s with protocol %v and %d tries: %d dials in all, want %d", c.method, c.protocol, c.tries, len(s.dialled), c.dials)
+		}
 	}
 }
 
