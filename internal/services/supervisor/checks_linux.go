@@ -46,11 +46,10 @@ func (p *program) checkHosts(ctx context.Context, address string, r core.Readine
 		return status, err
 	}
 	secondStatus, err := checkHTTP(ctx, address, second, r.HTTP)
-	if redirected && rejectsHost(secondStatus, err) { // such as a site that requires a password
-		return status, nil
-	}
 	if passes(secondStatus) {
 		p.wantsHost.Store(second == r.Host)
+	} else if redirected && secondStatus/100 != 5 { // a working site may require a password, or drop unknown clients
+		return status, nil
 	}
 	return secondStatus, err
 }

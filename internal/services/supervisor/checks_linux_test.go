@@ -12,7 +12,7 @@ import (
 
 func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 	t.Parallel()
-	const closes = 0
+	const closes, resets = 0, 1
 	for _, c := range []struct {
 		localhost, shop int
 		shopIsGuess     bool
@@ -28,6 +28,7 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 		{301, 500, false, false, "localhost shop localhost shop"},
 		{301, 401, false, true, "localhost shop localhost shop"},
 		{301, closes, false, true, "localhost shop localhost shop"},
+		{301, resets, false, true, "localhost shop localhost shop"},
 		{301, 500, true, true, "localhost localhost"},
 		{400, 200, true, true, "localhost shop shop"},
 	} {
@@ -40,6 +41,12 @@ func TestCheckAsksLocalhostBeforeTheRoutesHost(t *testing.T) {
 			}
 			if status == closes {
 				panic(http.ErrAbortHandler)
+			}
+			if status == resets {
+				conn, _, _ := w.(http.Hijacker).Hijack()
+				conn.(*net.TCPConn).SetLinger(0)
+				conn.Close()
+				return
 			}
 			w.WriteHeader(status)
 		}))
