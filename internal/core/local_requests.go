@@ -12,7 +12,10 @@ type LocalRequests struct {
 	pending atomic.Int64
 	fastest atomic.Uint64 // microseconds, and the request's place in the lowest 16 bits; 0 if there was no response
 	work    atomic.Int64  // as in RequestFigures
+	long    atomic.Int64  // RequestFigures.Long: milliseconds, and the count in the lowest longCountBits
 }
+
+const longCountBits = 24
 
 // longRequest is the response time from which a request may be a long poll, which costs its program nothing.
 const longRequest = 2 * time.Second
@@ -23,7 +26,23 @@ type RequestFigures struct {
 	Fastest time.Duration // of the responses since the last reading; 0 if there was none
 	Ahead   int           // requests that were pending when the fastest one began
 	Work    time.Duration // sum of the response times since the last reading, without those of long requests
+	Long    ResponseTimes // of the long requests since the last reading
 }
+
+// ResponseTimes sums up the times of some responses.
+type ResponseTimes struct {
+	Count int
+	Sum   time.Duration
+}
+
+// Add adds the responses of other to t.
+func (t *ResponseTimes) Add(other ResponseTimes) {
+	t.Count += other.Count
+	t.Sum += other.Sum
+}
+
+// Mean returns the mean time, or 0 if there was no response.
+func (t *ResponseTimes) Mean() time.Duration { return t.Sum / time.Duration(max(t.Count, 1)) }
 
 // Begin counts a request, and returns its place among the pending ones, from 1.
 func (r *LocalRequests) Begin() (place uint16) {
@@ -37,6 +56,8 @@ func (r *LocalRequests) End() { r.pending.Add(-1) }
 func (r *LocalRequests) NoteResponse(place uint16, took time.Duration) {
 	if took < longRequest {
 		r.work.Add(int64(took))
+	} else {
+		r.long.Add(took.Milliseconds()<<longCountBits | 1)
 	}
 	packed := uint64(max(took.Microseconds(), 1))<<16 | uint64(place)
 	if old := r.fastest.Load(); old == 0 || packed < old {
@@ -47,10 +68,12 @@ func (r *LocalRequests) NoteResponse(place uint16, took time.Duration) {
 // Take returns the current figures, and begins the next reading.
 func (r *LocalRequests) Take() RequestFigures {
 	packed := r.fastest.Swap(0)
+	long := r.long.Swap(0)
 	return RequestFigures{
 		Pending: int(r.pending.Load()),
 		Fastest: time.Duration(packed>>16) * time.Microsecond,
 		Ahead:   max(int(uint16(packed))-1, 0),
 		Work:    time.Duration(r.work.Swap(0)),
+		Long:    ResponseTimes{Count: int(long % (1 << longCountBits)), Sum: time.Duration(long>>longCountBits) * time.Millisecond},
 	}
 }

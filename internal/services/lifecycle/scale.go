@@ -62,13 +62,14 @@ type Scale struct {
 
 // Load is the current load of one instance.
 type Load struct {
-	Ready    bool          // the instance is listening
-	Waiting  int           // clients in its accept queue, or queued inside the program
-	CPU      time.Duration // CPU time since the last Step
-	Shares   bool          // it has no queue of its own, and accepts from the first instance's
-	Shunned  bool          // as in Machine
-	Requests int           // behind a pool, requests that have no response yet
-	Work     time.Duration // as in core.RequestFigures
+	Ready    bool               // the instance is listening
+	Waiting  int                // clients in its accept queue, or queued inside the program
+	CPU      time.Duration      // CPU time since the last Step
+	Shares   bool               // it has no queue of its own, and accepts from the first instance's
+	Shunned  bool               // as in Machine
+	Requests int                // behind a pool, requests that have no response yet
+	Work     time.Duration      // as in core.RequestFigures
+	Long     core.ResponseTimes // as in core.RequestFigures
 }
 
 // serves reports whether the queue of the instance at index n is served by an instance that is not shunned.
@@ -92,6 +93,7 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 			waiting += l.Waiting
 			requests += l.Requests
 			work += l.Work
+			s.trial.noteResponses(now, l.Long)
 		}
 	}
 	if ready != s.Ready {
@@ -126,6 +128,8 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 		why = "connections are queued"
 	case n < of.Max && long(s.Full, saturatedTime) && s.From > s.Settled:
 		why = "CPU is saturated"
+	case n < of.Max && s.trial.slowsRequests(now):
+		why = "requests take longer with fewer instances"
 	}
 	switch {
 	case s.Want != n:
@@ -140,7 +144,8 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	case n > least && long(s.LowLoadSince, delay):
 		s.Want, s.ScaledDownAt, why = max(n-step, least), now, "load is low"
 	case n > least && trialDue && requests > n-step:
-		s.Want, s.trial.began, why = n-1, now, "requests only wait"
+		s.Want, why = n-1, "requests only wait"
+		s.trial.begin(now)
 	}
 	every := scaleCheckInterval
 	switch {

@@ -241,6 +241,7 @@ func TestScaleFindsTheInstancesThatLongRequestsNeed(t *testing.T) {
 		for s.Next < int64(30*time.Minute) {
 			now, all := s.Next, slices.Repeat([]Load{{Ready: true}}, s.Want)
 			all[0].Requests = 10
+			all[0].Long = longPollLoad.Long
 			all[0].Waiting = max(0, 10-c.threads*len(all))
 			s.Step(now, core.Service{Max: 4}, 0, all)
 			if s.Want > len(all) {
@@ -271,7 +272,7 @@ func untilChange(s *Scale, of core.Service, all ...Load) time.Duration {
 var (
 	idleLoad     = Load{Ready: true}
 	queuedLoad   = Load{Ready: true, Waiting: 5}
-	longPollLoad = Load{Ready: true, Requests: 5}
+	longPollLoad = Load{Ready: true, Requests: 5, Long: core.ResponseTimes{Count: 1, Sum: 4 * time.Second}}
 )
 
 func TestTimeUntilASteadyLoadChangesTheInstances(t *testing.T) {
