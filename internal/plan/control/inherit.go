@@ -77,9 +77,11 @@ func (l *Loop) AwaitsFirstChecks(ctx context.Context) (bool, error) {
 
 // awaitsFirstChecks reads the views, because a result has no effect until it is published.
 func (w *World) awaitsFirstChecks() bool {
+	// The previous process has already saved its rooms, so those that begin during the wait would be forgotten.
+	checksAll := w.inherited.missing && !slices.ContainsFunc(w.pools, (*pool).hasOwners)
 	return slices.ContainsFunc(w.pools, func(p *pool) bool {
 		// With must_pass, the first clients would all go to the fallback, or to the first node that passes.
-		needsChecks := w.inherited.missing || p.conf.Health.MustPass
+		needsChecks := checksAll || p.conf.Health.MustPass
 		return needsChecks && slices.ContainsFunc(p.nodes, func(n *node) bool {
 			return w.isProbed(p, n) && p.view.Nodes[n.ref].Health == core.Checking
 		})

@@ -77,3 +77,11 @@ func TestOnlyAnUpgradeWithoutAListWaitsForChecks(t *testing.T) {
 		s.want("waits after both checks", s.World().awaitsFirstChecks(), false)
 	}
 }
+
+func TestUpgradeWithRoomsDoesNotWaitForChecks(t *testing.T) {
+	o := newOrigin(1)
+	o.Replacing = true
+	s := newStage(t, o)
+	s.do(Configured{roomsConfig("ab")})
+	s.want("waits", s.World().awaitsFirstChecks(), false)
+}
