@@ -195,7 +195,7 @@ func (d *decoder) readLimits(v value, s *core.ListenerSettings, maxBody *int64, 
 		d.duration("head_timeout", "10s", time.Millisecond, time.Hour, &s.HeadTimeout, "The time for a whole request head, from its first byte to its last. A new connection that sends nothing is closed after the same time. With `protocol: tcp`, the time for the bytes that the key is made of. A head fits into one or two packets: a client that needs longer is attacking, or has lost its network."),
 		idle.storeIn(&idleValue),
 		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then resume.")),
-		d.duration("send_timeout", "30s", time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. This is `body_timeout` for the other direction."),
+		d.duration("send_timeout", "30s", time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. This is `body_timeout` for the other direction. For TCP and WebSockets, it also applies to writes to the node."),
 		http(d.count("min_body_rate", "240", 0, 1<<20, &s.MinBodyRate, "The lowest rate, in bytes per second, at which a client must send a request body and read a response. Only time in which Roost waits for the client counts, so event streams may be silent. A client may fall behind by `body_timeout` or `send_timeout` in total. Without a lowest rate, one byte within each timeout would hold a connection forever. IIS also requires 240, and every modem is faster. `0` allows any rate.")),
 	)
 	if s.Protocol == core.ServesHTTP && s.IdleTimeout == 0 && idleValue.isExplicit() && !d.hasErrorIn(v) {
