@@ -58,14 +58,16 @@ func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
 	if !canDecide || !n.outage.NeedsChecks() || n.via != nil {
 		return
 	}
-	w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID, Awaited: true})
+	// A node that is only slow to answer its checks still serves, and extra checks would use up its health.fall.
+	awaited := n.outage.IsDown() || n.health.State == core.Unhealthy
+	w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID, Awaited: awaited})
 	if !n.outage.NeedsWitness() {
 		return
 	}
 	p.needsWitness = true
 	for i, asked := 1, 0; i < len(p.nodes) && asked < witnesses; i++ {
 		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.canTakeOver(now, o) && !o.outage.IsSilent(now) {
-			w.do(ProbeNow{Pool: p.conf.ID, Node: o.conf.ID, Awaited: true})
+			w.do(ProbeNow{Pool: p.conf.ID, Node: o.conf.ID, Awaited: awaited})
 			asked++
 		}
 	}

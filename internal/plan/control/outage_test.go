@@ -211,8 +211,8 @@ func TestSessionsLeaveASilentNodeForOneThatOnlyFailsItsCheck(t *testing.T) {
 
 func TestOnlyChecksThatDecideASilenceAreAwaited(t *testing.T) {
 	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
-	s.deliverCheck("a", checkGets404)
-	s.want("awaited checks after a bad response", fmt.Sprint(s.awaited), "[]")
+	s.deliverCheck("a", core.ProbeResult{Connected: true, Reason: "timeout"})
+	s.want("awaited checks after a slow response", fmt.Sprint(s.awaited), "[]")
 	s.deliverCheck("a", checkTimesOut)
 	s.want("awaited checks after silence", fmt.Sprint(s.awaited), "[a b]")
 }
