@@ -158,7 +158,7 @@ const (
 	RefusedOwner         // the key's owner is unreachable, and the pool is exclusive
 	// RefusedOwnerInDoubt is like RefusedOwner, but the balancers are still agreeing on the owner's
 	// state, or the majority is in doubt. The caller should wait for at most Policy.HoldFor or
-	// MajorityWait respectively, and try again. A session whose node is silent has its own limit.
+	// MajorityWait respectively, and try again. The wait for a silent node has its own limit.
 	RefusedOwnerInDoubt
 	// RefusedUnknownKey means that this balancer does not know a session. The caller should ask the
 	// others for it, clear Key.Recall and try again.

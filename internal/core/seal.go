@@ -45,9 +45,12 @@ func (p *PoolView) Seal() {
 			p.ActiveNodes++
 		}
 	}
+	anyInGrace := false
 	for i := range p.Nodes {
 		p.Nodes[i].NodeUses = p.usesOf(NodeRef(i))
+		anyInGrace = anyInGrace || p.Nodes[i].InGrace
 	}
+	p.AwaitsVerdict = anyInGrace && p.ActiveNodes > 0
 }
 
 func kindOf(s *PoolSettings, policy *Policy) PoolKind {

@@ -141,12 +141,16 @@ type PoolView struct {
 
 	// Seal computes these fields.
 	Kind            PoolKind
+	AwaitsVerdict   bool   // a node is InGrace, and another could take over from it
 	ActiveNodes     int    // number of nodes with an effective weight
 	EffectiveWeight uint64 // sum over the nodes, in thousandths
 }
 
 // NodeWait is how long PoolView.RecentlyUp outlasts a pool's last working node.
 const NodeWait = 5 * time.Second
+
+// FullHold is the default and the maximum of Policy.HoldFor. With less, the user prefers an error to a wait.
+const FullHold = 3 * time.Second
 
 // MajorityWait is the longest that a request waits while PoolView.MajorityInDoubt is set.
 const MajorityWait = 3 * time.Second

@@ -97,7 +97,9 @@ func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool 
 	if pool.MajorityInDoubt {
 		limit = core.MajorityWait
 	}
-	if pool.KeepsSessions() {
+	// The verdict on a silent owner takes longer than any hold time.
+	awaitsVerdict := pool.AwaitsVerdict && pool.Table.Policy.HoldFor == core.FullHold
+	if pool.KeepsSessions() || awaitsVerdict {
 		limit = proxy.SessionWait
 	}
 	if refusal == core.RefusedEmpty {

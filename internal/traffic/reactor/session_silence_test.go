@@ -125,3 +125,38 @@ func TestRoomAvoidsConnectionsFromBeforeItsOwnerFellSilent(t *testing.T) {
 		t.Errorf("%d dials in all after a failed connect, want 2", len(s.dialled))
 	}
 }
+
+func TestLimitsOfTheWaitForASilentOwner(t *testing.T) {
+	for name, c := range map[string]struct {
+		silentNodes                 int
+		holdFor, verdictAfter, want time.Duration
+	}{
+		"the owner keeps its rooms after the verdict": {1, core.FullHold, 5 * time.Second, 5 * time.Second},
+		"no verdict":          {1, core.FullHold, time.Hour, proxy.SessionWait},
+		"a shorter hold time": {1, time.Second, time.Hour, time.Second},
+		"no other node":       {2, core.FullHold, time.Hour, core.FullHold},
+	} {
+		s := newTestLoop(t, nil, oneNode, otherNode)
+		setDoubt := func(inDoubt bool) {
+			s.changePool(func(p *core.PoolView) {
+				p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, c.holdFor
+				order := p.Table.Walk(p.Table.Hash.Sum([]byte("/k")))
+				for range c.silentNodes {
+					ref, _ := order.Next()
+					p.Nodes[ref].Health, p.Nodes[ref].EffectiveWeight, p.Nodes[ref].InGrace = core.Unhealthy, 0, inDoubt
+				}
+			})
+		}
+		setDoubt(true)
+		s.dialsHang = true
+		s.client(1<<20, getRequest)
+		s.node(0).finishConnect(syscall.EHOSTUNREACH)
+		began := s.kernel.now
+		for s.turns(1); len(s.records) == 0; s.turns(1) {
+			setDoubt(s.kernel.now.Sub(began) < c.verdictAfter)
+		}
+		if took := s.kernel.now.Sub(began); (took-c.want).Abs() > time.Second || s.last().Status != 502 {
+			t.Errorf("%s: status %d after %v, want 502 after %v", name, s.last().Status, took, c.want)
+		}
+	}
+}
