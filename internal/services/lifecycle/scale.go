@@ -82,8 +82,7 @@ func serves(all []Load, n int) bool {
 // returns the reason for scaling up or down, or "" if the count is unchanged or dictated by the
 // configuration. start is how long the program takes to start listening.
 func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load) (why string) {
-	n, ready, waiting := len(all), 0, 0
-	requests, work := 0, time.Duration(0)
+	n, ready, waiting, requests := len(all), 0, 0, 0
 	for i, l := range all {
 		if l.Ready {
 			ready++
@@ -92,8 +91,8 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 		if serves(all, i) {
 			waiting += l.Waiting
 			requests += l.Requests
-			work += l.Work
-			s.trial.noteResponses(now, l.Long)
+			s.trial.period.work += l.Work
+			s.trial.period.long.Add(l.Long)
 		}
 	}
 	if ready != s.Ready {
@@ -108,7 +107,7 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	if waiting < s.Queue-s.Queue/soonOver {
 		s.QueuedSince = 0 // the queue is shrinking fast enough, so restart the timer
 	}
-	queued := waiting > 0 && (waiting >= ready || s.trial.isOpen(now))
+	queued := waiting > 0 && (waiting >= ready || s.trial.isOpen(n))
 	if since(&s.QueuedSince, queued, now); s.QueuedSince == now {
 		s.Queue = waiting
 	}
@@ -116,7 +115,7 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	calm := waiting == 0 && !anyShunned && s.Busy < lowLoadShare*float64(n-step)
 	since(&s.LowLoadSince, calm && requests <= n-step, now)
 	delay := max(s.Keep, scaleDownDelay, scaleDownStartFactor*start)
-	trialDue := s.trial.observe(now, calm, work, n-1, delay)
+	advised := s.trial.advise(now, n, requests, calm, delay)
 
 	least := max(of.Min, 1)
 	s.Want = min(max(n, least), max(of.Max, 1))
@@ -128,14 +127,14 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 		why = "connections are queued"
 	case n < of.Max && long(s.Full, saturatedTime) && s.From > s.Settled:
 		why = "CPU is saturated"
-	case n < of.Max && s.trial.slowsRequests(now):
+	case n < of.Max && advised == restoreInstance:
 		why = "requests take longer with fewer instances"
 	}
 	switch {
 	case s.Want != n:
 	case why != "":
 		s.Want = min(n+step, of.Max)
-		s.trial.noteScaleUp(now)
+		s.trial.noteScaleUp(now, n)
 		if s.ScaledDownAt > 0 && !long(s.ScaledDownAt, flapWindow) {
 			s.Keep = min(2*max(s.Keep, scaleDownDelay), maxScaleDownDelay)
 		} else {
@@ -143,9 +142,9 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 		}
 	case n > least && long(s.LowLoadSince, delay):
 		s.Want, s.ScaledDownAt, why = max(n-step, least), now, "load is low"
-	case n > least && trialDue && requests > n-step:
+	case n > least && advised == removeInstance && requests > n-step:
 		s.Want, why = n-1, "requests only wait"
-		s.trial.begin(now)
+		s.trial.from = max(s.trial.from, n)
 	}
 	every := scaleCheckInterval
 	switch {

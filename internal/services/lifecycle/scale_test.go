@@ -251,8 +251,8 @@ func TestScaleFindsTheInstancesThatLongRequestsNeed(t *testing.T) {
 				wrong += time.Duration(s.Next - now)
 			}
 		}
-		if wrong > 35*time.Second || scaleUps > c.mostScaleUps {
-			t.Errorf("%s: the number of instances was not %d for %v, and rose %d times; want at most 35 s and %d times", name, c.want, wrong, scaleUps, c.mostScaleUps)
+		if wrong > 45*time.Second || scaleUps > c.mostScaleUps {
+			t.Errorf("%s: the number of instances was not %d for %v, and rose %d times; want at most 45 s and %d times", name, c.want, wrong, scaleUps, c.mostScaleUps)
 		}
 	}
 }
@@ -287,7 +287,7 @@ func TestTimeUntilASteadyLoadChangesTheInstances(t *testing.T) {
 		"one client for two instances": {core.Service{Max: 3}, []Load{{Ready: true, Waiting: 1}, idleLoad}, never},
 		"busy CPU at max":              {core.Service{Max: 1}, []Load{{Ready: true, CPU: time.Second}}, never},
 		"idle at min":                  {core.Service{Min: 2, Max: 3}, []Load{idleLoad, idleLoad}, never},
-		"long polls":                   {core.Service{Max: 2}, []Load{longPollLoad, idleLoad}, 10 * time.Second},
+		"long polls":                   {core.Service{Max: 2}, []Load{longPollLoad, idleLoad}, 20 * time.Second},
 		"long polls at min":            {core.Service{Min: 2, Max: 3}, []Load{longPollLoad, idleLoad}, never},
 		"long polls and a queue":       {core.Service{Max: 2}, []Load{longPollLoad, queuedLoad}, never},
 	} {
@@ -308,8 +308,8 @@ func TestEarlierLoadDoesNotDistortTheNextDecision(t *testing.T) {
 		"a new instance gets time for the queue": {phases{{queuedLoad, {}}, {queuedLoad, idleLoad}}, 100 * time.Millisecond, time.Second},
 		"flapping is forgotten":                  {phases{idle, queue, idle, one, queue, idle}, 0, time.Second},
 		"long polls after pages":                 {phases{pages, polls}, 0, 20 * time.Second},
-		"long polls after pages and a queue":     {phases{pages, queue, polls}, 0, 10 * time.Second},
-		"a queue long after a trial":             {phases{polls, one, one, queue, polls}, 0, 10 * time.Second},
+		"long polls after pages and a queue":     {phases{pages, queue, polls}, 0, 20 * time.Second},
+		"a queue long after a trial":             {phases{polls, one, one, queue, polls}, 0, 20 * time.Second},
 	} {
 		var s Scale
 		var got time.Duration

@@ -6,82 +6,86 @@ import (
 	"roost/internal/core"
 )
 
+// Long polls need no further instance, and slow jobs that each occupy a thread do. A Backlog cannot tell them apart,
+// because it overlooks a queue of up to about one job a thread. But only jobs take longer with fewer instances. So a
+// service tries fewer, and after each period looks at the mean time of its long requests:
+//
+//  1. If that has risen since the trial began, an instance returns. So does one as soon as any request is queued.
+//     Trials then pause.
+//  2. Otherwise an instance leaves if the mean is steady, the service is calm, and it has few short requests.
+//
+// A trial lasts until all instances have returned, or until there is at most one request for each that remains.
+
 const (
-	// trialDelay is how long a service must have had few short requests before each trial.
-	trialDelay = 10 * time.Second
-	// A trial has failed if an instance is added within trialWindow, or within twice trialRounds if that is longer.
-	trialWindow = 2 * time.Minute
-	// trialRounds is the number of response times that a queue of slow jobs takes to show. No further trial begins sooner.
-	trialRounds = 3
-	// pauseRounds is the least number of response times after a failed trial, so that trials delay few of even the slowest jobs.
+	// trialPeriod is the least length of a period. It also lasts for periodRounds response times.
+	trialPeriod  = 10 * time.Second
+	periodRounds = 2
+	// pauseRounds is the least number of response times in a pause, so that trials delay few of even the slowest jobs.
 	pauseRounds = 50
-	// trialSlowdown is the factor by which long requests may take longer in a trial.
-	trialSlowdown = 1.1
+	// Two means differ if they are more than 1/meanTolerance apart.
+	meanTolerance = 10
 )
 
-// trial decides when a service tries to do with one instance fewer, although long requests are in progress. Long
-// polls need no further instance, and slow jobs that each occupy a thread do. Only jobs take longer with fewer
-// instances, so the response times decide. A Backlog cannot, because it overlooks a queue of up to about one job a thread.
 type trial struct {
-	calmSince int64         // start of the current period without a queue or a busy CPU, or 0
-	work      time.Duration // time of the short requests in that period
-	began     int64         // of the last trial, or 0
-	notBefore int64         // end of the pause after a failed trial
-
-	long  core.ResponseTimes // of the long requests since the last trial began, or else since the service became calm
-	usual time.Duration      // their lowest mean before any trial of the current series
+	from      int           // instances before the trial, or 0
+	usual     time.Duration // lowest mean since the trial began
+	notBefore int64         // end of the pause
+	calmSince int64         // since when there has been no queue and no busy CPU, or 0
+	lastMean  time.Duration // of the previous period
+	period    period
 }
 
-// observe adds a measurement, and reports whether a trial with the remaining instances is due. delay is that of any
-// other scale-down.
-func (t *trial) observe(now int64, calm bool, work time.Duration, remaining int, delay time.Duration) bool {
+// period holds the responses since a time.
+type period struct {
+	began int64
+	work  time.Duration // time of the short requests
+	long  core.ResponseTimes
+}
+
+type advice uint8
+
+const (
+	keepInstances advice = iota
+	removeInstance
+	restoreInstance
+)
+
+// advise ends the period if that is due, and applies the rule to n instances. delay is that of any other scale-down.
+func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duration) advice {
 	since(&t.calmSince, calm && now >= t.notBefore, now)
-	if t.calmSince == 0 {
-		t.work = 0
-		if !t.isOpen(now) {
-			t.long = core.ResponseTimes{}
-		}
-		return false
+	p := t.period
+	length, mean := time.Duration(now-p.began), p.long.Mean()
+	awaitsResponse := mean == 0 && requests > n
+	if awaitsResponse || length < max(trialPeriod, periodRounds*t.lastMean) {
+		return keepInstances
 	}
-	t.work += work
-	period := time.Duration(now - t.calmSince)
-	isUndecided := t.isOpen(now) && time.Duration(now-t.began) < trialRounds*t.usual
-	if t.long.Count == 0 || isUndecided || period < max(trialDelay, delay) {
-		return false
+	isSteady := (mean - t.lastMean).Abs() < mean/meanTolerance
+	t.period, t.lastMean = period{began: now}, mean
+	if requests <= n {
+		t.from = 0
 	}
-	shortRequests := float64(t.work) / float64(period) // in progress, on average
-	t.calmSince, t.work = now, 0
-	return shortRequests < lowLoadShare*float64(remaining)
-}
-
-// noteResponses adds long requests that have ended. Those of a trial's first two rounds began before a queue could form.
-func (t *trial) noteResponses(now int64, long core.ResponseTimes) {
-	if time.Duration(now-t.began) >= 2*t.usual {
-		t.long.Add(long)
-	}
-}
-
-func (t *trial) begin(now int64) {
-	if mean := t.long.Mean(); !t.isOpen(now) || mean < t.usual {
+	if !t.isOpen(n) || mean < t.usual {
 		t.usual = mean
 	}
-	t.long = core.ResponseTimes{}
-	t.began = now
+
+	wasCalm := t.calmSince != 0 && time.Duration(now-t.calmSince) >= max(length, delay)
+	shortRequests := float64(p.work) / float64(length) // in progress, on average
+	switch {
+	case mean > t.usual+t.usual/meanTolerance:
+		return restoreInstance
+	case isSteady && wasCalm && shortRequests < lowLoadShare*float64(n-1):
+		return removeInstance
+	}
+	return keepInstances
 }
 
-// slowsRequests reports whether long requests have taken clearly longer since the last trial began.
-func (t *trial) slowsRequests(now int64) bool {
-	isMeasured := t.isOpen(now) && now-t.began >= int64(trialDelay)
-	return isMeasured && float64(t.long.Mean()) > trialSlowdown*float64(t.usual)
-}
+// isOpen reports whether a service with n instances lacks some because of a trial.
+func (t *trial) isOpen(n int) bool { return n < t.from }
 
-// isOpen reports whether the last trial can still fail. Until then, even one waiting request is a queue.
-func (t *trial) isOpen(now int64) bool {
-	return t.began != 0 && now-t.began < int64(max(trialWindow, 2*trialRounds*t.usual)) && now >= t.notBefore
-}
-
-func (t *trial) noteScaleUp(now int64) {
-	if t.isOpen(now) {
+// noteScaleUp must be called when a service with n instances gets more.
+func (t *trial) noteScaleUp(now int64, n int) {
+	if t.isOpen(n) {
 		t.notBefore = now + int64(max(maxScaleDownDelay, pauseRounds*t.usual))
 	}
+	t.period = period{began: now}
 }

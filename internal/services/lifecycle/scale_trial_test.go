@@ -22,12 +22,19 @@ type jobClient struct {
 	began, ends time.Duration
 }
 
-// playJobs lets clients send one job after another for an hour, to a service that begins with three instances. It returns the
+type jobs struct {
+	instances, threads, clients int
+	firstClients                int // replaces clients for the time first
+	first                       time.Duration
+}
+
+// playJobs lets clients send one job after another for an hour, to a service that begins with all its instances. It returns the
 // number of finished jobs, and the final number of instances.
-func playJobs(clients, threads int, job time.Duration) (finished, instances int) {
+func playJobs(c jobs, job time.Duration) (finished, instances int) {
+	clients := max(c.clients, c.firstClients)
 	var servers []*threadedServer
-	for range 3 {
-		servers = append(servers, &threadedServer{freeAt: make([]time.Duration, threads)})
+	for range c.instances {
+		servers = append(servers, &threadedServer{freeAt: make([]time.Duration, c.threads)})
 	}
 	all := make([]jobClient, clients)
 	for i := range all {
@@ -35,6 +42,10 @@ func playJobs(clients, threads int, job time.Duration) (finished, instances int)
 	}
 	s := Scale{Want: len(servers)}
 	for now := scaleCheckInterval; now < time.Hour; now += scaleCheckInterval {
+		active := c.clients
+		if now < c.first {
+			active = c.firstClients
+		}
 		for i, c := range all {
 			if c.ends > now {
 				continue
@@ -44,6 +55,10 @@ func playJobs(clients, threads int, job time.Duration) (finished, instances int)
 				c.server.requests.End()
 				c.server.requests.NoteResponse(c.place, now-c.began)
 				finished++
+			}
+			if i >= active {
+				all[i] = jobClient{}
+				continue
 			}
 			to := slices.MinFunc(servers[:s.Want], func(a, b *threadedServer) int { return a.pending - b.pending })
 			to.pending++
@@ -66,10 +81,20 @@ func playJobs(clients, threads int, job time.Duration) (finished, instances int)
 
 func TestTrialsKeepTheThroughputOfThreadedServers(t *testing.T) {
 	for _, job := range []time.Duration{3 * time.Second, 20 * time.Second, time.Minute} {
-		for _, c := range []struct{ clients, threads int }{{5, 4}, {6, 4}, {8, 4}, {10, 4}, {12, 4}, {12, 8}} {
-			finished, _ := playJobs(c.clients, c.threads, job)
+		for _, c := range []jobs{
+			{instances: 3, threads: 4, clients: 5},
+			{instances: 3, threads: 4, clients: 6},
+			{instances: 3, threads: 4, clients: 8},
+			{instances: 3, threads: 4, clients: 10},
+			{instances: 3, threads: 4, clients: 12},
+			{instances: 3, threads: 8, clients: 12},
+			{instances: 2, threads: 4, clients: 6, firstClients: 18, first: 20 * time.Second},
+			{instances: 2, threads: 4, clients: 6, firstClients: 22, first: 30 * time.Second},
+			{instances: 3, threads: 4, clients: 8, firstClients: 4, first: 3 * time.Minute},
+		} {
+			finished, _ := playJobs(c, job)
 			if most := c.clients * int(time.Hour/job); finished < most*9/10 {
-				t.Errorf("%d clients finished %d of %d jobs of %v with %d threads an instance, want at least 90 %%", c.clients, finished, most, job, c.threads)
+				t.Errorf("%+v: %d of %d jobs of %v have finished, want at least 90 %%", c, finished, most, job)
 			}
 		}
 	}
@@ -77,7 +102,7 @@ func TestTrialsKeepTheThroughputOfThreadedServers(t *testing.T) {
 
 func TestTrialsLeaveOneInstanceForLongPolls(t *testing.T) {
 	for _, poll := range []time.Duration{3 * time.Second, time.Minute} {
-		if _, instances := playJobs(10, 20, poll); instances != 1 {
+		if _, instances := playJobs(jobs{instances: 3, threads: 20, clients: 10}, poll); instances != 1 {
 			t.Errorf("polls of %v keep %d instances, want 1", poll, instances)
 		}
 	}
