@@ -14,7 +14,7 @@ import (
 //     Trials then pause.
 //  2. Otherwise an instance leaves if the mean is steady, the service is calm, and it has few short requests.
 //
-// A trial lasts until all instances have returned, or until there is at most one request for each that remains.
+// A trial lasts until all instances have returned, or until each that remains has at most one long request on average.
 
 const (
 	// trialPeriod is the least length of a period. It also lasts for periodRounds response times.
@@ -61,7 +61,7 @@ func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duratio
 	}
 	isSteady := (mean - t.lastMean).Abs() < mean/meanTolerance
 	t.period, t.lastMean = period{began: now}, mean
-	if requests <= n {
+	if p.long.Sum <= time.Duration(n)*length {
 		t.from = 0
 	}
 	if !t.isOpen(n) || mean < t.usual {
