@@ -21,7 +21,8 @@ import (
 //  4. The request waits for up to hold_for if it has failed at the owner, if the owner is in backoff after a failed
 //     connect, or if the owner is barred or has no address. It never takes another node by itself. A new owner ends the wait, and
 //     so does a path through a peer, to which neither the failure nor the backoff applies. The backoff does not apply
-//     either while the owner's silence may be only a pause.
+//     either while the owner's silence may be only a pause. With the full hold_for, a request that has met such silence
+//     tries the owner once more when the backoff ends.
 //  5. If hold_for is 0 or the node is a stand-in, the request ignores the backoff, and is refused instead of waiting.
 //  6. If the owner is at its hard limit, the request waits for a slot there.
 
@@ -72,6 +73,17 @@ func findOwner(p *core.PoolView, k core.KeyHash) (core.NodeRef, core.Why) {
 // balancer has no valid address for it.
 func (s *search) cannotTryOwner(owner core.NodeRef) bool {
 	n, h := s.node(owner), &s.request.History
-	tried := h.Tried(owner) && h.LastPath() == n.Via
+	tried := h.Tried(owner) && h.LastPath() == n.Via && !s.retriesAfterSilence(n)
 	return tried || n.Barred || n.Unannounced || n.Addr == ""
+}
+
+// retriesAfterSilence reports whether a request gets a second attempt at an owner that may only have paused.
+func (s *search) retriesAfterSilence(owner *core.NodeView) bool {
+	metSilenceOnce := s.request.onlySilence && s.request.History.Attempts() == 1
+	if !metSilenceOnce || s.pool.Table.Policy.HoldFor != core.FullHold {
+		return false
+	}
+	hasWaited := owner.Via == nil && !owner.InBackoff(s.now)
+	mayBeBack := owner.Reachable || owner.InGrace && s.pool.AwaitsVerdict
+	return hasWaited && mayBeBack
 }

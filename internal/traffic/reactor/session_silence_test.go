@@ -153,10 +153,35 @@ func TestLimitsOfTheWaitForASilentOwner(t *testing.T) {
 		s.node(0).finishConnect(syscall.EHOSTUNREACH)
 		began := s.kernel.now
 		for s.turns(1); len(s.records) == 0; s.turns(1) {
+			for _, n := range s.snap.Load().Pools[0].Nodes {
+				n.Live.BackoffUntil.Store(never) // as if other requests kept failing
+			}
 			setDoubt(s.kernel.now.Sub(began) < c.verdictAfter)
 		}
 		if took := s.kernel.now.Sub(began); (took-c.want).Abs() > time.Second || s.last().Status != 502 {
 			t.Errorf("%s: status %d after %v, want 502 after %v", name, s.last().Status, took, c.want)
+		}
+	}
+}
+
+func TestRoomTriesItsOwnerOnceMoreAfterSilence(t *testing.T) {
+	for _, c := range []struct {
+		errno   syscall.Errno
+		holdFor time.Duration
+		dials   int
+	}{
+		{syscall.EHOSTUNREACH, core.FullHold, 2},
+		{syscall.EHOSTUNREACH, time.Second, 1},
+		{syscall.ECONNREFUSED, core.FullHold, 1},
+	} {
+		s := newTestLoop(t, nil, oneNode)
+		s.changePool(func(p *core.PoolView) { p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, c.holdFor })
+		s.dialsHang = true
+		s.client(1<<20, emptyPost)
+		s.node(0).finishConnect(c.errno)
+		s.run(time.Minute, nil)
+		if len(s.dialled) != c.dials || len(s.records) != 1 {
+			t.Errorf("%v with hold_for %v: %d dials and %d finished requests, want %d and 1", c.errno, c.holdFor, len(s.dialled), len(s.records), c.dials)
 		}
 	}
 }
