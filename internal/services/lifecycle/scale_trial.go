@@ -14,7 +14,7 @@ import (
 //     Trials then pause.
 //  2. Otherwise an instance leaves if the mean is steady, the service is calm, and it has few short requests.
 //
-// A trial lasts until all instances have returned, or until each that remains has at most one long request on average.
+// A trial lasts until all instances have returned, or until the load is so low that they would have left anyway.
 
 const (
 	// trialPeriod is the least length of a period. It also lasts for periodRounds response times.
@@ -31,6 +31,7 @@ type trial struct {
 	usual     time.Duration // lowest mean since the trial began
 	notBefore int64         // end of the pause
 	calmSince int64         // since when there has been no queue and no busy CPU, or 0
+	fewSince  int64         // since when there has been at most one request for each instance, or 0
 	lastMean  time.Duration // of the previous period
 	period    period
 }
@@ -53,6 +54,10 @@ const (
 // advise ends the period if that is due, and applies the rule to n instances. delay is that of any other scale-down.
 func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duration) advice {
 	since(&t.calmSince, calm && now >= t.notBefore, now)
+	since(&t.fewSince, requests <= n, now)
+	if t.fewSince != 0 && time.Duration(now-t.fewSince) >= max(delay, 2*trialPeriod) {
+		t.from = 0
+	}
 	p := t.period
 	length, mean := time.Duration(now-p.began), p.long.Mean()
 	awaitsResponse := mean == 0 && requests > n
@@ -61,8 +66,8 @@ func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duratio
 	}
 	isSteady := (mean - t.lastMean).Abs() < mean/meanTolerance
 	t.period, t.lastMean = period{began: now}, mean
-	if p.long.Sum <= time.Duration(n)*length {
-		t.from = 0
+	if mean == 0 {
+		return keepInstances
 	}
 	if !t.isOpen(n) || mean < t.usual {
 		t.usual = mean

@@ -108,12 +108,12 @@ func TestTrialsLeaveOneInstanceForLongPolls(t *testing.T) {
 	}
 }
 
-// A client that waits for a whole batch often has only its last jobs in progress.
-func TestTrialOutlastsAMomentWithFewRequests(t *testing.T) {
+func TestTrialOutlastsThePauseBetweenBatches(t *testing.T) {
 	var s Scale
 	untilChange(&s, core.Service{Max: 2}, longPollLoad, idleLoad)
-	slowed := Load{Ready: true, Requests: 1, Long: core.ResponseTimes{Count: 1, Sum: 6 * time.Second}}
-	if took := untilChange(&s, core.Service{Max: 2}, slowed); took > trialPeriod || s.Want != 2 {
+	slowed := Load{Ready: true, Requests: 2, Long: core.ResponseTimes{Count: 1, Sum: 6 * time.Second}}
+	s.Step(s.Next, core.Service{Max: 2}, 0, []Load{slowed})
+	if took := untilChange(&s, core.Service{Max: 2}, idleLoad); took > trialPeriod || s.Want != 2 {
 		t.Errorf("Want = %d after %v, want 2 within %v", s.Want, took, trialPeriod)
 	}
 }
