@@ -144,7 +144,7 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 		s.Want, s.ScaledDownAt, why = max(n-step, least), now, "load is low"
 	case n > least && advised == removeInstance && requests > n-step:
 		s.Want, why = n-1, "requests only wait"
-		s.trial.from = max(s.trial.from, n)
+		s.trial.noteRemoval(n)
 	}
 	every := scaleCheckInterval
 	switch {

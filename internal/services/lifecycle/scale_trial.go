@@ -87,6 +87,12 @@ func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duratio
 // isOpen reports whether a service with n instances lacks some because of a trial.
 func (t *trial) isOpen(n int) bool { return n < t.from }
 
+// noteRemoval must be called when a service with n instances follows the advice removeInstance.
+func (t *trial) noteRemoval(n int) {
+	t.from = max(t.from, n)
+	t.fewSince = 0
+}
+
 // noteScaleUp must be called when a service with n instances gets more.
 func (t *trial) noteScaleUp(now int64, n int) {
 	if t.isOpen(n) {

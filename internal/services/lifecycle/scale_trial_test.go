@@ -110,7 +110,9 @@ func TestTrialsLeaveOneInstanceForLongPolls(t *testing.T) {
 
 func TestTrialOutlastsThePauseBetweenBatches(t *testing.T) {
 	var s Scale
-	untilChange(&s, core.Service{Max: 2}, longPollLoad, idleLoad)
+	oneJob := Load{Ready: true, Requests: 1, Long: longPollLoad.Long}
+	untilChange(&s, core.Service{Max: 2}, oneJob, oneJob)
+	s.Step(s.Next, core.Service{Max: 2}, 0, []Load{idleLoad})
 	slowed := Load{Ready: true, Requests: 2, Long: core.ResponseTimes{Count: 1, Sum: 6 * time.Second}}
 	s.Step(s.Next, core.Service{Max: 2}, 0, []Load{slowed})
 	if took := untilChange(&s, core.Service{Max: 2}, idleLoad); took > trialPeriod || s.Want != 2 {
