@@ -114,7 +114,7 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	anyShunned := slices.ContainsFunc(all, func(l Load) bool { return l.Shunned }) // its stand-in must stay
 	calm := waiting == 0 && !anyShunned && s.Busy < lowLoadShare*float64(n-step)
 	since(&s.LowLoadSince, calm && requests <= n-step, now)
-	delay := max(s.Keep, scaleDownDelay, scaleDownStartFactor*start)
+	delay := max(s.Keep, scaleDownDelay, scaleDownStartFactor*start, s.trial.scaleDownDelay(now, n))
 	advised := s.trial.advise(now, n, requests, calm, delay)
 
 	least := max(of.Min, 1)

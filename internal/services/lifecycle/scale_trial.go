@@ -87,6 +87,15 @@ func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duratio
 // isOpen reports whether a service with n instances lacks some because of a trial.
 func (t *trial) isOpen(n int) bool { return n < t.from }
 
+// scaleDownDelay returns how long the load must be low during a trial and its pause. Jobs that a trial has queued at one
+// instance finish one after another, and the last of them would otherwise look like a low load.
+func (t *trial) scaleDownDelay(now int64, n int) time.Duration {
+	if t.isOpen(n) || now < t.notBefore {
+		return periodRounds * t.lastMean
+	}
+	return 0
+}
+
 // noteRemoval must be called when a service with n instances follows the advice removeInstance.
 func (t *trial) noteRemoval(n int) {
 	t.from = max(t.from, n)

@@ -26,6 +26,7 @@ type jobs struct {
 	instances, threads, clients int
 	firstClients                int // replaces clients for the time first
 	first                       time.Duration
+	inBatches                   bool // the clients wait for each other
 }
 
 // playJobs lets clients send one job after another for an hour, to a service that begins with all its instances. It returns the
@@ -38,13 +39,18 @@ func playJobs(c jobs, job time.Duration) (finished, instances int) {
 	}
 	all := make([]jobClient, clients)
 	for i := range all {
-		all[i].ends = job * time.Duration(i) / time.Duration(clients)
+		if !c.inBatches {
+			all[i].ends = job * time.Duration(i) / time.Duration(clients)
+		}
 	}
 	s := Scale{Want: len(servers)}
 	for now := scaleCheckInterval; now < time.Hour; now += scaleCheckInterval {
 		active := c.clients
 		if now < c.first {
 			active = c.firstClients
+		}
+		if c.inBatches && slices.ContainsFunc(all, func(c jobClient) bool { return c.server != nil }) {
+			active = 0
 		}
 		for i, c := range all {
 			if c.ends > now {
@@ -97,6 +103,27 @@ func TestTrialsKeepTheThroughputOfThreadedServers(t *testing.T) {
 				t.Errorf("%+v: %d of %d jobs of %v have finished, want at least 90 %%", c, finished, most, job)
 			}
 		}
+	}
+}
+
+func TestTrialsKeepTheThroughputOfBatches(t *testing.T) {
+	for _, job := range []time.Duration{3 * time.Second, 12 * time.Second, 22 * time.Second, time.Minute} {
+		for _, instances := range []int{2, 3, 4} {
+			for _, threads := range []int{1, 2, 4} {
+				c := jobs{instances: instances, threads: threads, clients: instances * threads, inBatches: true}
+				finished, _ := playJobs(c, job)
+				if most := c.clients * int(time.Hour/(job+scaleCheckInterval)); finished < most*9/10 {
+					t.Errorf("%+v: %d of %d jobs of %v have finished, want at least 90 %%", c, finished, most, job)
+				}
+			}
+		}
+	}
+}
+
+func TestInstancesLeaveWhenJobsEndDuringThePauseOfTrials(t *testing.T) {
+	c := jobs{instances: 4, threads: 1, firstClients: 4, first: time.Hour - 90*time.Second, inBatches: true}
+	if _, instances := playJobs(c, 20*time.Second); instances != 1 {
+		t.Errorf("%d instances remain 90 s after the last batch, want 1", instances)
 	}
 }
 
