@@ -180,18 +180,6 @@ func podman(t *testing.T) []string {
 		}
 		os.RemoveAll(dir)
 	})
-	t.Cleanup(func() {
-		waittest.Until(t, func() string { // Podman removes a container in the background if its command has exited
-			left, err := exec.Command(global[0], append(global[1:], "ps", "--all", "--quiet")...).Output()
-			if err != nil {
-				t.Fatalf("list containers: %v", err)
-			}
-			if len(left) > 0 {
-				return fmt.Sprintf("containers are left: %s", left)
-			}
-			return ""
-		})
-	})
 	root := filepath.Join(dir, "rootfs")
 	if err := os.Mkdir(root, 0o755); err != nil {
 		t.Fatal(err)
@@ -205,6 +193,18 @@ func podman(t *testing.T) []string {
 	if output, err := try.CombinedOutput(); err != nil {
 		t.Skipf("podman does not work here: %v\n%s", err, output)
 	}
+	t.Cleanup(func() {
+		waittest.Until(t, func() string { // Podman removes a container in the background if its command has exited
+			left, err := exec.Command(global[0], append(global[1:], "ps", "--all", "--quiet")...).Output()
+			if err != nil {
+				t.Fatalf("list containers: %v", err)
+			}
+			if len(left) > 0 {
+				return fmt.Sprintf("containers are left: %s", left)
+			}
+			return ""
+		})
+	})
 	return words
 }
 
