@@ -1,4 +1,5 @@
 # PostgreSQL with Patroni. Port 5000 leads to the primary, and port 5001 to a replica. Patroni's API reports each server's role.
+# It reports a new primary just before promoting it, so clients should also retry a write that fails as read-only.
 # This file works with Patroni 3.0 and PostgreSQL 15.
 listeners:
   write: { address: ":5000", protocol: tcp }
