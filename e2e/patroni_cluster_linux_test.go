@@ -95,18 +95,13 @@ func (c *patroniCluster) await(role string, servers ...int) (found int) {
 	c.t.Helper()
 	waittest.Slow(c.t, 2*time.Minute, func() string {
 		for _, found = range servers {
-			if c.hasRole(patroniIP(found), role) {
+			if resp, _, err := do(c.api, "GET", "http://"+patroniIP(found)+":8008/"+role, nil); err == nil && resp.StatusCode == http.StatusOK {
 				return ""
 			}
 		}
 		return fmt.Sprintf("none of the servers %v is a %s", servers, role)
 	})
 	return found
-}
-
-func (c *patroniCluster) hasRole(ip, role string) bool {
-	resp, _, err := do(c.api, "GET", "http://"+ip+":8008/"+role, nil)
-	return err == nil && resp.StatusCode == http.StatusOK
 }
 
 func (c *patroniCluster) connect(ctx context.Context, address string) (*pgx.Conn, error) {

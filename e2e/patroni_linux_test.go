@@ -104,9 +104,7 @@ func (w *sqlWriters) run(ctx context.Context, n int) {
 			conn, err = w.cluster.connect(ctx, w.cluster.host.ip+":5000")
 		}
 		if err == nil {
-			if err = conn.QueryRow(ctx, "select host(inet_server_addr())").Scan(&server); err == nil {
-				err = conn.QueryRow(ctx, "insert into orders default values returning id::text").Scan(&id)
-			}
+			err = conn.QueryRow(ctx, "insert into orders default values returning id::text, host(inet_server_addr())").Scan(&id, &server)
 			if n%2 == 1 {
 				conn.Close(ctx)
 			}
@@ -119,18 +117,14 @@ func (w *sqlWriters) run(ctx context.Context, n int) {
 }
 
 func (w *sqlWriters) record(n int, id, server string, err error) {
-	const readOnlyTransaction = "25006"
-	refusal, _ := errors.AsType[*pgconn.PgError](err)
-	// A new primary is briefly read-only too, because Patroni reports the role before it promotes PostgreSQL.
-	isAtReplica := refusal != nil && refusal.Code == readOnlyTransaction && !w.cluster.hasRole(server, "primary")
-
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch {
+	const readOnlyTransaction = "25006"
+	switch refusal, _ := errors.AsType[*pgconn.PgError](err); {
 	case err == nil:
 		w.servers[n] = server
 		w.commits = append(w.commits, id)
-	case isAtReplica:
+	case refusal != nil && refusal.Code == readOnlyTransaction:
 		w.atReplica++
 	default:
 		w.failures++
