@@ -139,10 +139,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		collectMoves(ch, &st.Pools[i])
 	}
 	if m.sources.Latencies != nil {
-		m.sources.Latencies(func(pool core.PoolID, node core.NodeID, p50, p99 float64) {
-			gauge(ch, nodeLatencyDesc, p50, string(pool), string(node), "50")
-			gauge(ch, nodeLatencyDesc, p99, string(pool), string(node), "99")
-		})
+		m.collectLatencies(ch, st.Pools)
 	}
 	if m.sources.Connections != nil {
 		for name, n := range m.sources.Connections() {
@@ -176,6 +173,27 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	if m.sources.LogDropped != nil {
 		counter(ch, droppedDesc, m.sources.LogDropped())
 	}
+}
+
+// collectLatencies sends the latencies of the nodes in pools. The source also reports nodes that
+// were removed recently, whose other series are gone.
+func (m *Metrics) collectLatencies(ch chan<- prometheus.Metric, pools []core.PoolStatus) {
+	type nodeKey struct {
+		pool core.PoolID
+		node core.NodeID
+	}
+	present := map[nodeKey]bool{}
+	for i := range pools {
+		for j := range pools[i].Nodes {
+			present[nodeKey{pools[i].ID, pools[i].Nodes[j].ID}] = true
+		}
+	}
+	m.sources.Latencies(func(pool core.PoolID, node core.NodeID, p50, p99 float64) {
+		if present[nodeKey{pool, node}] {
+			gauge(ch, nodeLatencyDesc, p50, string(pool), string(node), "50")
+			gauge(ch, nodeLatencyDesc, p99, string(pool), string(node), "99")
+		}
+	})
 }
 
 // collectCounts sends the counters of Observe. It omits series that are zero, or each route would

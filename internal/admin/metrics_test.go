@@ -417,3 +417,24 @@ func TestFailureOfAnAuthServiceCountsForItsOwnPool(t *testing.T) {
 		t.Errorf("app has %d failures and login %d, want 0 and 1", app, login)
 	}
 }
+
+func TestRemovedNodeLosesItsLatencyWithItsOtherSeries(t *testing.T) {
+	s := sources()
+	s.Latencies = func(f func(core.PoolID, core.NodeID, float64, float64)) {
+		f("fn", "n2", 1, 2)
+		f("fn", "removed", 3, 4)
+		f("web", "n2", 5, 6) // only the other pool still has it
+	}
+	var got string
+	for line := range strings.Lines(exposition(t, NewMetrics(s))) {
+		if strings.HasPrefix(line, "roost_node_latency_seconds") {
+			got += line
+		}
+	}
+	const want = `roost_node_latency_seconds{node="n2",percentile="50",pool="fn"} 1
+roost_node_latency_seconds{node="n2",percentile="99",pool="fn"} 2
+`
+	if got != want {
+		t.Errorf("latency series:\n%swant:\n%s", got, want)
+	}
+}
