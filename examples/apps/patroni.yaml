@@ -1,5 +1,4 @@
 # PostgreSQL with Patroni. Port 5000 leads to the primary, and port 5001 to a replica. Patroni's API reports each server's role.
-# It reports a new primary just before promoting it, so clients should also retry a write that fails as read-only.
 # This file works with Patroni 3.0 and PostgreSQL 15.
 listeners:
   write: { address: ":5000", protocol: tcp }
@@ -16,7 +15,9 @@ pools:
       - { name: pg2, address: 10.0.1.2, ports: { sql: 5432, api: 8008 } }
       - { name: pg3, address: 10.0.1.3, ports: { sql: 5432, api: 8008 } }
     # With must_pass, only a server that passes gets clients, and a deposed primary loses its open connections.
-    health: { probe: /primary, port: api, interval: 1s, must_pass: true }
+    # Patroni reports a new primary just before promoting it, so rise waits for a second pass. Raise it if a promotion
+    # takes longer than the interval, as with a pre_promote script. Otherwise the first writes fail as read-only.
+    health: { probe: /primary, port: api, interval: 1s, rise: 2, must_pass: true }
   replicas:
     nodes: *servers
     health: { probe: /replica, port: api, interval: 1s, must_pass: true }
