@@ -13,6 +13,7 @@ type LocalRequests struct {
 	fastest atomic.Uint64 // microseconds, and the request's place in the lowest 16 bits; 0 if there was no response
 	work    atomic.Int64  // as in RequestFigures
 	long    atomic.Int64  // RequestFigures.Long: milliseconds, and the count in the lowest longCountBits
+	longest atomic.Int64  // RequestFigures.Long.Longest
 }
 
 const longCountBits = 24
@@ -31,14 +32,16 @@ type RequestFigures struct {
 
 // ResponseTimes sums up the times of some responses.
 type ResponseTimes struct {
-	Count int
-	Sum   time.Duration
+	Count   int
+	Sum     time.Duration
+	Longest time.Duration
 }
 
 // Add adds the responses of other to t.
 func (t *ResponseTimes) Add(other ResponseTimes) {
 	t.Count += other.Count
 	t.Sum += other.Sum
+	t.Longest = max(t.Longest, other.Longest)
 }
 
 // Mean returns the mean time, or 0 if there was no response.
@@ -52,12 +55,15 @@ func (r *LocalRequests) Begin() (place uint16) {
 // End must be called once for each Begin, at the response or when the request ends without one.
 func (r *LocalRequests) End() { r.pending.Add(-1) }
 
-// NoteResponse records the time until a response. Of two concurrent calls, the slower one may win.
+// NoteResponse records the time until a response. Of two concurrent calls, either may count as the fastest or the longest.
 func (r *LocalRequests) NoteResponse(place uint16, took time.Duration) {
 	if took < longRequest {
 		r.work.Add(int64(took))
 	} else {
 		r.long.Add(took.Milliseconds()<<longCountBits | 1)
+		if int64(took) > r.longest.Load() {
+			r.longest.Store(int64(took))
+		}
 	}
 	packed := uint64(max(took.Microseconds(), 1))<<16 | uint64(place)
 	if old := r.fastest.Load(); old == 0 || packed < old {
@@ -74,6 +80,10 @@ func (r *LocalRequests) Take() RequestFigures {
 		Fastest: time.Duration(packed>>16) * time.Microsecond,
 		Ahead:   max(int(uint16(packed))-1, 0),
 		Work:    time.Duration(r.work.Swap(0)),
-		Long:    ResponseTimes{Count: int(long % (1 << longCountBits)), Sum: time.Duration(long>>longCountBits) * time.Millisecond},
+		Long: ResponseTimes{
+			Count:   int(long % (1 << longCountBits)),
+			Sum:     time.Duration(long>>longCountBits) * time.Millisecond,
+			Longest: time.Duration(r.longest.Swap(0)),
+		},
 	}
 }

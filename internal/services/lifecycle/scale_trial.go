@@ -8,10 +8,11 @@ import (
 
 // Long polls need no further instance, and slow jobs that each occupy a thread do. A Backlog cannot tell them apart,
 // because it overlooks a queue of up to about one job a thread. But only jobs take longer with fewer instances. So a
-// service tries fewer, and after each period looks at the mean time of its long requests:
+// service tries fewer, and after each period looks at the times of its long requests:
 //
-//  1. If that has risen since the trial began, an instance returns. So does one as soon as any request is queued.
-//     Trials then pause.
+//  1. If the mean or the longest has risen since the trial began, an instance returns. The mean alone would hide a few
+//     queued jobs among many, and the longest alone any jobs among longer polls. An instance also returns as soon as
+//     any request is queued. Trials then pause.
 //  2. Otherwise an instance leaves if the mean is steady, the service is calm, and it has few short requests.
 //
 // A trial lasts until all instances have returned, or until the load is so low that they would have left anyway.
@@ -22,18 +23,19 @@ const (
 	periodRounds = 2
 	// pauseRounds is the least number of response times in a pause, so that trials delay few of even the slowest jobs.
 	pauseRounds = 50
-	// Two means differ if they are more than 1/meanTolerance apart.
-	meanTolerance = 10
+	// Two times differ if they are more than 1/timeTolerance apart.
+	timeTolerance = 10
 )
 
 type trial struct {
-	from      int           // instances before the trial, or 0
-	usual     time.Duration // lowest mean since the trial began
-	notBefore int64         // end of the pause
-	calmSince int64         // since when there has been no queue and no busy CPU, or 0
-	fewSince  int64         // since when there has been at most one request for each instance, or 0
-	lastMean  time.Duration // of the previous period
-	period    period
+	from         int           // instances before the trial, or 0
+	usualMean    time.Duration // lowest of the periods since the trial began
+	usualLongest time.Duration // likewise
+	notBefore    int64         // end of the pause
+	calmSince    int64         // since when there has been no queue and no busy CPU, or 0
+	fewSince     int64         // since when there has been at most one request for each instance, or 0
+	lastMean     time.Duration // of the previous period
+	period       period
 }
 
 // period holds the responses since a time.
@@ -64,25 +66,29 @@ func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duratio
 	if awaitsResponse || length < max(trialPeriod, periodRounds*t.lastMean) {
 		return keepInstances
 	}
-	isSteady := (mean - t.lastMean).Abs() < mean/meanTolerance
+	isSteady := (mean - t.lastMean).Abs() < mean/timeTolerance
 	t.period, t.lastMean = period{began: now}, mean
 	if mean == 0 {
 		return keepInstances
 	}
-	if !t.isOpen(n) || mean < t.usual {
-		t.usual = mean
+	if !t.isOpen(n) {
+		t.usualMean, t.usualLongest = mean, p.long.Longest
 	}
+	t.usualMean = min(t.usualMean, mean)
+	t.usualLongest = min(t.usualLongest, p.long.Longest)
 
 	wasCalm := t.calmSince != 0 && time.Duration(now-t.calmSince) >= max(length, delay)
 	shortRequests := float64(p.work) / float64(length) // in progress, on average
 	switch {
-	case mean > t.usual+t.usual/meanTolerance:
+	case hasRisen(t.usualMean, mean) || hasRisen(t.usualLongest, p.long.Longest):
 		return restoreInstance
 	case isSteady && wasCalm && shortRequests < lowLoadShare*float64(n-1):
 		return removeInstance
 	}
 	return keepInstances
 }
+
+func hasRisen(from, to time.Duration) bool { return to > from+from/timeTolerance }
 
 // isOpen reports whether a service with n instances lacks some because of a trial.
 func (t *trial) isOpen(n int) bool { return n < t.from }
@@ -105,7 +111,7 @@ func (t *trial) noteRemoval(n int) {
 // noteScaleUp must be called when a service with n instances gets more.
 func (t *trial) noteScaleUp(now int64, n int) {
 	if t.isOpen(n) {
-		t.notBefore = now + int64(max(maxScaleDownDelay, pauseRounds*t.usual))
+		t.notBefore = now + int64(max(maxScaleDownDelay, pauseRounds*t.usualMean))
 	}
 	t.period = period{began: now}
 }

@@ -120,6 +120,21 @@ func TestTrialsKeepTheThroughputOfBatches(t *testing.T) {
 	}
 }
 
+// One queued job hardly changes the mean, but its whole batch waits for it.
+func TestTrialsKeepTheThroughputOfBatchesThatJustOverflow(t *testing.T) {
+	for _, job := range []time.Duration{4 * time.Second, 22 * time.Second, time.Minute} {
+		for _, instances := range []int{2, 3} {
+			for _, threads := range []int{10, 32, 200} {
+				c := jobs{instances: instances, threads: threads, clients: (instances-1)*threads + 1, inBatches: true}
+				finished, _ := playJobs(c, job)
+				if most := c.clients * int(time.Hour/(job+scaleCheckInterval)); finished < most*9/10 {
+					t.Errorf("%+v: %d of %d jobs of %v have finished, want at least 90 %%", c, finished, most, job)
+				}
+			}
+		}
+	}
+}
+
 func TestInstancesLeaveWhenJobsEndDuringThePauseOfTrials(t *testing.T) {
 	c := jobs{instances: 4, threads: 1, firstClients: 4, first: time.Hour - 90*time.Second, inBatches: true}
 	if _, instances := playJobs(c, 20*time.Second); instances != 1 {
