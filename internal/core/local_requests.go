@@ -12,11 +12,9 @@ type LocalRequests struct {
 	pending atomic.Int64
 	fastest atomic.Uint64 // microseconds, and the request's place in the lowest 16 bits; 0 if there was no response
 	work    atomic.Int64  // as in RequestFigures
-	long    atomic.Int64  // RequestFigures.Long: milliseconds, and the count in the lowest longCountBits
-	longest atomic.Int64  // RequestFigures.Long.Longest
-}
 
-const longCountBits = 24
+	shortest, longest atomic.Int64 // RequestFigures.Long
+}
 
 // longRequest is the response time from which a request may be a long poll, which costs its program nothing.
 const longRequest = 2 * time.Second
@@ -30,22 +28,16 @@ type RequestFigures struct {
 	Long    ResponseTimes // of the long requests since the last reading
 }
 
-// ResponseTimes sums up the times of some responses.
-type ResponseTimes struct {
-	Count   int
-	Sum     time.Duration
-	Longest time.Duration
-}
+// ResponseTimes is the range of the times of some responses. It is zero if there was none.
+type ResponseTimes struct{ Shortest, Longest time.Duration }
 
 // Add adds the responses of other to t.
 func (t *ResponseTimes) Add(other ResponseTimes) {
-	t.Count += other.Count
-	t.Sum += other.Sum
+	if t.Shortest == 0 || other.Shortest != 0 && other.Shortest < t.Shortest {
+		t.Shortest = other.Shortest
+	}
 	t.Longest = max(t.Longest, other.Longest)
 }
-
-// Mean returns the mean time, or 0 if there was no response.
-func (t *ResponseTimes) Mean() time.Duration { return t.Sum / time.Duration(max(t.Count, 1)) }
 
 // Begin counts a request, and returns its place among the pending ones, from 1.
 func (r *LocalRequests) Begin() (place uint16) {
@@ -55,13 +47,16 @@ func (r *LocalRequests) Begin() (place uint16) {
 // End must be called once for each Begin, at the response or when the request ends without one.
 func (r *LocalRequests) End() { r.pending.Add(-1) }
 
-// NoteResponse records the time until a response. Of two concurrent calls, either may count as the fastest or the longest.
+// NoteResponse records the time until a response. Of two concurrent calls, one may be overlooked.
 func (r *LocalRequests) NoteResponse(place uint16, took time.Duration) {
 	if took < longRequest {
 		r.work.Add(int64(took))
 	} else {
-		r.long.Add(took.Milliseconds()<<longCountBits | 1)
-		if int64(took) > r.longest.Load() {
+		long := ResponseTimes{time.Duration(r.shortest.Load()), time.Duration(r.longest.Load())}
+		if long.Shortest == 0 || took < long.Shortest {
+			r.shortest.Store(int64(took))
+		}
+		if took > long.Longest {
 			r.longest.Store(int64(took))
 		}
 	}
@@ -74,16 +69,14 @@ func (r *LocalRequests) NoteResponse(place uint16, took time.Duration) {
 // Take returns the current figures, and begins the next reading.
 func (r *LocalRequests) Take() RequestFigures {
 	packed := r.fastest.Swap(0)
-	long := r.long.Swap(0)
 	return RequestFigures{
 		Pending: int(r.pending.Load()),
 		Fastest: time.Duration(packed>>16) * time.Microsecond,
 		Ahead:   max(int(uint16(packed))-1, 0),
 		Work:    time.Duration(r.work.Swap(0)),
 		Long: ResponseTimes{
-			Count:   int(long % (1 << longCountBits)),
-			Sum:     time.Duration(long>>longCountBits) * time.Millisecond,
-			Longest: time.Duration(r.longest.Swap(0)),
+			Shortest: time.Duration(r.shortest.Swap(0)),
+			Longest:  time.Duration(r.longest.Swap(0)),
 		},
 	}
 }

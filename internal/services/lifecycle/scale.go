@@ -134,6 +134,9 @@ func (s *Scale) Step(now int64, of core.Service, start time.Duration, all []Load
 	case s.Want != n:
 	case why != "":
 		s.Want = min(n+step, of.Max)
+		if s.trial.isOpen(n) {
+			s.Want = min(s.Want, s.trial.from)
+		}
 		s.trial.noteScaleUp(now, n)
 		if s.ScaledDownAt > 0 && !long(s.ScaledDownAt, flapWindow) {
 			s.Keep = min(2*max(s.Keep, scaleDownDelay), maxScaleDownDelay)

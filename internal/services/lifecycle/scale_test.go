@@ -272,7 +272,7 @@ func untilChange(s *Scale, of core.Service, all ...Load) time.Duration {
 var (
 	idleLoad     = Load{Ready: true}
 	queuedLoad   = Load{Ready: true, Waiting: 5}
-	longPollLoad = Load{Ready: true, Requests: 5, Long: core.ResponseTimes{Count: 1, Sum: 4 * time.Second}}
+	longPollLoad = Load{Ready: true, Requests: 5, Long: core.ResponseTimes{Shortest: 4 * time.Second, Longest: 4 * time.Second}}
 )
 
 func TestTimeUntilASteadyLoadChangesTheInstances(t *testing.T) {

@@ -10,10 +10,9 @@ import (
 // because it overlooks a queue of up to about one job a thread. But only jobs take longer with fewer instances. So a
 // service tries fewer, and after each period looks at the times of its long requests:
 //
-//  1. If the mean or the longest has risen since the trial began, an instance returns. The mean alone would hide a few
-//     queued jobs among many, and the longest alone any jobs among longer polls. An instance also returns as soon as
-//     any request is queued. Trials then pause.
-//  2. Otherwise an instance leaves if the mean is steady, the service is calm, and it has few short requests.
+//  1. If any took longer than usual, instances return. So do they as soon as any request is queued. Trials then pause.
+//  2. An instance leaves if all took the same time for two periods, as polls do that end at their timeout. The service
+//     must also be calm, and have few short requests. Among mixed times, a queued job would go unnoticed.
 //
 // A trial lasts until all instances have returned, or until the load is so low that they would have left anyway.
 
@@ -28,14 +27,13 @@ const (
 )
 
 type trial struct {
-	from         int           // instances before the trial, or 0
-	usualMean    time.Duration // lowest of the periods since the trial began
-	usualLongest time.Duration // likewise
-	notBefore    int64         // end of the pause
-	calmSince    int64         // since when there has been no queue and no busy CPU, or 0
-	fewSince     int64         // since when there has been at most one request for each instance, or 0
-	lastMean     time.Duration // of the previous period
-	period       period
+	from      int                // instances before the trial, or 0
+	usual     time.Duration      // lowest Longest of the periods since the trial began
+	notBefore int64              // end of the pause
+	calmSince int64              // since when there has been no queue and no busy CPU, or 0
+	fewSince  int64              // since when there has been at most one request for each instance, or 0
+	last      core.ResponseTimes // of the previous period
+	period    period
 }
 
 // period holds the responses since a time.
@@ -61,34 +59,32 @@ func (t *trial) advise(now int64, n, requests int, calm bool, delay time.Duratio
 		t.from = 0
 	}
 	p := t.period
-	length, mean := time.Duration(now-p.began), p.long.Mean()
-	awaitsResponse := mean == 0 && requests > n
-	if awaitsResponse || length < max(trialPeriod, periodRounds*t.lastMean) {
+	length := time.Duration(now - p.began)
+	awaitsResponse := p.long.Longest == 0 && requests > n
+	if awaitsResponse || length < max(trialPeriod, periodRounds*t.last.Shortest) {
 		return keepInstances
 	}
-	isSteady := (mean - t.lastMean).Abs() < mean/timeTolerance
-	t.period, t.lastMean = period{began: now}, mean
-	if mean == 0 {
+	isUniform := !isLonger(max(p.long.Longest, t.last.Longest), min(p.long.Shortest, t.last.Shortest))
+	t.period, t.last = period{began: now}, p.long
+	if p.long.Longest == 0 {
 		return keepInstances
 	}
-	if !t.isOpen(n) {
-		t.usualMean, t.usualLongest = mean, p.long.Longest
+	if !t.isOpen(n) || p.long.Longest < t.usual {
+		t.usual = p.long.Longest
 	}
-	t.usualMean = min(t.usualMean, mean)
-	t.usualLongest = min(t.usualLongest, p.long.Longest)
 
 	wasCalm := t.calmSince != 0 && time.Duration(now-t.calmSince) >= max(length, delay)
 	shortRequests := float64(p.work) / float64(length) // in progress, on average
 	switch {
-	case hasRisen(t.usualMean, mean) || hasRisen(t.usualLongest, p.long.Longest):
+	case isLonger(p.long.Longest, t.usual):
 		return restoreInstance
-	case isSteady && wasCalm && shortRequests < lowLoadShare*float64(n-1):
+	case isUniform && wasCalm && shortRequests < lowLoadShare*float64(n-1):
 		return removeInstance
 	}
 	return keepInstances
 }
 
-func hasRisen(from, to time.Duration) bool { return to > from+from/timeTolerance }
+func isLonger(a, b time.Duration) bool { return a > b+b/timeTolerance }
 
 // isOpen reports whether a service with n instances lacks some because of a trial.
 func (t *trial) isOpen(n int) bool { return n < t.from }
@@ -97,7 +93,7 @@ func (t *trial) isOpen(n int) bool { return n < t.from }
 // instance finish one after another, and the last of them would otherwise look like a low load.
 func (t *trial) scaleDownDelay(now int64, n int) time.Duration {
 	if t.isOpen(n) || now < t.notBefore {
-		return periodRounds * t.lastMean
+		return periodRounds * t.last.Shortest
 	}
 	return 0
 }
@@ -111,7 +107,7 @@ func (t *trial) noteRemoval(n int) {
 // noteScaleUp must be called when a service with n instances gets more.
 func (t *trial) noteScaleUp(now int64, n int) {
 	if t.isOpen(n) {
-		t.notBefore = now + int64(max(maxScaleDownDelay, pauseRounds*t.usualMean))
+		t.notBefore = now + int64(max(maxScaleDownDelay, pauseRounds*t.usual))
 	}
 	t.period = period{began: now}
 }

@@ -120,7 +120,7 @@ func TestTrialsKeepTheThroughputOfBatches(t *testing.T) {
 	}
 }
 
-// One queued job hardly changes the mean, but its whole batch waits for it.
+// Only one job is queued, but its whole batch waits for it.
 func TestTrialsKeepTheThroughputOfBatchesThatJustOverflow(t *testing.T) {
 	for _, job := range []time.Duration{4 * time.Second, 22 * time.Second, time.Minute} {
 		for _, instances := range []int{2, 3} {
@@ -155,9 +155,44 @@ func TestTrialOutlastsThePauseBetweenBatches(t *testing.T) {
 	oneJob := Load{Ready: true, Requests: 1, Long: longPollLoad.Long}
 	untilChange(&s, core.Service{Max: 2}, oneJob, oneJob)
 	s.Step(s.Next, core.Service{Max: 2}, 0, []Load{idleLoad})
-	slowed := Load{Ready: true, Requests: 2, Long: core.ResponseTimes{Count: 1, Sum: 6 * time.Second}}
+	slowed := Load{Ready: true, Requests: 2, Long: core.ResponseTimes{Shortest: 6 * time.Second, Longest: 6 * time.Second}}
 	s.Step(s.Next, core.Service{Max: 2}, 0, []Load{slowed})
 	if took := untilChange(&s, core.Service{Max: 2}, idleLoad); took > trialPeriod || s.Want != 2 {
 		t.Errorf("Want = %d after %v, want 2 within %v", s.Want, took, trialPeriod)
+	}
+}
+
+// loadOf returns the load of an instance that has just responded after these times.
+func loadOf(times ...time.Duration) Load {
+	var requests core.LocalRequests
+	for _, took := range times {
+		requests.NoteResponse(1, took)
+	}
+	return Load{Ready: true, Requests: 5, Long: requests.Take().Long}
+}
+
+func TestNoTrialAmongRequestsOfMixedLengths(t *testing.T) {
+	const job, poll = 4 * time.Second, 10 * time.Second
+	for name, all := range map[string][]Load{
+		"a poll among jobs": {loadOf(job, poll, job), idleLoad},
+		"a job among polls": {loadOf(poll, job, poll), idleLoad},
+		"on two instances":  {loadOf(poll), loadOf(job)},
+	} {
+		var s Scale
+		if untilChange(&s, core.Service{Max: 2}, all...); s.Want != 2 {
+			t.Errorf("%s: Want = %d, want 2", name, s.Want)
+		}
+	}
+}
+
+func TestFailedTrialEndsWithTheInstancesThatItBeganWith(t *testing.T) {
+	for name, failure := range map[string]Load{"longer request": loadOf(8 * time.Second), "queue": queuedLoad} {
+		var s Scale
+		untilChange(&s, core.Service{Max: 16}, slices.Repeat([]Load{longPollLoad}, 9)...)
+		tried := s.Want
+		untilChange(&s, core.Service{Max: 16}, slices.Repeat([]Load{failure}, tried)...)
+		if tried != 8 || s.Want != 9 {
+			t.Errorf("%s: 9 instances became %d and then %d, want 8 and then 9", name, tried, s.Want)
+		}
 	}
 }
