@@ -209,12 +209,13 @@ func (s problemScenario) run(t *testing.T, idle chan *tab) {
 	})
 	b.awaitSentences(t, s.want, "roost top", func() string { return b.must(t, "top") })
 
-	link, shared := b.loginLink(t), <-idle
+	shared := <-idle
 	defer func() { idle <- shared }()
 	if shared.t.Failed() {
 		t.Skip("SKIP: another scenario has failed, and timeouts in the shared tab would add up")
 	}
 	page := &tab{t, shared.browser, shared.session}
+	link := b.loginLink(t) // an earlier one could expire during the wait for the tab
 	page.open(link.URL).await(showsView)
 	b.awaitSentences(t, s.want, "the page", func() (text string) {
 		page.eval(`["headline", "problems"].map(id => document.getElementById(id)?.innerText).join("\n")`, &text)
