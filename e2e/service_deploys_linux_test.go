@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"roost/e2e/releasetest"
 	"roost/internal/core"
@@ -30,6 +31,35 @@ func TestSiteIsDeployedTenTimesUnderLoad(t *testing.T) {
 		}
 		newDeployedService(t, pooled, service).deployTenTimes(t)
 	})
+}
+
+// An upgrade waits for up to a second, until the sockets of the replaced programs are closed. A program with a
+// readiness check needs the supervisor for each accept, so it must not be held meanwhile. A busy machine can delay
+// any request too, so the best of several rounds counts.
+func TestUpgradeRightAfterADeploymentDelaysNoClient(t *testing.T) {
+	t.Parallel()
+	d := newDeployedService(t, false, map[string]any{"instances": 2, "ready": map[string]any{"http": "/up"}})
+	d.serve(t, "v0", 2)
+	var delays []time.Duration
+	for _, version := range []string{"v1", "v2", "v3", "v4", "v5"} {
+		d.configure(t, version)
+		if out, errs, code := d.roost(t, "reload"); code != 0 {
+			t.Fatalf("roost reload of %s: exit code %d, want 0\n%s%s", version, code, out, errs)
+		}
+		load := startLoad(t, 50, func(ctx context.Context, c *call) { d.request(ctx, "/", c) })
+		upgradeSupervisor(t, d.dir+"/state/services.sock", d.bin)
+		calls := load.finish(t)
+		wantNoFailure(t, calls)
+		var longest time.Duration
+		for _, c := range calls {
+			longest = max(longest, c.end.Sub(c.begin))
+		}
+		delays = append(delays, longest)
+	}
+	t.Logf("the slowest request of each upgrade took %v", delays)
+	if slices.Min(delays) > 500*time.Millisecond {
+		t.Errorf("the slowest request of each upgrade took %v, want under 500ms in at least one", delays)
+	}
 }
 
 func TestContainerIsDeployedTenTimesUnderLoad(t *testing.T) {

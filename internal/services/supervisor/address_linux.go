@@ -334,6 +334,7 @@ func (a *address) empty(s *socket) {
 	if s.extra || a.front[s.family] == nil {
 		s.pause()
 	}
+	a.forwards.expectHandshakes(s.left + int64(synTime))
 	a.forwards.emptying.Go(func() {
 		s.control(func(fd int) error { return unix.SetNonblock(fd, true) })
 		file, err := openFile(s.file)

@@ -30,6 +30,8 @@ type forwards struct {
 	mu  sync.Mutex // guards the fields below
 	all map[*forward]context.CancelFunc
 	own map[netip.AddrPort]int // forward counts, by local address of our connection to a program
+
+	handshakesEnd int64 // when the last listener that is being emptied can get no more connections
 }
 
 // forward is one forwarded connection. It can be interrupted at any time and resumed after an
@@ -195,6 +197,27 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 		c.caller.callsItself(c.own, c.to)
 	}
 	return errors.Join(err, failed)
+}
+
+// expectHandshakes records that a listener which is being emptied may get connections until end.
+func (f *forwards) expectHandshakes(end int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.handshakesEnd = max(f.handshakesEnd, end)
+}
+
+// awaitHandshakes waits until no listener that is being emptied can get more connections, but at most for limit.
+func (f *forwards) awaitHandshakes(limit time.Duration) {
+	deadline := now() + int64(limit)
+	for {
+		f.mu.Lock()
+		wait := time.Duration(min(f.handshakesEnd, deadline) - now())
+		f.mu.Unlock()
+		if wait <= 0 {
+			return
+		}
+		time.Sleep(wait)
+	}
 }
 
 // interrupt stops all forwarding and returns the connections that must be resumed. The caller holds

@@ -36,6 +36,7 @@ const (
 	singleInstanceFormat  = 1                        // sufficient if no service has additional instances
 	takeoverReply         = "roost can take over\n"
 	takeoverCheckTimeout  = 10 * time.Second
+	maxHandshakeWait      = 2 * synTime // programs may keep exiting
 )
 
 // state is the supervisor's state as passed across execve. Descriptors stay open under the same
@@ -114,6 +115,8 @@ func (s *supervisor) upgrade(c *protocol.Conn, path string) error {
 	if err == nil {
 		err = canTakeOver(path, format) // without the lock, so that other calls are served
 	}
+	// Replaced sockets must be closed before execve. Wait for that now, because a held program with a gate accepts no client.
+	s.forwards.awaitHandshakes(maxHandshakeWait)
 	s.calls.Lock()
 	defer s.calls.Unlock()
 	if now := s.format(); err == nil && now > format {
@@ -138,7 +141,7 @@ func (s *supervisor) upgrade(c *protocol.Conn, path string) error {
 	}
 	s.forwards.skipDrain.Store(true)
 	defer s.forwards.skipDrain.Store(false)
-	s.forwards.emptying.Wait() // getsConnections at most a second
+	s.forwards.emptying.Wait() // takes up to synTime, if a program has exited since awaitHandshakes
 	s.forwards.gate.Lock()
 	forwards := s.forwards.interrupt()
 	var kept []int
