@@ -21,7 +21,7 @@ var (
 	// qualifyTests build releases and packages, or wait for a real failover. Only make qualify runs them.
 	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni"}
 
-	// aloneTests need both cores. They run one at a time, after the others.
+	// aloneTests need both cores, or limit the time of a request. They run one at a time, after the others.
 	aloneTests = []string{
 		"TestAFifthNodeTakesAFifthOf6000Devices",
 		"TestThe3000DevicesOfADeadNodeAreServedAgain",
@@ -29,6 +29,8 @@ var (
 		"TestSlowTransfersIn128MiB",
 		"TestASplitNetworkIsServedAndHeals",
 		"TestSilentNodeDoesBoundedDamage",
+		"TestSiteIsDeployedTenTimesUnderLoad",
+		"TestContainerIsDeployedTenTimesUnderLoad",
 	}
 
 	// slowTests and slowPackages start first, so that they do not delay the end of a suite.
