@@ -24,6 +24,7 @@ type fakeKernel struct {
 	fds           []*fakeFD               // by descriptor; nil: closed
 	deterministic bool                    // no random failures, delays or partial batches
 	fullWaits     bool                    // otherwise a deterministic kernel ends each wait after maxWait, so that a test can act in between
+	interrupted   bool                    // waits fail with EINTR, as the one after a pause of the process does
 	failNext      int                     // number of calls that fail for lack of descriptors or memory
 	dialsSucceed  bool                    // connections to nodes always succeed
 	step          func()                  // clients and nodes act, while a loop waits
@@ -138,7 +139,7 @@ func (f *fakeFD) events() (events uint32) {
 
 func (k *fakeLoop) Wait(events []kernel.Event, d time.Duration, _ bool) (int, syscall.Errno) {
 	k.step()
-	if k.oneIn(50) {
+	if k.interrupted || k.oneIn(50) {
 		return 0, syscall.EINTR
 	}
 	var ready []*fakeFD

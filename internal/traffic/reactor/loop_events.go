@@ -176,7 +176,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errResponseBodyTimeout)
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
-	case l.now < ex.headDeadline:
+	case l.horizon.at < ex.headDeadline:
 		l.retryIfUnacked(ex, false)
 	default:
 		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)

@@ -92,10 +92,11 @@ func (w *wheel) next(limit mono.Time) mono.Time {
 	return limit
 }
 
-// runTimers calls timedOut for each connection whose deadline has expired.
+// runTimers calls timedOut for each connection whose deadline has expired. Deadlines after the loop's horizon wait,
+// because the event that cancels them may be pending.
 func (l *loop) runTimers() {
 	w := &l.wheel
-	now := w.slotOf(l.now)
+	now := w.slotOf(l.horizon.at)
 	if now-w.at > wheelSlots {
 		w.at = now - wheelSlots // one revolution visits every slot
 	}
@@ -106,7 +107,7 @@ func (l *loop) runTimers() {
 			l.unlink(c)
 			switch {
 			case c.deadline == 0:
-			case c.deadline <= l.now:
+			case c.deadline <= l.horizon.at:
 				c.deadline = 0
 				l.timedOut(c)
 			default:
