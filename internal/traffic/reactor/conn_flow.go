@@ -156,6 +156,9 @@ func (l *loop) limitUnsent(c *conn) {
 	if c.state == multiplexing && !c.toNode {
 		limit = min(limit, maxSessionUnsent)
 	}
+	if c.holdsResponse() {
+		limit = grownBuffer
+	}
 	l.kernel.LimitUnsent(c.fd, limit)
 }
 

@@ -15,7 +15,8 @@ import (
 // A node's response is forwarded in these steps:
 //
 //	readResponse           the node's socket is readable
-//	readResponseHead       forward a head, or act on it
+//	readResponseHead       forward a head, or act on it; it may first wait for the
+//	                       upload (http_early_response.go)
 //	forwardResponse        forward part of the body; spliceResponse (conn_splice.go)
 //	                       forwards large bodies without copying, and gatherResponse
 //	                       (compress.go) takes those that are compressed
@@ -35,6 +36,9 @@ func (l *loop) readResponse(node *conn) {
 		if !ex.sendingRequest() {
 			l.readResponseHead(ex, l.input(node), 0)
 		}
+		return
+	}
+	if node.holdsResponse() || ex.upload.early == responseDue && !l.resumeResponse(ex) {
 		return
 	}
 	for range readBudget {
@@ -97,7 +101,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			l.saveInput(node, b)
 			return false
 		}
-		if l.refuseDownload(ex) {
+		if l.holdResponse(ex, b) || l.refuseDownload(ex) {
 			return false
 		}
 		view, rest := unsafeString(b), b[ex.res.Size:]
@@ -256,6 +260,9 @@ func (l *loop) reusable(ex *exchange) bool {
 	node, u := ex.node, &ex.upload
 	// Queued tokens for this long connection must not come to refer to another request.
 	if ex.long.phase == tracked {
+		return false
+	}
+	if u.early != noEarlyResponse { // the node may never read the body, or take it for the next request
 		return false
 	}
 	if node.isStream() || !u.complete || u.stopped || node.writeBlocked() || !ex.res.Persistent() || node.hup {

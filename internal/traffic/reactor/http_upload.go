@@ -19,6 +19,8 @@ type upload struct {
 	replayBuf *buffer.Buffer     // backs replay, unless lentBuf is set
 	lentBuf   *[readBufSize]byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
+	early earlyResponse
+
 	replayable   bool
 	complete     bool      // the whole body has been received
 	sent         bool      // the whole body has been written to the node's socket
@@ -42,7 +44,10 @@ const (
 func (u *upload) begin() { u.replayable = true }
 
 // retry resets the upload for another attempt.
-func (u *upload) retry() { u.sent, u.stopped, u.upgrading = false, false, false }
+func (u *upload) retry() {
+	u.sent, u.stopped, u.upgrading = false, false, false
+	u.early = noEarlyResponse
+}
 
 // next encodes input, the next bytes from the client, for the node and appends the result to out. A
 // large piece is returned as body instead, to be written after out. used is the number of input
@@ -269,6 +274,9 @@ func (l *loop) stopUpload(ex *exchange) {
 	ex.upload.stopped = true
 	ex.upload.sent = true // start the response timeout
 	l.freeOutput(node)
+	if node.holdsResponse() {
+		l.endHold(ex)
+	}
 	if ex.phase == phaseResponseBody {
 		l.arm(node, ex.Settings().BodyTimeout)
 	} else {

@@ -94,7 +94,7 @@ func (l *loop) partialWrite(c *conn) {
 		c.stream.session.lastProgress, c.stream.session.lastData = l.now, l.now
 		l.markDirty(c.stream.session)
 	case responding:
-		l.arm(c, c.exchange.nodeWriteTimeout())
+		l.awaitNodeWrite(c.exchange)
 	}
 }
 
@@ -160,6 +160,8 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	u := &ex.upload
 	uploads := !u.complete && l.now.Sub(u.lastProgress) < ex.Settings().BodyTimeout
 	switch {
+	case u.early == responseHeld || u.early == responseDue:
+		l.endHold(ex)
 	case ex.node.writeBlocked() && ex.phase == phaseResponseHead: // nodeWriteTimeout includes the time for the head
 		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
 	case ex.node.writeBlocked():

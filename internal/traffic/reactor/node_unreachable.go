@@ -33,6 +33,9 @@ const (
 
 // awaitHead starts, or restarts, the timeout for the response head.
 func (l *loop) awaitHead(ex *exchange) {
+	if ex.node.holdsResponse() {
+		return // the head has arrived, and the deadline ends its wait
+	}
 	ex.headDeadline = never
 	if ex.Settings().HeadTimeout > 0 {
 		ex.headDeadline = l.now.Add(ex.Settings().HeadTimeout)
