@@ -68,6 +68,7 @@ type Manager struct {
 	unsaved     map[string][]byte // the contents of the files whose last write failed, by name
 
 	mu             sync.Mutex // guards the fields below, and changes to those above
+	configured     bool       // Configure has been called
 	settings       Settings
 	target         renewal.Target             // of settings
 	sealer         *renewal.Sealer            // nil if there is no secret to share certificates with
@@ -101,6 +102,7 @@ func New(o Options) *Manager {
 func (m *Manager) Configure(s Settings) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.configured = true
 	if reflect.DeepEqual(s, m.settings) {
 		return
 	}

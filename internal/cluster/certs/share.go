@@ -11,11 +11,17 @@ import (
 	"roost/internal/core"
 )
 
+// errStarting makes a peer repeat a request that has arrived before the first Configure, which sets the secret.
+var errStarting = errors.New("share certificates: the balancer is still starting")
+
 // Answer handles a request from another member.
 func (m *Manager) Answer(ctx context.Context, request []byte) ([]byte, error) {
 	m.mu.Lock()
-	sealer := m.sealer
+	sealer, configured := m.sealer, m.configured
 	m.mu.Unlock()
+	if !configured {
+		return nil, errStarting
+	}
 	in, err := sealer.Open(request, nil)
 	if err != nil {
 		return nil, nil // the empty response means renewal.ErrOtherKey

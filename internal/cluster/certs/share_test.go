@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"context"
 	"encoding/json"
 	"log/slog"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/plan/catchup"
 )
@@ -62,4 +64,28 @@ func FuzzSealedMessage(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A balancer joins the cluster before it applies its configuration.
+func TestStartingPeerIsAskedAgainAndNotReportedForItsSecret(t *testing.T) {
+	settings := settingsFor(&acmetest.Authority{Directory: "https://127.0.0.1:1/dir"}, "k", name)
+	for _, c := range []struct {
+		peerSettings  Settings
+		wantNotShared int
+	}{{settings, 0}, {Settings{}, 1}} {
+		o := Options{Log: slog.New(slog.DiscardHandler), SetMissing: func(catchup.Kind, []catchup.Want) {}}
+		peer := New(o)
+		o.Call = func(ctx context.Context, _ core.MemberID, request []byte) ([]byte, error) {
+			return peer.Answer(ctx, request)
+		}
+		m := New(o)
+		m.Configure(settings)
+		if err := m.Fetch(t.Context(), catchup.Fetch{From: "peer"}); err == nil || len(m.Status().NotShared) > 0 {
+			t.Errorf("Fetch from a starting peer = %v, and NotShared = %v; want an error and no member", err, m.Status().NotShared)
+		}
+		peer.Configure(c.peerSettings)
+		if err := m.Fetch(t.Context(), catchup.Fetch{From: "peer"}); err != nil || len(m.Status().NotShared) != c.wantNotShared {
+			t.Errorf("Fetch from a configured peer = %v, and NotShared = %v; want no error and %d members", err, m.Status().NotShared, c.wantNotShared)
+		}
+	}
 }
