@@ -115,8 +115,10 @@ func (s *supervisor) upgrade(c *protocol.Conn, path string) error {
 	if err == nil {
 		err = canTakeOver(path, format) // without the lock, so that other calls are served
 	}
-	// Replaced sockets must be closed before execve. Wait for that now, because a held program with a gate accepts no client.
-	s.forwards.awaitHandshakes(maxHandshakeWait)
+	if err == nil {
+		// Replaced sockets must be closed before execve. Wait for that now, because a held program with a gate accepts no client.
+		s.forwards.awaitHandshakes(maxHandshakeWait)
+	}
 	s.calls.Lock()
 	defer s.calls.Unlock()
 	if now := s.format(); err == nil && now > format {
