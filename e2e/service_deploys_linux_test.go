@@ -47,6 +47,7 @@ func TestUpgradeRightAfterADeploymentDelaysNoClient(t *testing.T) {
 			t.Fatalf("roost reload of %s: exit code %d, want 0\n%s%s", version, code, out, errs)
 		}
 		load := startLoad(t, 50, func(ctx context.Context, c *call) { d.request(ctx, "/", c) })
+		load.begun(t, 1) // a round without a request would count as the best
 		upgradeSupervisor(t, d.dir+"/state/services.sock", d.bin)
 		calls := load.finish(t)
 		wantNoFailure(t, calls)
