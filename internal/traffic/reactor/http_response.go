@@ -38,8 +38,13 @@ func (l *loop) readResponse(node *conn) {
 		}
 		return
 	}
-	if node.holdsResponse() || ex.upload.early == responseDue && !l.resumeResponse(ex) {
-		return
+	switch ex.upload.early {
+	case responseHeld:
+		return // continues after endHold
+	case responseDue:
+		if !l.resumeResponse(ex) {
+			return
+		}
 	}
 	for range readBudget {
 		if ex.client.writeBlocked() && node.prefetched == 0 || ex.awaitsWorker() {

@@ -19,7 +19,7 @@ type upload struct {
 	replayBuf *buffer.Buffer     // backs replay, unless lentBuf is set
 	lentBuf   *[readBufSize]byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
-	early earlyResponse
+	early earlyResponse // whether the response waits for this upload
 
 	replayable   bool
 	complete     bool      // the whole body has been received
