@@ -25,7 +25,7 @@ func TestNodesAreReplacedWhileTheStoreIsDown(t *testing.T) {
 
 func TestReleasedVersionFollowsTablesWhileTheStoreIsDown(t *testing.T) {
 	t.Parallel()
-	forReleases(t, []string{releasetest.Latest()}, func(t *testing.T, old string) { replaceNodesWithoutStore(t, "rooms", old) })
+	forReleases(t, []string{"0.7.0", releasetest.Latest()}, func(t *testing.T, old string) { replaceNodesWithoutStore(t, "rooms", old) })
 }
 
 // replaceNodesWithoutStore replaces three nodes behind three balancers. The last runs lastBinary, unless that is "".

@@ -20,7 +20,7 @@ func TestUpgradeSendsNothingToAnUnhealthyNode(t *testing.T) {
 
 func TestUpgradeFromTheReleasedVersionSendsNothingToAnUnhealthyNode(t *testing.T) {
 	t.Parallel()
-	forReleases(t, []string{releasetest.Latest()}, testUpgradeKeepsHealth)
+	forReleases(t, []string{"0.7.0", releasetest.Latest()}, testUpgradeKeepsHealth)
 }
 
 func testUpgradeKeepsHealth(t *testing.T, from string) {

@@ -20,6 +20,7 @@ const releases = `
 0.5.0 469a57ea
 0.6.0 4b0eedb1
 0.7.0 b52bd514
+0.8.0 7d3f2c44
 `
 
 // First is the number of the first release.
