@@ -1,108 +1,102 @@
 package hostnames
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/netip"
-	"sync"
+	"slices"
 	"time"
+
+	"roost/internal/core"
 )
 
-// These values are those of package net, which cannot dial a given list of addresses.
-const (
-	fallbackDelay = 300 * time.Millisecond // head start of the first address family (RFC 6555)
-	minDialTime   = 2 * time.Second        // smallest part of the timeout that one address gets
-)
-
-// Dial is like d.DialContext, but resolves a host name with Lookup.
+// Dial is like d.DialContext, but applies the package's rules to a host name.
 func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error) {
-	host, port, _ := net.SplitHostPort(addr)
-	_, err := netip.ParseAddr(host)
-	hasName := network == "tcp" && host != "" && err != nil
-	if !hasName {
+	host, port := core.SplitHostName(addr)
+	if network != "tcp" || host == "" {
 		return d.DialContext(ctx, network, addr)
 	}
-	ips, _, err := r.lookup(ctx, host, timeLeft(ctx), true)
+	addrs, err := r.addressesToDial(ctx, host)
 	if err != nil {
 		return nil, err
 	}
-	if len(ips) == 0 {
-		return nil, &net.DNSError{Name: host, Err: "no address", IsNotFound: true}
+	began := time.Now()
+	won := r.race(ctx, d, host, addrs, port)
+	if won.err != nil || time.Since(began) < core.SlowConnect {
+		return won.conn, won.err
 	}
-	c, err := dialAddresses(ctx, d, ips, port)
+	addrs, _, err = r.Lookup(ctx, host, timeLeft(ctx))
+	if slices.Contains(addrs, won.addr) {
+		return won.conn, nil
+	}
+	won.conn.Close()
 	if err != nil {
-		r.noteDialFailed(host)
+		return nil, err
 	}
-	return c, err
+	won = r.race(ctx, d, host, addrs, port)
+	return won.conn, won.err
 }
 
-func dialAddresses(ctx context.Context, d *net.Dialer, ips []netip.Addr, port string) (net.Conn, error) {
-	var preferred, fallback []string
-	for _, ip := range ips {
-		to := net.JoinHostPort(ip.Unmap().String(), port)
-		if ip.Unmap().Is4() == ips[0].Unmap().Is4() {
-			preferred = append(preferred, to)
-		} else {
-			fallback = append(fallback, to)
-		}
+func (r *Resolver) addressesToDial(ctx context.Context, host string) ([]netip.Addr, error) {
+	if addrs := r.Cached(host); addrs != nil {
+		r.startQuery(host, 0) // so that checks renew a slow resolver's answer before requests have to wait
+		return addrs, nil
 	}
-	if len(fallback) == 0 {
-		return dialInOrder(ctx, d, preferred)
-	}
-	return dialFamilies(ctx, d, preferred, fallback)
+	addrs, _, err := r.Lookup(ctx, host, timeLeft(ctx))
+	return addrs, err
 }
 
-// dialFamilies races two address families. If both fail, it returns the error of the preferred one.
-func dialFamilies(ctx context.Context, d *net.Dialer, preferred, fallback []string) (net.Conn, error) {
+// connectResult is the outcome of a connect to one address.
+type connectResult struct {
+	addr netip.Addr
+	conn net.Conn
+	err  error
+}
+
+// race applies rule 3. It returns the first connection, or else the error of the first address.
+func (r *Resolver) race(ctx context.Context, d *net.Dialer, host string, addrs []netip.Addr, port uint16) connectResult {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var second net.Conn
-	var racer sync.WaitGroup
-	failed := make(chan struct{})
-	racer.Go(func() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-failed:
-		case <-time.After(fallbackDelay):
-		}
-		second, _ = dialInOrder(ctx, d, fallback)
-		if second != nil {
-			cancel()
-		}
-	})
-	first, err := dialInOrder(ctx, d, preferred)
-	if err == nil {
+	results := make(chan connectResult)
+	var running []netip.Addr
+	defer func() {
 		cancel()
-	} else {
-		close(failed)
-	}
-	racer.Wait()
-	if second == nil {
-		return first, err
-	}
-	if first != nil {
-		first.Close()
-	}
-	return second, nil
-}
-
-// dialInOrder returns the first connection that succeeds, or else the first error. It splits the time
-// between the addresses.
-func dialInOrder(ctx context.Context, d *net.Dialer, addrs []string) (_ net.Conn, firstErr error) {
-	for i, addr := range addrs {
-		limited := *d
-		if left := timeLeft(ctx); left > 0 {
-			limited.Timeout = max(left/time.Duration(len(addrs)-i), minDialTime)
+		for range running {
+			if lost := <-results; lost.err == nil {
+				lost.conn.Close()
+			}
 		}
-		c, err := limited.DialContext(ctx, "tcp", addr)
-		if err == nil {
-			return c, nil
+	}()
+	first := connectResult{addr: addrs[0]}
+	for len(addrs)+len(running) > 0 {
+		var nextIsDue <-chan time.Time
+		if len(addrs) > 0 {
+			addr := addrs[0]
+			addrs = addrs[1:]
+			running = append(running, addr)
+			go func() {
+				conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(addr, port).String())
+				results <- connectResult{addr, conn, err}
+			}()
+			nextIsDue = time.After(core.HeadStart(timeLeft(ctx)))
 		}
-		firstErr = cmp.Or(firstErr, err)
+		select {
+		case <-nextIsDue:
+		case result := <-results:
+			i := slices.Index(running, result.addr)
+			running = slices.Delete(running, i, i+1)
+			if result.addr == first.addr {
+				first = result
+			}
+			if result.err != nil {
+				continue
+			}
+			if i > 0 {
+				r.NoteOvertaken(host, running[:i])
+			}
+			return result
+		}
 	}
-	return nil, firstErr
+	return first
 }
 
 // timeLeft returns the time until the deadline of ctx, or 0 if it has none.

@@ -1,13 +1,15 @@
-// Package hostnames resolves the host names of nodes, and keeps their last addresses while the
-// system's resolver fails. Health checks, requests and relays share one Resolver, so that a node that
-// passes its checks can also be dialed.
+// Package hostnames resolves the host names of nodes. It is the only cache of their addresses: health checks,
+// requests and relays share one Resolver, so that requests reach the machine that has passed the checks.
 //
-//  1. Each call queries the resolver, or joins a query in progress. An answer replaces the addresses.
-//  2. A name that is reported not to exist loses its addresses. Any other error keeps them. But Docker's resolver
-//     also reports a server failure for a removed container, whose address soon goes to another. So after such
-//     an answer, addresses last only if checks watch them, which use Dial, and only until one fails to connect.
-//  3. For a name with addresses, a call waits only briefly, and not at all after a recent failure.
-//     The query continues, and its answer serves later calls.
+//  1. An answer serves new connections for a quarter of a second, which is too short for its addresses to pass to
+//     another server. The answers of a slow resolver serve for longer, so that few connections wait for it.
+//  2. While the resolver fails or is late, a name keeps its last addresses. It loses them if it is reported not to
+//     exist. For the name of a container, a failure means the same (containers.go).
+//  3. The addresses are dialed in order, each with a head start, and the first connection wins. Those that have
+//     lately lost such a race come last.
+//  4. A connection that was slow to open is used only if the name still has its address.
+//  5. When a name loses an address, its Generation changes, and older connections get no further requests. That
+//     waits while the answers keep changing, because each then has only a part of the addresses.
 package hostnames
 
 import (
@@ -24,40 +26,26 @@ const (
 	maxNames = 4096
 	// queryTimeout bounds a query, in which the resolver may try several servers for 5 s each.
 	queryTimeout = 10 * time.Second
-	// A call waits for a name with addresses for its timeout divided by waitDivisor, which leaves
-	// time to connect, and for at most maxWait.
-	waitDivisor = 4
-	maxWait     = time.Second
 )
 
 // Resolver resolves host names. It is safe for concurrent use. Create it with New, and call Run once.
 type Resolver struct {
 	// query calls the system's resolver. For strict, see [net.Resolver.StrictErrors].
-	query     func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
-	ctx       context.Context // of all refreshes
-	cancel    context.CancelFunc
-	refreshes sync.WaitGroup
+	query       func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
+	isContainer func([]netip.Addr) bool
+	ctx         context.Context // of all queries
+	cancel      context.CancelFunc
+	queries     sync.WaitGroup
 
-	mu    sync.Mutex // guards names and its values
+	answers sync.Map // from a name to its *answer, for readers that must not lock
+
+	mu    sync.Mutex // guards names and its values, and writes to answers
 	names map[string]*name
-}
-
-// name is a host name that has been resolved before.
-type name struct {
-	addrs      []netip.Addr
-	watched    bool          // Dial has been called for it
-	restoredAt time.Time     // zero unless it is from the previous process
-	queriedAt  time.Time     // start of the latest query
-	pending    chan struct{} // closed when the query in progress ends; nil if there is none
-
-	err          error     // of the last finished query
-	failedAt     time.Time // valid if err is set
-	failingSince time.Time // valid if err is set
 }
 
 // New returns a Resolver that uses the system's resolver.
 func New() *Resolver {
-	r := &Resolver{query: querySystem, names: map[string]*name{}}
+	r := &Resolver{query: querySystem, isContainer: containerTest(), names: map[string]*name{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -73,109 +61,122 @@ func querySystem(ctx context.Context, host string, strict bool) ([]netip.Addr, e
 // Run waits until ctx is done. It then cancels the background queries, waits for them and returns nil.
 func (r *Resolver) Run(ctx context.Context) error {
 	<-ctx.Done()
-	r.mu.Lock() // so that no refresh starts during Wait
+	r.mu.Lock() // so that no query starts during Wait
 	r.cancel()
 	r.mu.Unlock()
-	r.refreshes.Wait()
+	r.queries.Wait()
 	return nil
 }
 
-// Lookup returns the addresses of host, which the caller must not modify. stale is true if they come
+// Cached returns the addresses of host in the order for dialing, or nil if Lookup is needed. It neither locks nor
+// allocates. The caller must not modify the result.
+func (r *Resolver) Cached(host string) []netip.Addr {
+	if a := r.answerFor(host); a != nil && time.Now().Before(a.expiresAt) {
+		return a.addrs
+	}
+	return nil
+}
+
+// Generation returns a number that changes when the open connections to host may lead to a machine that the name
+// no longer means. It neither locks nor allocates.
+func (r *Resolver) Generation(host string) uint32 {
+	if a := r.answerFor(host); a != nil {
+		return a.generation
+	}
+	return 0
+}
+
+func (r *Resolver) answerFor(host string) *answer {
+	stored, _ := r.answers.Load(host)
+	a, _ := stored.(*answer)
+	return a
+}
+
+// Lookup is like Cached, but queries the resolver unless that has just answered. stale is true if the addresses come
 // from an earlier query. timeout is the caller's time for resolving and connecting, or 0 for no limit.
 func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error) {
-	return r.lookup(ctx, host, timeout, false)
-}
-
-func (r *Resolver) lookup(ctx context.Context, host string, timeout time.Duration, watches bool) (addrs []netip.Addr, stale bool, err error) {
-	n, done, wait := r.startRefresh(host, timeout, watches)
-	if n == nil {
-		addrs, err = r.query(ctx, host, false)
-		if err == nil {
-			r.add(host, addrs, watches)
+	n, done, wait := r.startQuery(host, timeout)
+	if done != nil {
+		select {
+		case <-done:
+		case <-time.After(wait):
+		case <-ctx.Done():
 		}
-		return addrs, false, err
-	}
-	select {
-	case <-done:
-	case <-time.After(wait):
-	case <-ctx.Done():
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n.losesAddresses(n.err) {
+	isLate := done != nil && n.pending == done
+	switch {
+	case isLate && n.needsAnswer():
+		return nil, false, &net.DNSError{Name: host, Err: "i/o timeout", IsTimeout: true}
+	case isLate:
+		n.expiresAt = time.Now().Add(minLifetime)
+		r.publish(n)
+	case !n.usable:
 		return nil, false, n.err
 	}
-	return n.addrs, n.err != nil || n.pending == done, nil
+	return n.ordered(), isLate || n.err != nil, nil
 }
 
-// startRefresh ensures that a query for host is in progress, and returns how long to wait for it. n is
-// nil if host has no addresses, or if Run has ended.
-func (r *Resolver) startRefresh(host string, timeout time.Duration, watches bool) (n *name, done chan struct{}, wait time.Duration) {
+// startQuery ensures that host has a new answer, or that a query is in progress. done is then closed when the
+// query ends, and wait is how long to wait for that.
+func (r *Resolver) startQuery(host string, timeout time.Duration) (n *name, done chan struct{}, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n = r.names[host]
-	if n == nil || r.ctx.Err() != nil {
-		return nil, nil, 0
-	}
-	n.watched = n.watched || watches
-	if n.pending == nil {
+	n = r.nameFor(host)
+	switch {
+	case n.pending != nil:
+	case n.usable && time.Since(n.answeredAt) < minLifetime:
+	case r.ctx.Err() != nil:
+		n.err = r.ctx.Err()
+	default:
 		n.pending = make(chan struct{})
 		n.queriedAt = time.Now()
-		r.refreshes.Go(func() { r.refresh(host, n) })
+		hadAddresses := n.usable
+		r.queries.Go(func() { r.refresh(n, hadAddresses) })
 	}
-	if n.failedWithin(queryTimeout) {
-		return n, n.pending, 0
-	}
-	wait = maxWait
-	if timeout > 0 {
-		wait = min(wait, timeout/waitDivisor)
-	}
-	return n, n.pending, wait - time.Since(n.queriedAt)
+	return n, n.pending, n.waitTime(timeout)
 }
 
-// losesAddresses applies rule 2 to the error of a query.
-func (n *name) losesAddresses(err error) bool {
-	awaitsFirstCheck := time.Since(n.restoredAt) < queryTimeout
-	return isGone(err) || isServerFailure(err) && !n.watched && !awaitsFirstCheck
-}
-
-func (n *name) failedWithin(d time.Duration) bool { return n.err != nil && time.Since(n.failedAt) < d }
-
-// refresh queries host, and stores the result in n.
-func (r *Resolver) refresh(host string, n *name) {
+// refresh queries a name, and stores the result.
+func (r *Resolver) refresh(n *name, hadAddresses bool) {
 	ctx, cancel := context.WithTimeout(r.ctx, queryTimeout)
 	defer cancel()
-	addrs, err := r.query(ctx, host, false)
-	if isGone(err) {
+	addrs, err := r.query(ctx, n.host, false)
+	if isGone(err) && hadAddresses {
 		// Package net also reports this if the query with the right search domain has failed, and the
 		// bare name does not exist. Strict queries are not the default, because some servers fail all
 		// AAAA queries.
-		addrs, err = r.query(ctx, host, true)
+		addrs, err = r.query(ctx, n.host, true)
+	}
+	if err == nil && len(addrs) == 0 {
+		err = &net.DNSError{Name: n.host, Err: "no address", IsNotFound: true}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case err == nil:
-		n.addrs = addrs
-	case n.losesAddresses(err):
-		delete(r.names, host)
-	default:
-		if n.err == nil {
-			n.failingSince = n.queriedAt
-		}
-		n.failedAt = time.Now()
+	if err == nil {
+		n.setAddresses(addrs, r.isContainer)
 	}
-	n.err = err
+	n.endQuery(err)
+	r.publish(n)
 	close(n.pending)
 	n.pending = nil
 }
 
-// noteDialFailed applies rule 2 after a failed connection to the addresses of host.
-func (r *Resolver) noteDialFailed(host string) {
+// NoteOvertaken records that addresses of host had not responded when a later one connected.
+func (r *Resolver) NoteOvertaken(host string, addrs []netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n := r.names[host]; n != nil && isServerFailure(n.err) {
-		delete(r.names, host)
+	if n := r.names[host]; n != nil {
+		n.noteOvertaken(addrs)
+		r.publish(n)
+	}
+}
+
+// publish updates the answer for n, unless n has been evicted. The caller holds mu.
+func (r *Resolver) publish(n *name) {
+	if r.names[n.host] == n {
+		r.answers.Store(n.host, &answer{addrs: n.ordered(), expiresAt: n.expiresAt, generation: n.generation})
 	}
 }
 
@@ -185,54 +186,49 @@ func (r *Resolver) Addresses() map[string][]netip.Addr {
 	defer r.mu.Unlock()
 	all := make(map[string][]netip.Addr, len(r.names))
 	for host, n := range r.names {
-		all[host] = n.addrs
+		if n.usable {
+			all[host] = n.addrs
+		}
 	}
 	return all
 }
 
 // Restore takes over the Addresses of the previous process.
 func (r *Resolver) Restore(all map[string][]netip.Addr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for host, addrs := range all {
-		r.add(host, addrs, false)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, n := range r.names {
-		n.restoredAt = time.Now()
-	}
-}
-
-// add stores the first addresses of host.
-func (r *Resolver) add(host string, addrs []netip.Addr, watched bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.names[host] != nil {
-		return // a concurrent call was first
-	}
-	if len(r.names) >= maxNames {
-		delete(r.names, r.leastRecent())
-	}
-	r.names[host] = &name{addrs: addrs, watched: watched, queriedAt: time.Now()}
-}
-
-// leastRecent returns the name that was queried longest ago. The caller holds mu.
-func (r *Resolver) leastRecent() (oldest string) {
-	var at time.Time
-	for host, n := range r.names {
-		if oldest == "" || n.queriedAt.Before(at) {
-			oldest, at = host, n.queriedAt
+		if r.names[host] == nil && len(addrs) > 0 {
+			r.nameFor(host).setAddresses(addrs, r.isContainer)
 		}
 	}
-	return oldest
+}
+
+// nameFor returns the entry for host, which it adds if necessary. The caller holds mu.
+func (r *Resolver) nameFor(host string) *name {
+	if n := r.names[host]; n != nil {
+		return n
+	}
+	if len(r.names) >= maxNames {
+		r.evictLeastRecent()
+	}
+	n := &name{host: host}
+	r.names[host] = n
+	return n
+}
+
+func (r *Resolver) evictLeastRecent() {
+	var oldest *name
+	for _, n := range r.names {
+		if oldest == nil || n.queriedAt.Before(oldest.queriedAt) {
+			oldest = n
+		}
+	}
+	delete(r.names, oldest.host)
+	r.answers.Delete(oldest.host)
 }
 
 func isGone(err error) bool {
 	e, ok := errors.AsType[*net.DNSError](err)
 	return ok && e.IsNotFound
-}
-
-// isServerFailure reports whether a server has answered with an error code. Package net has no field for that.
-func isServerFailure(err error) bool {
-	e, ok := errors.AsType[*net.DNSError](err)
-	return ok && e.Err == "server misbehaving"
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/budgettest"
 	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
 )
 
 type queryFunc = func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
@@ -22,6 +22,7 @@ type queryFunc = func(ctx context.Context, host string, strict bool) ([]netip.Ad
 func start(t *testing.T, query queryFunc) *Resolver {
 	r := New()
 	r.query = query
+	r.isContainer = func([]netip.Addr) bool { return false }
 	t.Cleanup(func() { r.Run(t.Context()) })
 	return r
 }
@@ -76,14 +77,15 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 		},
 		"late answer": {
 			{answers(5*time.Second, "::2"), "[::1] stale", brief, 5 * time.Second, false},
-			{nil, "[::2] stale", brief, 0, false},
+			{nil, "[::2] stale", 0, 0, false},
 		},
 		"gone": {
 			{gone, "[] error", 0, 0, false},
 			{fails, "[] error", 0, 0, false},
 			{answers(2*brief, "::2"), "[::2]", 2 * brief, 0, false},
 		},
-		"search domain": {{failsInSearchDomain, "[::1] stale", 0, 0, true}},
+		"server failure": {{serverFails, "[::1] stale", 0, 0, true}},
+		"search domain":  {{failsInSearchDomain, "[::1] stale", 0, 0, true}},
 	} {
 		clocktest.Run(t, func(t *testing.T) {
 			r := start(t, answers(0, "::1"))
@@ -92,6 +94,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 				if s.query != nil {
 					r.query = s.query
 				}
+				time.Sleep(minLifetime)
 				began := time.Now()
 				addrs, stale, err := r.Lookup(t.Context(), "a.test", time.Second)
 				got := fmt.Sprint(addrs)
@@ -163,49 +166,165 @@ func TestDialTriesAllAddressesWithAndWithoutTheResolver(t *testing.T) {
 			if err == nil {
 				c.Close()
 			}
-			r.refreshes.Wait()
+			r.queries.Wait()
+			r.names["a.test"].answeredAt = time.Time{}
+			r.answers.Clear()
 			r.query = fails
 		}
 	}
 }
 
-func TestAddressThatFailsIsDroppedOnlyIfTheServerRejectsItsName(t *testing.T) {
-	for cause, keeps := range map[string]bool{"server misbehaving": false, "i/o timeout": true} {
-		r := start(t, func(context.Context, string, bool) ([]netip.Addr, error) {
-			return nil, &net.DNSError{Err: cause, IsTemporary: true}
-		})
-		r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
-		waittest.Until(t, func() string {
-			r.lookup(t.Context(), "app", 0, true)
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			if r.names["app"].err == nil {
-				return "the query has not failed yet"
-			}
-			return ""
-		})
-		refuses := &net.Dialer{Control: func(string, string, syscall.RawConn) error { return syscall.ECONNREFUSED }}
+func serverFails(context.Context, string, bool) ([]netip.Addr, error) {
+	return nil, &net.DNSError{Err: "server misbehaving", IsTemporary: true}
+}
+
+func TestDeadPortDoesNotCostANameItsAddresses(t *testing.T) {
+	r := start(t, serverFails)
+	r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
+	refuses := &net.Dialer{Control: func(string, string, syscall.RawConn) error { return syscall.ECONNREFUSED }}
+	for range 2 {
 		if _, err := r.Dial(t.Context(), refuses, "tcp", "app:80"); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Fatalf("%s: Dial() = %v, want a refusal from the old address", cause, err)
-		}
-		if _, _, err := r.Lookup(t.Context(), "app", 0); (err == nil) != keeps {
-			t.Errorf("%s: Lookup() after a failed Dial = %v, want the old address: %v", cause, err, keeps)
+			t.Errorf("Dial() = %v, want a refusal from the old address", err)
 		}
 	}
 }
 
-func TestUncheckedNameLosesItsAddressesIfTheServerRejectsIt(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
-		r := start(t, func(context.Context, string, bool) ([]netip.Addr, error) {
-			return nil, &net.DNSError{Err: "server misbehaving", IsTemporary: true}
+func TestContainerKeepsItsAddressOnlyWhileTheEngineIsDown(t *testing.T) {
+	for cause, query := range map[string]queryFunc{"server failure": serverFails, "silence": answers(time.Hour), "engine down": fails} {
+		clocktest.Run(t, func(t *testing.T) {
+			r := start(t, answers(time.Second, "172.18.0.2"))
+			r.isContainer = func([]netip.Addr) bool { return true }
+			r.Lookup(t.Context(), "shop", 0)
+			r.query = query
+			time.Sleep(minLifetime)
+			if addrs := r.Cached("shop"); addrs != nil {
+				t.Errorf("Cached() = %v after %v, want nil", addrs, minLifetime)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			addrs, _, err := r.Lookup(ctx, "shop", 2*time.Second)
+			if keeps := cause == "engine down"; (err == nil) != keeps || (r.Cached("shop") != nil) != keeps {
+				t.Errorf("%s: Lookup() = %v, %v; want the old address: %t", cause, addrs, err, keeps)
+			}
 		})
-		r.Restore(map[string][]netip.Addr{"app": {netip.MustParseAddr("127.0.0.1")}})
-		if _, _, err := r.Lookup(t.Context(), "app", 0); err != nil {
-			t.Errorf("Lookup() just after an upgrade = %v, want the old address until a check could have run", err)
+	}
+}
+
+func TestEngineResolverIsRecognized(t *testing.T) {
+	for conf, want := range map[string]bool{
+		"# Generated by Docker Engine.\n\nnameserver 127.0.0.11\noptions ndots:0\n": true,
+		"search dns.podman lan\r\nnameserver 10.89.0.1\r\n":                         true,
+		"# nameserver 127.0.0.11\nnameserver 127.0.0.53\n":                          false,
+		"search default.svc.cluster.local\nnameserver 10.96.0.10":                   false,
+	} {
+		if got := namesEngineResolver(conf); got != want {
+			t.Errorf("namesEngineResolver(%q) = %t, want %t", conf, got, want)
 		}
-		time.Sleep(queryTimeout)
-		if addrs, _, err := r.Lookup(t.Context(), "app", 0); err == nil {
-			t.Errorf("Lookup() = %v, want an error", addrs)
+	}
+}
+
+func TestAnswersOfASlowResolverServeLonger(t *testing.T) {
+	const ms = time.Millisecond
+	for want, delays := range map[time.Duration][]time.Duration{
+		250 * ms:        {ms, 400 * ms, 400 * ms},
+		2 * time.Second: {20 * ms},
+		5 * time.Second: {ms, 400 * ms, 400 * ms, 400 * ms},
+	} {
+		clocktest.Run(t, func(t *testing.T) {
+			r := start(t, nil)
+			for _, delay := range delays {
+				time.Sleep(time.Second)
+				r.query = answers(delay, "::1")
+				r.Lookup(t.Context(), "a.test", 0)
+			}
+			began := time.Now()
+			for r.Cached("a.test") != nil {
+				time.Sleep(10 * ms)
+			}
+			if got := time.Since(began); got != want {
+				t.Errorf("after queries of %v, the answer served for %v, want %v", delays, got, want)
+			}
+		})
+	}
+}
+
+func TestGenerationFollowsMovesButNotRotation(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		r := start(t, nil)
+		expect := func(want uint32, query queryFunc) {
+			t.Helper()
+			time.Sleep(time.Second)
+			r.query = query
+			addrs, _, _ := r.Lookup(t.Context(), "a.test", 0)
+			if got := r.Generation("a.test"); got != want {
+				t.Fatalf("Generation() = %d after the answer %v, want %d", got, addrs, want)
+			}
+		}
+		expect(0, answers(0, "::1"))
+		expect(0, answers(0, "::2", "::1"))
+		expect(1, answers(0, "::2"))
+		expect(1, gone)
+		for i := range 600 {
+			expect(2, answers(0, fmt.Sprint("::", 3+i%4)))
+		}
+		expect(2, answers(0, "::9"))
+		time.Sleep(rotationTime)
+		expect(3, answers(0, "::9"))
+		expect(3, answers(0, "::9"))
+	})
+}
+
+func TestFamiliesAlternateAndAnOvertakenAddressComesLastForAWhile(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		r := start(t, answers(0, "::1", "::2", "::3", "::ffff:10.0.0.1"))
+		first, _, _ := r.Lookup(t.Context(), "a.test", 0)
+		r.NoteOvertaken("a.test", first[:1])
+		demoted := r.Cached("a.test")
+		time.Sleep(demotedFor)
+		later, _, _ := r.Lookup(t.Context(), "a.test", 0)
+		const want = "[::1 10.0.0.1 ::2 ::3] [10.0.0.1 ::2 ::3 ::1] [::1 10.0.0.1 ::2 ::3]"
+		if got := fmt.Sprint(first, demoted, later); got != want {
+			t.Errorf("orders = %s, want %s", got, want)
 		}
 	})
+}
+
+func TestSlowDialIsRepeatedIfTheNameHasMoved(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	_, port, _ := net.SplitHostPort(ln.Addr().String())
+	clocktest.Run(t, func(t *testing.T) {
+		r := start(t, answers(0, "127.0.0.1"))
+		errNewAddress := errors.New("the new address was dialed")
+		d := &net.Dialer{Control: func(_, addr string, _ syscall.RawConn) error {
+			if addr != ln.Addr().String() {
+				return errNewAddress
+			}
+			r.query = answers(0, "127.0.0.2")
+			time.Sleep(time.Second)
+			return nil
+		}}
+		if _, err := r.Dial(t.Context(), d, "tcp", "a.test:"+port); !errors.Is(err, errNewAddress) {
+			t.Errorf("Dial() = %v, want %v", err, errNewAddress)
+		}
+	})
+}
+
+func TestEngineReadsAnAnswerWithoutAllocating(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
+	r := start(t, answers(0, "::1"))
+	r.Lookup(t.Context(), "app1", 0)
+	read := func() {
+		host, _ := core.SplitHostName("app1:80")
+		r.Cached(host)
+		r.Generation(host)
+	}
+	if n := testing.AllocsPerRun(100, read); n != 0 {
+		t.Errorf("%v allocations, want 0", n)
+	}
 }

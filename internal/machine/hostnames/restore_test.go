@@ -13,7 +13,7 @@ func TestNextProcessKeepsTheAddressesWhileTheResolverFails(t *testing.T) {
 	old, next := New(), New()
 	old.query = func(context.Context, string, bool) ([]netip.Addr, error) { return want, nil }
 	next.query = func(context.Context, string, bool) ([]netip.Addr, error) { return nil, errors.New("timeout") }
-	defer next.refreshes.Wait()
+	defer next.queries.Wait()
 	old.Lookup(t.Context(), "node.test", 0)
 	next.Restore(old.Addresses())
 	if got, stale, err := next.Lookup(t.Context(), "node.test", 0); !slices.Equal(got, want) || !stale || err != nil {

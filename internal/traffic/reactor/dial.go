@@ -25,11 +25,13 @@ import (
 //	continueDial    wait for another request's connection (dial_waiters.go),
 //	                relay through a peer (relay.go), or
 //	dialAddress     parse the node's address
-//	resolve         resolve its host name
+//	resolve         resolve its host name (dial_resolve.go)
 //	dialNext        choose the next IP address
 //	connect         start connecting
+//	connectTimeout  dial the next address as well (dial_race.go)
 //	connectDone     read the result from the kernel
 //	addrFailed      continue with the next address
+//	confirmAddress  resolve the name again after a slow connect
 //	connected       start TLS if the pool uses it (tls_node.go)
 //	dialDone        send the request or start the tunnel
 //	dialFailed      all addresses failed: try another node or reply with an error
@@ -46,7 +48,7 @@ type dialing struct {
 	attempt  *core.Attempt
 	conns    *idleConns // the node's connection pool; nil for a tunnel
 
-	addrs    []netip.AddrPort
+	addrs    []candidate
 	target   kernel.Target // address currently being dialed
 	began    mono.Time
 	deadline mono.Time // 0 if there is none
@@ -58,15 +60,13 @@ type dialing struct {
 	http2    bool
 	tried    uint16 // number of addrs tried
 
+	current      uint16 // index in addrs of the address that *node dials
+	confirmation confirmation
+
 	backlog     *backlog  // throttle backlog in which the dial is waiting, or nil
 	place       int       // position in the backlog
 	throttledAt mono.Time // when the dial was first throttled; 0 if never
 }
-
-// minDialTime is the minimum timeout per address when a node has several. The connect timeout is
-// split between them, so that a first address that drops packets leaves time for the others. The
-// minimum keeps the shares usable when there are many addresses.
-const minDialTime = 2 * time.Second
 
 var (
 	errConnectTimeout = errors.New("connect timed out")
@@ -88,7 +88,14 @@ func (ex *exchange) ownDial() *dialing {
 }
 
 func (l *loop) startDial(d *dialing) {
-	d.addrs, d.tried, d.began, d.deadline, d.fault, d.err, d.parkedAt = d.addrs[:0], 0, l.now, 0, core.NoFault, nil, 0
+	d.addrs = d.addrs[:0]
+	d.tried = 0
+	d.current = 0
+	d.began = l.now
+	d.deadline = 0
+	d.fault, d.err = core.NoFault, nil
+	d.parkedAt = 0
+	d.confirmation = noConfirmation
 	if d.settings.ConnectTimeout > 0 {
 		d.deadline = l.now.Add(d.settings.ConnectTimeout)
 	} else if d.attempt.Via != nil {
@@ -103,6 +110,18 @@ func (l *loop) startDial(d *dialing) {
 	}
 	l.continueDial(d)
 }
+
+// timeLeft returns the time until the dial's deadline, or 0 if it has none.
+func (d *dialing) timeLeft(now mono.Time) time.Duration {
+	if d.deadline == 0 {
+		return 0
+	}
+	return max(d.deadline.Sub(now), 1)
+}
+
+func (d *dialing) isOverdue(now mono.Time) bool { return d.deadline != 0 && now >= d.deadline }
+
+func (d *dialing) hasUntried() bool { return int(d.tried) < len(d.addrs) }
 
 // isLong reports whether the connection is to become a tunnel.
 func (d *dialing) isLong() bool { return d.tunnel != nil || d.exchange.AsksUpgrade() }
@@ -131,9 +150,9 @@ func (l *loop) continueDial(d *dialing) {
 		l.sendRequest(d.exchange, l.input(d.client))
 	case d.http2 && d.err != nil && conns.dial != d: // the shared dial that d waited for has failed
 		l.dialFailed(d, d.fault, d.err)
-	case d.deadline != 0 && l.now >= d.deadline && d.attempt.Via != nil:
+	case d.isOverdue(l.now) && d.attempt.Via != nil:
 		l.dialFailed(d, core.FaultRelay, cmp.Or(d.err, errConnectTimeout))
-	case d.deadline != 0 && l.now >= d.deadline:
+	case d.isOverdue(l.now):
 		l.dialFailed(d, core.FaultConnect, errConnectTimeout)
 	case d.http2 && conns.dial != nil && conns.dial != d:
 		l.wait(d, phaseSharedDial)
@@ -155,50 +174,24 @@ func (l *loop) dialAddress(d *dialing, addr string) {
 		l.connect(d)
 		return
 	}
-	if ip, err := netip.ParseAddrPort(addr); err == nil {
-		d.addrs = append(d.addrs, ip)
-		l.dialNext(d)
+	if host, _ := core.SplitHostName(addr); host != "" {
+		l.resolve(d, host)
 		return
 	}
-	host, port, err := net.SplitHostPort(addr)
+	ip, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		l.dialFailed(d, core.FaultResolve, fmt.Errorf("invalid node address: %w", err))
 		return
 	}
-	l.resolve(d, host, port)
+	d.addrs = append(d.addrs, candidate{addr: ip})
+	l.dialNext(d)
 }
 
-// resolve looks up the addresses of host and dials them.
-func (l *loop) resolve(d *dialing, host, port string) {
-	*d.phase = phaseResolving
-	if d.deadline != 0 {
-		l.arm(d.client, d.deadline.Sub(l.now))
-	}
-	c, pending := d.client, pendingDial{d, d.id}
-	l.lookupHost(host, d.settings.ConnectTimeout, func(l *loop, addrs []netip.Addr, err error) {
-		if pending.isOver() {
-			return
-		}
-		defer l.recoverPanic(c)
-		*d.phase = phaseConnecting
-		l.arm(c, 0)
-		if err != nil {
-			l.dialFailed(d, core.FaultResolve, err)
-			return
-		}
-		for _, ip := range addrs {
-			if a, err := netip.ParseAddrPort(net.JoinHostPort(ip.String(), port)); err == nil {
-				d.addrs = append(d.addrs, a)
-			}
-		}
-		l.dialNext(d)
-	})
-}
-
-// dialNext connects to the next address. If none is left, it fails the dial with the first error.
+// dialNext connects to the next address. If all have failed, it fails the dial with the first error.
 func (l *loop) dialNext(d *dialing) {
-	for int(d.tried) < len(d.addrs) {
-		addr := d.addrs[d.tried]
+	for d.hasUntried() {
+		addr := d.addrs[d.tried].addr
+		d.current = d.tried
 		d.tried++
 		ip := addr.Addr().Unmap()
 		// Check here rather than when the configuration is loaded, because a third party may
@@ -207,13 +200,19 @@ func (l *loop) dialNext(d *dialing) {
 			d.addError(core.FaultForbidden, fmt.Errorf("dial %s: %w", ip, errForbidden))
 			continue
 		}
-		if d.deadline != 0 && l.now >= d.deadline {
+		if d.isOverdue(l.now) {
 			d.addError(core.FaultConnect, errConnectTimeout)
 			break
 		}
 		d.target = kernel.Target{Addr: netip.AddrPortFrom(ip, addr.Port()), Shared: d.http2}
 		l.connect(d)
 		return
+	}
+	if l.resumeAside(d) {
+		return
+	}
+	if host, _ := core.SplitHostName(d.attempt.Addr); host != "" {
+		l.startLookup(host, d.settings.ConnectTimeout) // the node may have moved
 	}
 	d.addError(core.FaultResolve, errNoAddress)
 	l.dialFailed(d, d.fault, d.err)
@@ -242,16 +241,10 @@ func (l *loop) connect(d *dialing) {
 		return
 	}
 	if errno == 0 {
-		l.connected(d)
+		l.endRace(d)
 		return
 	}
-	if d.deadline != 0 {
-		left := d.deadline.Sub(l.now)
-		if more := len(d.addrs) - int(d.tried); more > 0 {
-			left = min(left, max(left/time.Duration(more+1), minDialTime))
-		}
-		l.arm(node, max(left, 1))
-	}
+	l.armConnect(d)
 }
 
 // addNode registers fd as the dial's node connection. b may be nil. On error, addNode fails the
@@ -274,15 +267,36 @@ func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 }
 
 func (l *loop) connectDone(node *conn, events uint32) {
+	d := dialingOf(node)
+	if d.confirmation == confirming {
+		return // onEvent has recorded the events for later
+	}
 	switch errno := l.kernel.SocketError(node.fd); {
+	case errno == 0 && events&kernel.EvOut == 0:
+	case node != *d.node:
+		l.asideDone(d, node, errno)
 	case errno != 0:
-		l.addrFailed(dialingOf(node), errno)
-	case events&kernel.EvOut != 0:
-		l.connected(dialingOf(node))
+		l.addrFailed(d, errno)
+	default:
+		l.endRace(d)
 	}
 }
 
 func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
+	d.addConnectError(int(d.current), errno)
+	if *d.node != nil {
+		l.closeUnused(*d.node)
+		*d.node = nil
+	}
+	l.dialNext(d)
+}
+
+// addConnectError records a failed connect to d.addrs[i]. The first address takes precedence, even if it ends last,
+// because a refusal by a spare address does not show that the node is down.
+func (d *dialing) addConnectError(i int, errno syscall.Errno) {
+	if i == 0 {
+		d.err = nil
+	}
 	err := fmt.Errorf("connect: %w", errno)
 	if outOfPorts(errno) {
 		err = fmt.Errorf("%w (no local port is free, or a source address does not belong to this machine)", err)
@@ -291,11 +305,6 @@ func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
 		err = proxy.NotListeningError{Err: err}
 	}
 	d.addError(connectFault(errno), err)
-	if node := *d.node; node != nil {
-		node.exchange, node.tunnel, *d.node = nil, nil, nil
-		l.close(node)
-	}
-	l.dialNext(d)
 }
 
 // connectFault classifies a connect error as an immediate refusal, a local resource limit, or an
@@ -361,6 +370,9 @@ func (l *loop) endDial(d *dialing) {
 	}
 	if d.conns != nil && d.conns.dial == d {
 		d.conns.dial, l.waitersDue = nil, true
+	}
+	if len(d.addrs) > 1 {
+		l.closeAside(d)
 	}
 	d.id++
 	d.conns = nil

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/pem"
-	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -74,7 +73,7 @@ func TestAForbiddenAddressIsNotDialled(t *testing.T) {
 	for _, addr := range []string{"169.254.1.1:80", "[fe80::1]:80", "[fe80::1%1]:80", "[::ffff:169.254.1.1]:80", slowName + ":80"} {
 		for _, change := range []func(*setup){nil, dialHTTP2} {
 			s := newTestLoop(t, change, addr)
-			s.loop.dnsCache[slowName] = &dnsEntry{addrs: []netip.Addr{netip.MustParseAddr("169.254.1.1")}, until: never}
+			s.resolveTo("169.254.1.1")
 			c := s.client(1<<20, getRequest)
 			if r := s.last(); len(s.dialled) > 0 || r.Status != 502 || r.Reason != "node_forbidden" || r.Cause == "" || bytes.Contains(c.out, []byte("169.254")) {
 				t.Errorf("node %s: %d dials, response %q, record %+v; want no dial, and 502 node_forbidden with a cause but without the address in the response",
@@ -93,56 +92,6 @@ func TestAnAddressKeepsItsZone(t *testing.T) {
 		if got := (&kernel.Target{Addr: netip.MustParseAddrPort(addr)}).Zone(); got != want {
 			t.Errorf("zone of %s = %d, want %d", addr, got, want)
 		}
-	}
-}
-
-func TestEachAddressOfANameIsTried(t *testing.T) {
-	s := newTestLoop(t, nil, slowName+":80")
-	first := netip.MustParseAddr("192.0.2.31")
-	s.loop.dnsCache[slowName] = &dnsEntry{addrs: []netip.Addr{first, first.Next(), first.Next().Next()}, until: never}
-	s.dialsHang = true
-	s.client(1<<20, getRequest)
-	s.node(0).finishConnect(syscall.ECONNREFUSED)
-	s.run(3*time.Second, nil) // the second address does not respond
-	s.node(2).finishConnect(0)
-	s.turns(1)
-	s.node(2).receive([]byte(noContent))
-	if s.turns(2); s.last().Status != 204 || s.last().Tries != 1 {
-		t.Errorf("record after the third address connected = %+v, want status 204 and 1 try", s.last())
-	}
-}
-
-func TestDNSFailureIsReportedAndNotCached(t *testing.T) {
-	s := newTestLoop(t, func(set *setup) { set.pool.MaxTries = 1 }, slowName+":80")
-	entry := &dnsEntry{}
-	s.loop.dnsCache[slowName] = entry
-	c := s.client(1<<20, getRequest)
-	s.loop.lookupDone(slowName, entry, nil, errors.New("no host "+slowName))
-	if r := s.last(); r.Status != 502 || r.Reason != "node_unresolved" || r.Cause == "" || bytes.Contains(c.out, []byte(slowName)) || len(s.loop.dnsCache) > 0 {
-		t.Errorf("response %q, record %+v, %d cached names; want 502 node_unresolved with a cause, no host name in the response, and an empty cache",
-			c.out, r, len(s.loop.dnsCache))
-	}
-}
-
-func TestConcurrentDialsShareOneDNSLookup(t *testing.T) {
-	s := newTestLoop(t, nil)
-	answers := 0
-	lookUp := func() *dnsEntry {
-		for range 50 {
-			s.loop.lookupHost("127.0.0.1", 0, func(_ *loop, addrs []netip.Addr, _ error) { answers += len(addrs) })
-		}
-		if s.loop.engine.background.Wait(); len(s.loop.inbox) > 1 {
-			t.Errorf("50 concurrent lookups made %d DNS queries, want at most 1", len(s.loop.inbox))
-		}
-		s.turns(1)
-		return s.loop.dnsCache["127.0.0.1"]
-	}
-	first := lookUp()
-	if s.run(dnsTTL-time.Second, nil); lookUp() != first {
-		t.Error("the name was resolved again before its cache entry expired")
-	}
-	if s.run(time.Second, nil); lookUp() == first || answers != 150 {
-		t.Errorf("after the TTL: %d lookup results in all; want a new cache entry and 150 results", answers)
 	}
 }
 

@@ -98,7 +98,7 @@ func phaseCases() map[phase]phaseCase {
 		phaseResolving: {status: 502, reason: "node_unresolved", fault: core.FaultResolve, prepare: func(s waitLoop) {
 			connectTimeout(s)
 			s.pool.Nodes[0].Addr = "slow.test:80"
-			s.loop.dnsCache["slow.test"] = &dnsEntry{} // a lookup that never ends
+			s.loop.hostLookups["slow.test"] = nil // a lookup that never ends
 		}},
 		phaseResponseHead: {status: 504, reason: "node_timeout", fault: core.FaultTimeout,
 			prepare: func(s waitLoop) { s.pool.Settings.HeadTimeout = shortTimeout }},

@@ -142,7 +142,7 @@ func (l *loop) timedOut(c *conn) {
 	case exchanging:
 		l.clientTimeout(c.exchange)
 	case connecting:
-		l.addrFailed(dialingOf(c), syscall.ETIMEDOUT)
+		l.connectTimeout(dialingOf(c))
 	case responding:
 		l.nodeTimeout(c.exchange)
 	case handshaking:
@@ -246,7 +246,6 @@ func (l *loop) housekeeping() {
 		l.sweepIdle(snapshot, l.relayedConns)
 		l.trimIdle()
 		l.engine.nodeTLS.sweep(snapshot)
-		l.sweepDNSCache()
 		l.trimFreeLists()
 		l.shrinkExchanges(l.now.Add(-sweepEvery))
 	}

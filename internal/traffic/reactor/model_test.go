@@ -14,7 +14,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -141,9 +140,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, l := range w.engine.loops {
-		l.dnsCache[slowName] = &dnsEntry{}
-	}
+	w.engine.opts.Resolver = &fakeResolver{}
 	for i := range w.sockets {
 		ln := &listener{engine: w.engine, source: unownedSocket{}, id: core.ListenerID(i), tlsConfig: noTLS, socketsClosed: make(chan struct{}), empty: make(chan struct{})}
 		ln.refs.Store(1)
@@ -264,26 +261,25 @@ func (w *world) reload(s *core.Snapshot) {
 	w.snap.Store(&next)
 }
 
-// resolve completes lookups of slowName after a random delay. The loops never start a lookup, because that would query
-// a real resolver.
+// resolve completes lookups of slowName after a random delay, in place of the resolver. At times, the name has moved.
 func (w *world) resolve() {
+	resolver := w.engine.opts.Resolver.(*fakeResolver)
+	if w.rnd.IntN(20) == 0 {
+		resolver.cached = nil
+	}
 	for _, l := range w.engine.loops {
-		n := l.dnsCache[slowName]
-		switch {
-		case n.until != 0 && w.rnd.IntN(20) == 0:
-			l.dnsCache[slowName] = &dnsEntry{}
-		case n.until != 0 || !w.noMoreFaults && w.rnd.IntN(10) != 0:
+		switch _, running := l.hostLookups[slowName]; {
+		case !running, !w.noMoreFaults && w.rnd.IntN(10) != 0:
 		case w.oneIn(5):
-			l.dnsCache[slowName] = &dnsEntry{}
-			l.post(func(l *loop) { l.lookupDone(slowName, n, nil, errors.New("no such host")) })
+			l.post(func(l *loop) { l.lookupDone(slowName, nil, errors.New("no such host")) })
 		default:
-			l.post(func(l *loop) {
-				if n.until != 0 {
-					return
-				}
-				l.lookupDone(slowName, n, []netip.Addr{netip.MustParseAddr("192.0.2.31"), netip.MustParseAddr("192.0.2.32")}, nil)
-				n.until = never
-			})
+			addrs := parseAddrs("192.0.2.31", "192.0.2.32")
+			if w.oneIn(4) {
+				addrs = addrs[1:]
+				resolver.generation++
+			}
+			resolver.cached = addrs
+			l.post(func(l *loop) { l.lookupDone(slowName, addrs, nil) })
 		}
 	}
 }

@@ -22,8 +22,10 @@ type idleConns struct {
 	list   []*conn
 	closed bool // the node was removed, or is now reached differently
 
-	replaced mono.Time // Live.Replaced when this pool was created
-	backoff  mono.Time // Live.BackoffUntil when dropIfSilent last emptied it
+	host       string    // the name in addr, or ""
+	generation uint32    // of host when this pool was created
+	replaced   mono.Time // Live.Replaced when this pool was created
+	backoff    mono.Time // Live.BackoffUntil when dropIfSilent last emptied it
 
 	keepAlive keepAlive // HTTP/1.1 only
 	wanted    int64     // the part of live.IdleWanted that this pool has caused or responded to
@@ -44,7 +46,7 @@ type idleByNode map[*core.Live][]*idleConns
 
 const (
 	// maxConnAge is the maximum age at which a connection is reused. It makes constantly busy
-	// connections follow changes of the node's DNS name.
+	// connections follow a name that rotates its addresses.
 	maxConnAge = 5 * time.Minute
 	// sweepEvery is how often sweepIdle runs.
 	sweepEvery = 5 * time.Second
@@ -233,13 +235,17 @@ func (l *loop) idleConnsOf(a *core.Attempt, secure *core.NodeTLS) *idleConns {
 	}
 	ports := all[a.Live]
 	if i := slices.IndexFunc(ports, func(conns *idleConns) bool { return conns.port == a.Port }); i >= 0 {
-		if conns := ports[i]; conns.via == via && conns.leadsTo(a.Addr, secure) && conns.replaced == a.Live.Replaced() {
+		conns := ports[i]
+		sameProgram := conns.replaced == a.Live.Replaced() && conns.generation == l.generationOf(conns.host)
+		if sameProgram && conns.via == via && conns.leadsTo(a.Addr, secure) {
 			return conns
 		}
 		l.closeIdle(ports[i])
 		ports = slices.Delete(ports, i, i+1)
 	}
 	conns := &idleConns{live: a.Live, wanted: a.Live.IdleWanted.Load(), port: a.Port, addr: a.Addr, tls: secure, via: via, replaced: a.Live.Replaced()}
+	conns.host, _ = core.SplitHostName(a.Addr)
+	conns.generation = l.generationOf(conns.host)
 	all[a.Live] = append(ports, conns)
 	return conns
 }
@@ -265,7 +271,9 @@ func (l *loop) sweepIdle(snapshot *core.Snapshot, all idleByNode) {
 	}
 	for live, ports := range all {
 		for _, conns := range ports {
-			if !keep[conns] {
+			if keep[conns] {
+				l.watchName(conns)
+			} else {
 				l.closeIdle(conns)
 			}
 		}

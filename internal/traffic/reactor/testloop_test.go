@@ -238,7 +238,7 @@ func TestLateDNSResultDoesNotReachReusedExchange(t *testing.T) {
 	named.Pools[0].Nodes = append([]core.NodeView(nil), named.Pools[0].Nodes...)
 	named.Pools[0].Nodes[0].Addr, named.Pools[0].Nodes[0].Live = "slow.test:80", &core.Live{}
 	numeric := s.snap.Swap(&named)
-	s.loop.dnsCache["slow.test"] = &dnsEntry{} // being looked up
+	s.loop.hostLookups["slow.test"] = nil // being looked up
 	gone := s.client(1<<20, getRequest)
 	gone.receiveReset()
 	s.turns(3)
