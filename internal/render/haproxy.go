@@ -480,7 +480,7 @@ func (h *haproxy) backend(i int) {
 			options += " cookie " + h.cookieValue(n.id)
 			h.fixed.line("%s cookie", servers[i]) // the runtime API of HAProxy 2.6 cannot add such a server
 		}
-		h.line("\tserver %s %s id %d weight %d init-addr last,libc,none%s", servers[i], addr, id, n.weight, options)
+		h.line("\tserver %s %s id %d weight %d %s%s", servers[i], addr, id, n.weight, resolveOnLoad, options)
 		s := Server{Name: servers[i], Addr: n.addrPort(), ID: id, Weight: n.weight, Options: options}
 		if !s.Addr.IsValid() {
 			h.fixed.line("%s %s %d", s.Name, addr, s.Weight)

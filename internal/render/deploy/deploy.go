@@ -12,9 +12,11 @@ package deploy
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"roost/internal/core"
 )
@@ -27,6 +29,8 @@ type Options struct {
 	Status func() core.Status  // provides nodes, node sources and cluster members
 
 	Automatic Automatic // may be nil
+	// Lookup resolves a host name, as in package hostnames. It may be nil.
+	Lookup func(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error)
 
 	// SourcesReady reports whether everything that supplies nodes has responded. Until then, a file with
 	// servers is not replaced by one without. If SourcesReady is nil, the condition is that all node

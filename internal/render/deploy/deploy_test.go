@@ -1,8 +1,11 @@
 package deploy
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +14,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/waittest"
+	"roost/internal/render"
 )
 
 // fixture is a target that the test drives step by step.
@@ -60,7 +64,7 @@ func (f *fixture) expect(node core.NodeID, state, inFile, loaded string) {
 	if node != "" {
 		f.known.Pools[0].Nodes = []core.NodeStatus{{ID: node, Address: "127.0.0.1:1"}}
 	}
-	f.rerender()
+	f.rerender(f.t.Context())
 	f.step(f.t.Context())
 	text, _ := f.file.read()
 	has, _ := os.ReadFile(filepath.Join(f.setting.Dir, "loaded"))
@@ -137,7 +141,7 @@ func TestTestedFileWaitsForReloadPermission(t *testing.T) {
 func TestFileWaitsWhileTheProgramIsNotRunning(t *testing.T) {
 	f := newFixture(t)
 	f.setting.Reload = []string{"false"}
-	f.rerender()
+	f.rerender(f.t.Context())
 	f.wanted.Addresses = []string{"unix:" + filepath.Join(f.setting.Dir, "nobody")}
 	f.expect("", core.RenderWaiting, "", "")
 }
@@ -202,7 +206,7 @@ func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 	f.config.Listeners = []core.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
 	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: core.Unhealthy.Verdict()}}
-	f.rerender()
+	f.rerender(f.t.Context())
 	if text := string(f.wanted.Text); !strings.Contains(text, "127.0.0.1:1") || strings.Contains(text, "127.0.0.1:2") {
 		t.Errorf("want the healthy node 127.0.0.1:1 but not the unhealthy 127.0.0.1:2 in the file, got:\n%s", text)
 	}
@@ -217,5 +221,32 @@ func TestInspectReadsTheVersionOfNginx(t *testing.T) {
 	f.setting.Test = []string{"docker", "exec", "web", "nginx", "-t"}
 	if got := Inspect(&f.config, f.setting, nil).Nginx; got != 0 {
 		t.Errorf("Inspect: version of an nginx in a container = %d, want 0 (unknown)", got)
+	}
+}
+
+func TestHAProxyFileHasTheLastAddressWhileTheResolverFails(t *testing.T) {
+	f := newFixture(t)
+	f.setting.Name = core.HAProxy
+	f.setting.TemplateFile = ""
+	f.start()
+	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "app:3000", Weight: 1}}
+	renderWith := func(stale bool, err error) *render.Output {
+		f.o.Lookup = func(context.Context, string, time.Duration) ([]netip.Addr, bool, error) {
+			return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, stale, err
+		}
+		f.rerender(t.Context())
+		return f.wanted
+	}
+	unknown := renderWith(false, errors.New("server failure"))
+	resolved := renderWith(false, nil)
+	if resolved.Mark == unknown.Mark {
+		t.Error("the first address of a name did not change the mark, so HAProxy would keep its server down")
+	}
+	stale := renderWith(true, nil)
+	if !bytes.Contains(stale.Text, []byte("init-addr 192.0.2.1")) || stale.Mark != resolved.Mark {
+		t.Errorf("during the outage, want the last address and the mark %s, got %s:\n%s", resolved.Mark, stale.Mark, stale.Text)
+	}
+	if after := renderWith(false, nil); !bytes.Equal(after.Text, resolved.Text) {
+		t.Errorf("after the outage, want the earlier file, got:\n%s", after.Text)
 	}
 }

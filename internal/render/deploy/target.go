@@ -43,6 +43,7 @@ type target struct {
 
 	machine             render.Machine // from which wanted was rendered
 	inspectedAt         time.Time      // when the certificates were last compared with machine
+	resolvedAt          time.Time      // the same for host names
 	certificatesChanged atomic.Bool
 	rule                atomic.Pointer[challengeRule] // nil until a file is in force
 
@@ -71,11 +72,11 @@ func (t *target) run(ctx context.Context) {
 	defer t.file.close()
 	for t.pause() {
 		// Changes come in bursts, such as a pool and then its nodes, so wait and look again.
-		if t.rerender() {
+		if t.rerender(ctx) {
 			if !t.pause() {
 				return
 			}
-			t.rerender()
+			t.rerender(ctx)
 		}
 		t.step(ctx)
 	}
@@ -108,9 +109,9 @@ func (t *target) lock(began time.Time) bool {
 	return true
 }
 
-// rerender renders the text again if routes, nodes or certificates have changed, and reports
+// rerender renders the text again if routes, nodes, certificates or host names have changed, and reports
 // whether there is a new configuration.
-func (t *target) rerender() bool {
+func (t *target) rerender(ctx context.Context) bool {
 	cfg, status := t.o.Config(), t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
 	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a core.Pool, b core.PoolStatus) bool { return a.ID == b.ID }) {
@@ -120,12 +121,14 @@ func (t *target) rerender() bool {
 	t.setEmptyDeadline(cfg, &status)
 	render.TakeDownDead(status.Pools)
 	inForce := render.WithNodes(cfg, status.Pools)
-	if cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes) && !t.hasNewCertificates(cfg) {
+	sameInput := cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes)
+	if sameInput && !t.hasNewCertificates(cfg) && !t.namesHaveChanged(ctx) {
 		return false
 	}
 	t.cfg, t.pools, t.retryAt = cfg, inForce.Pools, time.Time{}
 	thumbprint := t.machine.Automatic.Thumbprint
 	t.machine, t.inspectedAt = Inspect(cfg, &t.conf, t.o.Automatic), time.Now()
+	t.machine.Unresolved = t.findUnresolved(ctx)
 	out, err := render.File(&t.conf, inForce, t.machine)
 	if err != nil {
 		t.wanted = nil
