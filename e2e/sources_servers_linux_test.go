@@ -58,10 +58,25 @@ func newNodeRegistry(t *testing.T, source string, env ...string) *nodeRegistry {
 	r := &nodeRegistry{host: newLoneHost(t), dir: t.TempDir(), scheme: "http", source: source, env: env}
 	for i := range 4 {
 		node := host{ns: r.host.ns, ip: fmt.Sprintf("10.78.0.%d", 11+i)}
-		serveNode(t, node.listen(t, 80), echo(node.ip))
+		serveNode(t, node.listen(t, 80), listedNode(node.ip))
 		r.nodes = append(r.nodes, node.ip)
 	}
 	return r
+}
+
+// listedNode is like echo, but also accepts an upgrade, after which it closes the connection.
+func listedNode(name string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Upgrade") == "" {
+			echo(name).ServeHTTP(w, r)
+			return
+		}
+		if c, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			fmt.Fprintf(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\nNode: %s\r\n\r\n", name)
+			io.WriteString(c, "\x81\x02hi") // a connection that the node closes without a message forms no group
+			c.Close()
+		}
+	})
 }
 
 func (r *nodeRegistry) transport() *http.Transport {
@@ -306,6 +321,6 @@ func (p *podman) run(name string, options ...string) (ip string) {
 	p.must(append(p.runArguments(append(options, "--detach", "--label=app=api", "--name", name)...), "sleep", "600")...)
 	ip, ns, _ := strings.Cut(p.must("inspect", "--format={{.NetworkSettings.IPAddress}} {{.NetworkSettings.SandboxKey}}", name), " ")
 	container := host{ns: filepath.Base(ns), ip: ip}
-	serveNode(p.t, container.listen(p.t, 80), echo(ip))
+	serveNode(p.t, container.listen(p.t, 80), listedNode(ip))
 	return ip
 }

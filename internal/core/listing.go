@@ -10,6 +10,9 @@ type Listing struct {
 	// because releases up to 0.3.0 ignore the fields below.
 	Nodes   []Node        `json:"Nodes"`
 	Unready []UnreadyNode `json:"Unready,omitempty"`
+	// Awaited has nodes that no source offers, but whose groups wait for them. They have no address. Each balancer
+	// derives them for itself.
+	Awaited []Node `json:"-"`
 
 	// Exact is set if the source is a registry, which reports the state of each node. A node that
 	// it does not list is gone, and its address may belong to another program.
@@ -34,3 +37,12 @@ type UnreadyNode struct {
 
 // CauseTerminating is the Hold.Cause of a node that drains because its source is stopping it.
 const CauseTerminating = "terminating"
+
+// CauseAgent is the Hold.Cause of a node that drains because its agent is stopping.
+const CauseAgent = "agent"
+
+// ReasonUnlisted is the NodeStatus.Reason of an awaited node that its source does not list at all.
+const ReasonUnlisted = "no longer listed"
+
+// IsAwaited reports whether a node of a merged pool comes from Listing.Awaited.
+func (n *Node) IsAwaited() bool { return n.Addr == "" }

@@ -25,6 +25,12 @@ type MoveSettings struct {
 // Rebalances reports whether joins and uneven nodes start a rebalance.
 func (m MoveSettings) Rebalances() bool { return !m.WhenIdle && !m.WhenRequired }
 
+// IdleRemember is the default of MoveSettings.Remember with WhenIdle.
+const IdleRemember = time.Minute
+
+// StoresData reports whether keys stay on their nodes even when nobody uses them, as tenants do and meetings do not.
+func (m MoveSettings) StoresData() bool { return m.WhenIdle && m.Remember > IdleRemember }
+
 // Pace holds the current limits, set by package control, for moving a pool's long connections on
 // this balancer.
 type Pace struct {

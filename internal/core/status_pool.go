@@ -23,8 +23,8 @@ type PoolStatus struct {
 	Panics   uint64       `json:"panics"`
 	Nodes    []NodeStatus `json:"nodes"`
 
-	// NotReady lists the pods, containers and instances that their source reports as not ready. They
-	// are not nodes of the pool, and their AdminState is not_ready.
+	// NotReady lists the pods, containers and instances that their source reports as not ready, and those that it no longer
+	// lists while their groups wait. They are not nodes of the pool, and their AdminState is not_ready.
 	NotReady []NodeStatus `json:"not_ready,omitempty"`
 
 	Keeps string `json:"keeps,omitempty"` // cache, sessions, conversations or rooms

@@ -195,9 +195,7 @@ func (f *finder) outage(p *core.PoolStatus) bool {
 	}
 	switch {
 	case failed == nil && len(p.NotReady) > 0:
-		first := &p.NotReady[0]
-		f.errorf("pool_empty", subject, "Pool %s has no ready node, so its clients are refused: %s reports %s as not ready", p.ID,
-			strings.Join(first.Sources, ", "), cmp.Or(first.Label, string(first.ID))).
+		f.errorf("pool_empty", subject, "Pool %s has no ready node, so its clients are refused: %s", p.ID, whyNotReady(&p.NotReady[0])).
 			fix("Check its readiness probe or health check. 'roost nodes%s' lists all that are not ready.", flag)
 	case len(p.Nodes) == 0:
 		f.errorf("pool_empty", subject, "Pool %s has no nodes, so its clients are refused", p.ID).fix("Add one with 'roost nodes add%s ADDRESS'.", flag)
@@ -281,6 +279,28 @@ func (f *finder) poolTraffic(p *core.PoolStatus) {
 	}
 }
 
+// whyNotReady describes an entry of PoolStatus.NotReady.
+func whyNotReady(n *core.NodeStatus) string {
+	source := cmp.Or(strings.Join(n.Sources, ", "), "its source")
+	name := cmp.Or(n.Label, string(n.ID))
+	if n.Reason == core.ReasonUnlisted {
+		return source + " no longer lists " + name
+	}
+	return source + " reports " + name + " as not ready"
+}
+
+// awaitedNodes reports the groups that wait for a node that its source does not offer.
+func (f *finder) awaitedNodes(p *core.PoolStatus, loads map[core.NodeID]core.NodeLoad) {
+	for i := range p.NotReady {
+		n := &p.NotReady[i]
+		if load := loads[n.ID]; load.Unhealthy == core.UnhealthyInGrace && load.Groups > 0 {
+			f.warnf("groups_waiting", poolSubject(p.ID, n.ID), "In pool %s, %s, and its %s for it until moves.grace is over", p.ID, whyNotReady(n),
+				human.Plural(load.Groups, "group waits", "groups wait")).since(n.Since).
+				fix("If it will not return, move them now with 'roost nodes down%s %s'.", PoolFlag(f.status, p.ID), n.ID)
+		}
+	}
+}
+
 func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 	loads := map[core.NodeID]core.NodeLoad{}
 	if p.Moves != nil {
@@ -288,11 +308,14 @@ func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 			loads[n.ID] = n
 		}
 	}
+	f.awaitedNodes(p, loads)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		state, load := State(n), loads[n.ID]
 		well := (state == api.StateHealthy || state == api.StateChecking) && !load.Full && load.Unhealthy == ""
-		if well || state == api.StateDraining || state == api.StateDown {
+		groupsWait := load.Unhealthy == core.UnhealthyInGrace && load.Groups > 0
+		mayStop := state == api.StateDown || (state == api.StateDraining && (n.Held == nil || !groupsWait))
+		if well || mayStop {
 			continue
 		}
 		subject, node := poolSubject(p.ID, n.ID), "Node "+string(n.ID)+" in pool "+string(p.ID)
@@ -301,7 +324,7 @@ func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 		case load.Unhealthy == core.UnhealthyServing:
 			f.warnf("node_full", subject, "%s fails its health checks but still serves %s, so it is probably full", node, human.Count(load.Open, "connection")).
 				since(n.Since).fix("It keeps its groups and gets no new ones. Raise its limits, or move them with 'roost nodes drain%s'.", args)
-		case load.Unhealthy == core.UnhealthyInGrace && load.Groups > 0:
+		case groupsWait:
 			f.warnf("groups_waiting", subject, "%s has failed, and its %s for it until moves.grace is over%s", node,
 				human.Plural(load.Groups, "group waits", "groups wait"), because(n.Reason)).since(n.Since).fix("Restart it, or move them now with 'roost nodes down%s'.", args)
 		case n.Via != "":

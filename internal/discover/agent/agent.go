@@ -106,7 +106,7 @@ func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 	}
 	o.Log.Info("draining nodes before the agent exits", "deadline", o.Drain)
 	now := uint64(time.Now().UnixNano())
-	err := listNodes(cluster, o, []core.Hold{{Kind: core.Draining, Cause: "agent", Since: core.Stamp{Wall: now, By: o.Gossip.Member}}})
+	err := listNodes(cluster, o, []core.Hold{{Kind: core.Draining, Cause: core.CauseAgent, Since: core.Stamp{Wall: now, By: o.Gossip.Member}}})
 	// Leaving makes balancers drop the nodes when the agent exits. Send it now, because a message
 	// sent at exit could be lost.
 	err = errors.Join(err, cluster.PublishTopic(wire.Encode(control.State{Leaving: true})))

@@ -135,6 +135,10 @@ func (w *World) clearReported() {
 func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	c := &w.cluster
 	key := nodeKey{p.conf.ID, n.conf.ID}
+	if n.wait == isAwaited {
+		w.judgeAwaited(now, p, n)
+		return
+	}
 	if p.joinsFailedPool(n) {
 		n.dead = true
 		return

@@ -54,7 +54,8 @@
 // Two flags of [core.NodeView] are not failures. Cut means that an operator took the node down or
 // that its drain deadline has passed: long connections are closed gracefully, and other requests
 // finish. Unannounced means that the table still has the node, but no agent or registry lists it:
-// it gets no new traffic even if no node is healthy, and open connections stay.
+// it gets no new traffic even if no node is healthy, and open connections stay. If its groups wait
+// for its return, the table keeps it for their grace; see awaited.go.
 //
 // # A group that moves
 //

@@ -79,7 +79,7 @@ func (w *World) checkPeers(change core.Change) error {
 func (w *World) ClusterConfig() (*core.Config, []core.Listing) {
 	all, listings := w.cluster.addPeerLists(w.cfg, w.listings)
 	listings, _ = w.cluster.withoutListeners(all, listings, w.cluster.ownListeners)
-	return all, listings
+	return all, slices.Concat(listings, w.awaited)
 }
 
 // addPeerLists adds the nodes that other members list, and the pools that only they have. Local

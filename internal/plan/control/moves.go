@@ -117,13 +117,13 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 	memory := w.memoryOf(p)
 	for i, r := range t.Roster {
 		n := p.allNodes[r.ID]
-		if n == nil || !n.listed {
+		if n == nil || !n.isPresent() {
 			in.Nodes[i].Doubted = true
 			continue
 		}
 		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: statusOfRooms(n.rooms),
 			Outlier: n.outlier.Suspect(),
-			Doubted: n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
+			Doubted: !n.listed || n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)
 		}
@@ -219,7 +219,7 @@ func (w *World) takeStep(now mono.Time, p *pool) bool {
 	// A new table is also needed once the last group has left a draining node.
 	return slices.ContainsFunc(p.nodes, func(n *node) bool {
 		r := &p.table.Roster[n.ref]
-		return n.listed && core.AdminStateOf(n.conf.Holds) == core.AdminDraining && r.IsOpen() && !m.DelaysDrain(r.ID)
+		return n.listed && core.AdminStateOf(n.conf.Holds) == core.AdminDraining && r.IsOpen() && !m.staysOpen(&p.conf, &n.conf, p.table)
 	})
 }
 
@@ -272,14 +272,20 @@ func (w *World) groupsOf(now mono.Time, conf *core.Pool, current *core.Table) (*
 
 // keepDraining returns nodes without the holds of draining nodes that still own groups, so that
 // those stay open in the table. Closing a node would move all its groups at once.
-func (m *mover) keepDraining(nodes []core.Node) []core.Node {
+func (m *mover) keepDraining(conf *core.Pool, nodes []core.Node, t *core.Table) []core.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
-		if core.AdminStateOf(nodes[i].Holds) == core.AdminDraining && m.DelaysDrain(nodes[i].ID) {
+		if core.AdminStateOf(nodes[i].Holds) == core.AdminDraining && m.staysOpen(conf, &nodes[i], t) {
 			nodes[i].Holds = nil
 		}
 	}
 	return nodes
+}
+
+// staysOpen reports whether a draining node must stay open in the table after t. One that may be restarting also
+// keeps its pinned groups, and needs no successor.
+func (m *mover) staysOpen(conf *core.Pool, n *core.Node, t *core.Table) bool {
+	return m.DelaysDrain(n.ID) || (mayBeRestarting(conf, n) && m.HasGroups(t, n.ID))
 }
 
 // keepGroups reverts the changes that a newly built table makes to occupied slots.

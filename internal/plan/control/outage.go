@@ -77,7 +77,7 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 // keepsGroups reports whether a node that has failed for all balancers remains the owner of its groups.
 func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 	was := n.rooms
-	n.hasGroups = p.mover != nil && (p.mover.HasGroups(p.table, n.conf.ID) || now < w.censusBy)
+	n.hasGroups = w.mayHaveGroups(now, p, n, p.table)
 	n.rooms = p.keeps(now, n).Rooms
 	if n.rooms != was && n.rooms == outage.RoomsStranded {
 		p.stale = true // it may be the last one
@@ -86,6 +86,11 @@ func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 		w.logRooms(p, n)
 	}
 	return n.rooms != outage.RoomsLost
+}
+
+// mayHaveGroups reports whether n owns groups in t, or this process cannot know that yet.
+func (w *World) mayHaveGroups(now mono.Time, p *pool, n *node, t *core.Table) bool {
+	return p.mover != nil && (p.mover.HasGroups(t, n.conf.ID) || now < w.censusBy)
 }
 
 // statusOfRooms returns the value of core.NodeLoad.Unhealthy.

@@ -75,7 +75,8 @@ type node struct {
 
 	// Small fields are kept together, so that the struct fits into 1 KiB.
 	ref             core.NodeRef
-	listed          bool         // false if no source lists the node any more
+	listed          bool // false if no source lists the node any more
+	wait            waitState
 	inFirstTable    bool         // had a weight in the first table that this process used
 	unproven        bool         // has not been healthy since startedAt
 	withheld        bool         // gets no traffic while it awaits a check
@@ -235,8 +236,13 @@ func (p *pool) configure(conf *core.Pool) {
 func (w *World) updateNodes(now mono.Time, p *pool) {
 	conf, t := &p.conf, p.table
 	listed := make(map[core.NodeID]*core.Node, len(conf.Intent.Nodes))
+	awaited := map[core.NodeID]bool{}
 	for i := range conf.Intent.Nodes {
-		listed[conf.Intent.Nodes[i].ID] = &conf.Intent.Nodes[i]
+		if c := &conf.Intent.Nodes[i]; c.IsAwaited() {
+			awaited[c.ID] = true
+		} else {
+			listed[c.ID] = c
+		}
 	}
 	p.addBorrowed(listed, w.cluster.held != nil)
 	inUse := w.isInUse(now, p) && slices.ContainsFunc(p.nodes, func(n *node) bool { return listed[n.conf.ID] != nil && n.listed })
@@ -255,6 +261,7 @@ func (w *World) updateNodes(now mono.Time, p *pool) {
 		}
 		joins := !n.listed && listed[id] != nil
 		restarts := w.updateNode(now, p, n, listed[id])
+		n.setAwaited(now, awaited[id])
 		p.warmUp(now, n, joins || restarts && conf.SlowStartWritten, inUse)
 		p.nodes[i] = n
 	}
@@ -419,7 +426,7 @@ func (n *node) logAttrs(p *pool) []slog.Attr {
 func (p *pool) hasExactLists() bool { return p.conf.Announced || p.conf.Exact }
 
 // isGone reports whether n must get no new traffic, although the table may still contain it.
-func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
+func (p *pool) isGone(n *node) bool { return !n.listed && (p.hasExactLists() || n.wait != notAwaited) }
 
 // weight returns n's effective weight in thousandths: its weight in the table, scaled by its
 // share. The result is at least 1 unless the node takes no traffic. A node without an address
@@ -427,10 +434,10 @@ func (p *pool) isGone(n *node) bool { return !n.listed && p.hasExactLists() }
 func (p *pool) weight(now mono.Time, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
 	needsPass := p.isBarred(n) || n.withheld && p.awaitsCheck(n)
-	if !r.IsOpen() || n.conf.Addr == "" || needsPass {
+	if !r.IsOpen() || n.conf.Addr == "" || needsPass || p.isGone(n) {
 		return 0
 	}
-	if p.hasExactLists() && (!n.listed || core.AdminStateOf(n.conf.Holds) >= core.AdminDraining) {
+	if p.hasExactLists() && core.AdminStateOf(n.conf.Holds) >= core.AdminDraining {
 		return 0
 	}
 	if p.mover != nil && core.AdminStateOf(n.conf.Holds) >= core.AdminDraining {
@@ -490,7 +497,7 @@ func (p *pool) buildView(now mono.Time) {
 		if x.AdminState != core.AdminUp {
 			n.live.Adopted.Store(0) // it is empty when it returns
 		}
-		if n.listed && p.isDead(n) {
+		if n.isPresent() && p.isDead(n) {
 			dead[i>>6] |= 1 << (i & 63)
 		}
 		v.Nodes[i] = x

@@ -157,6 +157,10 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)
 	merged, notes := intent.Merge(all, e, sources, w.overdueAt(now))
+	awaited := w.findAwaited(now, cfg, merged)
+	if len(awaited) > 0 {
+		merged, notes = intent.Merge(all, e, slices.Concat(sources, awaited), w.overdueAt(now))
+	}
 	for id, lines := range leftOut {
 		notes[id] = append(lines, notes[id]...)
 	}
@@ -178,6 +182,7 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	w.setOwnListeners(own)
 	w.updateAgentNodes()
 	w.cfg, w.edits, w.listings = cfg, e, listings
+	w.awaited = awaited
 	w.trackDrains(now, merged)
 	w.trackAbsences(now, merged)
 	w.overridden, w.unknownPools = intent.FindOverridden(all, e, sources), w.cluster.unknownPools(all)

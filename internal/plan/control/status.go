@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -99,6 +100,14 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	}
 	for i := range p.conf.Unready {
 		f.status.NotReady = append(f.status.NotReady, p.unreadyStatus(&p.conf.Unready[i]))
+	}
+	for _, n := range p.nodes {
+		isShown := func(u core.UnreadyNode) bool { return u.Node.ID == n.conf.ID }
+		if n.wait == isAwaited && !slices.ContainsFunc(p.conf.Unready, isShown) {
+			s := p.unreadyStatus(&core.UnreadyNode{Node: n.conf, Since: offset.UTC(n.health.Since).UnixNano()})
+			s.Reason = core.ReasonUnlisted
+			f.status.NotReady = append(f.status.NotReady, s)
+		}
 	}
 	return f
 }

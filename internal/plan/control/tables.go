@@ -152,7 +152,7 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 		want.Nodes = b.keepUnconfirmed(want.Nodes)
 	}
 	if b.groups != nil {
-		want.Nodes = b.groups.keepDraining(want.Nodes)
+		want.Nodes = b.groups.keepDraining(conf, want.Nodes, b.prev)
 	}
 	if b.repeatsLast(&want) { // skip the build, which is slow and would delay probe results
 		return &plan{want, b.prev, b.last.restricted}, nil

@@ -39,6 +39,7 @@ type World struct {
 	listenerFinder ListenerFinder
 	edits          *core.Edits                       // nil if none were received
 	listings       []core.Listing                    // one per node source and pool
+	awaited        []core.Listing                    // see awaited.go
 	overridden     map[core.PoolID]intent.Overridden // listed values that edits override, for the status
 	unknownPools   map[core.MemberID][]core.PoolID
 	announcers     []core.Announcer // as last reported

@@ -135,7 +135,7 @@ func (a *applier) addNode(n core.Node) (bool, error) {
 	case found:
 		return false, a.nodeExists(&a.edits.Nodes[mine], &n, "the API")
 	}
-	if have := a.node(n.ID); have != nil {
+	if have := a.node(n.ID); have != nil && !have.IsAwaited() {
 		if sameNode(have, &n) {
 			// The node already exists as requested. A second listing would outlive its removal from
 			// the configuration.
@@ -183,6 +183,10 @@ func (a *applier) removeNode(id core.NodeID) (bool, error) {
 	if other := a.listedElsewhere(id); other != nil {
 		return false, refuse(core.CodeListedElsewhere, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
 			quoted(string(a.pool.ID)), sourceName(other), a.flag, id)
+	}
+	if n := a.node(id); n != nil && n.IsAwaited() {
+		return false, refuse(core.CodeListedElsewhere, "the groups of node %s in pool %s wait for its return; to end the wait: roost nodes down%s %s",
+			quoted(string(id)), quoted(string(a.pool.ID)), a.flag, id)
 	}
 	if !found {
 		return false, a.noNode(id)
@@ -252,7 +256,8 @@ func (a *applier) setHold(id core.NodeID, h core.Hold, force bool) (bool, error)
 func (a *applier) isLastAvailable(id core.NodeID) bool {
 	healthy := !slices.Contains(a.starting, id)
 	open := func(n *core.Node) bool {
-		return core.AdminStateOf(n.Holds) < core.AdminDraining && !(healthy && slices.Contains(a.starting, n.ID))
+		isWorse := healthy && slices.Contains(a.starting, n.ID)
+		return core.AdminStateOf(n.Holds) < core.AdminDraining && !isWorse && !n.IsAwaited()
 	}
 	for i := range a.pool.Intent.Nodes {
 		if n := &a.pool.Intent.Nodes[i]; n.ID != id && open(n) {

@@ -132,6 +132,7 @@ func merge(conf *core.Pool, e core.PoolEdits, listed []core.Listing, overdue Ove
 	}
 	m.mergeNodes(listedNodes(conf, e, listed))
 	m.describeListings(listed)
+	m.addAwaited(listed)
 	m.applyWeights(e.Weights)
 	m.applyHolds(e.Holds, overdue)
 	m.useTerminatingNodes(listed)

@@ -228,6 +228,9 @@ func TestHAProxyFileHasTheLastAddressWhileTheResolverFails(t *testing.T) {
 	f := newFixture(t)
 	f.setting.Name = core.HAProxy
 	f.setting.TemplateFile = ""
+	f.setting.Listeners = []string{"web"}
+	f.config.Routes = []*core.Route{{PoolID: "fn"}}
+	f.config.Listeners = []core.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
 	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "app:3000", Weight: 1}}
 	renderWith := func(stale bool, err error) *render.Output {

@@ -1,0 +1,134 @@
+package control
+
+import (
+	"net/netip"
+	"slices"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/core/sourcekind"
+	"roost/internal/plan/outage"
+)
+
+// A node that fails stays in the file, but a source stops offering it. That must not change what the node keeps. So
+// such a node is awaited: it gets neither requests nor checks, because its address may have passed to another
+// program, but it stays in the table until package outage gives up its groups. That applies to:
+//
+//   - a node that its source lists as not ready,
+//   - in a pool that stores data, also a node that is no longer listed, but could return under its name.
+//
+// Other rooms do not wait for a node that is no longer listed, because that would delay each scale-in. Every
+// balancer follows these rules, and the leader's table ends the wait for all.
+
+// waitState is the state of a node that is not listed.
+type waitState uint8
+
+const (
+	notAwaited waitState = iota
+	isAwaited
+	givenUp // its grace is over
+)
+
+// findAwaited returns a listing for each configured pool that has awaited nodes. merged has the pools without them.
+func (w *World) findAwaited(now mono.Time, cfg *core.Config, merged []core.Pool) (all []core.Listing) {
+	for i := range cfg.Pools {
+		if nodes := w.awaitedNodes(now, &cfg.Pools[i], &merged[i]); nodes != nil {
+			all = append(all, core.Listing{Pool: cfg.Pools[i].ID, Awaited: nodes})
+		}
+	}
+	return all
+}
+
+func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool) (nodes []core.Node) {
+	t := w.cluster.tables[conf.ID]
+	if t == nil || conf.Settings.Moves.Rate == 0 || conf.Settings.Moves.Grace == 0 {
+		return nil
+	}
+	offered := make(map[core.NodeID]bool, len(merged.Intent.Nodes))
+	for i := range merged.Intent.Nodes {
+		offered[merged.Intent.Nodes[i].ID] = true
+	}
+	notReady := map[core.NodeID]bool{}
+	for _, u := range merged.Unready {
+		notReady[u.Node.ID] = !u.Terminating
+	}
+	p := w.poolOf(conf.ID)
+	observed := false
+	for _, r := range t.Roster {
+		if !r.IsOpen() || offered[r.ID] {
+			continue
+		}
+		var n *node // nil at startup
+		if p != nil && p.mover != nil {
+			n = p.allNodes[r.ID]
+		}
+		holdsData := conf.Settings.Moves.StoresData() && mayReturn(conf, r.ID, n)
+		if !notReady[r.ID] && !holdsData {
+			continue
+		}
+		if n != nil && !observed {
+			w.observeGroups(now, p, t) // its first group may have just arrived
+			observed = true
+		}
+		if n == nil || w.isWorthAwaiting(now, p, n, t) {
+			nodes = append(nodes, fromRoster(&r))
+		}
+	}
+	return nodes
+}
+
+func (w *World) isWorthAwaiting(now mono.Time, p *pool, n *node, t *core.Table) bool {
+	listedByPeer := p.borrowed[n.conf.ID] != nil
+	return n.wait != givenUp && !listedByPeer && w.mayHaveGroups(now, p, n, t)
+}
+
+// mayReturn reports whether a source of the pool could list a node again under its ID. A node that an operator has
+// removed does not return. n may be nil.
+func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
+	cameFrom := func(source string) bool { return slices.Contains(n.sources, source) }
+	if n == nil || len(n.sources) == 0 { // it left before this process began
+		hasOnlyAgents := len(conf.Intent.Nodes)+len(conf.Sources) == 0 && conf.Service == ""
+		cameFrom = func(source string) bool { return source != "agent" || hasOnlyAgents }
+	}
+	_, err := netip.ParseAddrPort(string(id))
+	hasName := err != nil
+	return cameFrom("agent") || slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool {
+		return cameFrom(s.String()) && (hasName || !sourcekind.ReusesAddresses(s.Scheme))
+	})
+}
+
+// setAwaited records whether the pool's desired state has n as an awaited node.
+func (n *node) setAwaited(now mono.Time, awaited bool) {
+	switch {
+	case n.listed, !awaited && n.wait == isAwaited:
+		n.wait = notAwaited
+	case awaited && n.wait == notAwaited:
+		n.wait = isAwaited
+		n.inDoubt = false
+		n.health.Since = now
+	}
+}
+
+// judgeAwaited takes the place of the balancers' agreement, because the source's report is the same for all.
+func (w *World) judgeAwaited(now mono.Time, p *pool, n *node) {
+	// Its connections do not count as serving, because the rest of their groups cannot join them.
+	n.outage.Agree(now, outage.Findings{Responds: true, Counts: true})
+	n.outage.Compare(now, p.othersOf(n), true)
+	if w.keepsGroups(now, p, n) {
+		return
+	}
+	n.wait = notAwaited
+	if n.hasGroups || n.dead { // otherwise a peer may still report groups
+		n.wait = givenUp
+	}
+	w.cluster.setTimer(now) // for a table without the node
+}
+
+// isPresent reports whether n is listed or awaited.
+func (n *node) isPresent() bool { return n.listed || n.wait == isAwaited }
+
+// mayBeRestarting reports whether a draining node has stored data, and only its source has drained it.
+func mayBeRestarting(conf *core.Pool, n *core.Node) bool {
+	byOperator := func(h core.Hold) bool { return h.Cause != core.CauseTerminating && h.Cause != core.CauseAgent }
+	return conf.Settings.Moves.StoresData() && !slices.ContainsFunc(n.Holds, byOperator)
+}
