@@ -144,6 +144,7 @@ func TestSingleInstanceClosesWebSocketsAndFinishesRequests(t *testing.T) {
 	if s := d.status(t); s.State != "draining" || s.Instances != 1 {
 		t.Errorf("during the request, the service is %+v; want one instance that is draining", s)
 	}
+	<-time.After(13 * time.Second) // the length of the request, which exceeds the drain of other connections
 	release()
 	if c := <-held; c.failed() || !strings.HasPrefix(c.node, "v0 ") {
 		t.Errorf("request in progress: %v; want a response from v0", &c)

@@ -33,6 +33,7 @@ const server = require("http").createServer((q, a) => q.resume().on("end", () =>
 	if (q.url == "/up" && version == "unready") a.statusCode = 503
 	if (q.url == "/work") for (const end = Date.now() + 20; Date.now() < end; );
 	const respond = () => a.setHeader("Node", version + " " + id).end()
+	if (q.url == "/held") a.writeProcessing() // the kernel then sees no open request
 	q.url == "/held" ? released(respond) : setTimeout(respond, 5)
 	if (q.url == "/held") fs.writeFileSync(dir + "/arrived", "")
 }))

@@ -14,7 +14,7 @@ type LocalNode struct {
 	Retry   atomic.Int32 // seconds for Retry-After while the program cannot start; otherwise 0
 	Trouble atomic.Pointer[Trouble]
 	// Hang is set for all instances of a service while all those that run are hung. It applies only in
-	// pools with a fallback. In others, clients would have nowhere better to go.
+	// pools that fall back to another pool. In others, clients would have nowhere better to go.
 	Hang   atomic.Pointer[Trouble]
 	Asleep atomic.Bool // the next client wakes the program
 
@@ -22,6 +22,8 @@ type LocalNode struct {
 	// Replaced is the time before which connections led to a program that is being
 	// stopped. The engine does not reuse them, and closes the upgraded ones.
 	Replaced mono.Atomic
+	// ReplacedAwaitedAt is when a request last waited for a response from that program. Each renews it once a second.
+	ReplacedAwaitedAt mono.Atomic
 
 	// Unaccepted holds the source ports of the connections that were still queued when the instance was removed.
 	// No program has read their requests. It is set before they are reset.
@@ -38,6 +40,13 @@ func (l *Live) Replaced() mono.Time {
 		return local.Replaced.Load()
 	}
 	return 0
+}
+
+// NoteOpenRequest records that a request waits for its response on a connection that was opened at the given time.
+func (l *Live) NoteOpenRequest(opened, now mono.Time) {
+	if local := l.Local.Load(); local != nil && opened < local.Replaced.Load() {
+		local.ReplacedAwaitedAt.Store(now)
+	}
 }
 
 // HasTrouble reports whether the node is a local service that is not working.

@@ -343,10 +343,10 @@ func (s *Services) watch(ctx context.Context) error {
 	defer close(s.watched)
 	a := acceptors{s: s, all: map[core.ServiceID]acceptor{}}
 	defer a.stop()
-	var retries sync.WaitGroup
-	defer retries.Wait()
-	retries.Go(func() { s.retryBlocked(ctx) })
-	retries.Go(func() { s.followLoad(ctx) })
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	helpers.Go(func() { s.retryBlocked(ctx) })
+	helpers.Go(func() { s.followLoad(ctx) })
 	for ctx.Err() == nil {
 		err := s.Client().Watch(ctx, func(e protocol.Event) {
 			if e.Log != nil {
@@ -355,7 +355,7 @@ func (s *Services) watch(ctx context.Context) error {
 			}
 			s.note(*e.Service)
 			a.follow(ctx, *e.Service)
-			s.noteDiverted(e.Service)
+			s.noteDiverted(ctx, &helpers, e.Service)
 		})
 		if ctx.Err() != nil {
 			break
@@ -443,9 +443,11 @@ func (s *Services) Leave() {
 	s.unclaim()
 	if client := s.Client(); client != nil {
 		s.o.Go("replaced programs", func(ctx context.Context) error {
+			var reports sync.WaitGroup
+			defer reports.Wait()
 			client.Watch(ctx, func(e protocol.Event) { // if the supervisor exits, the next one stops the programs
 				if e.Service != nil {
-					s.noteDiverted(e.Service)
+					s.noteDiverted(ctx, &reports, e.Service)
 				}
 			})
 			return nil

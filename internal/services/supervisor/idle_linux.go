@@ -11,6 +11,7 @@ import (
 
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // healthCheckTime is Docker's default timeout for a health check. A program's connection to itself,
@@ -102,6 +103,9 @@ func (i *instance) observe() (seen lifecycle.Observed, err error) {
 	}
 	seen = lifecycle.Observed{Open: c.Accepted, Unanswered: c.Unanswered, Awaited: c.Awaited, Processes: len(processes), Arrived: c.Arrived, Handshakes: c.Handshakes, Client: c.Latest,
 		Uploaded: c.Uploaded, CPU: p.group.program().Work(healthCheckTime), OwnCalls: p.ownCalls.takeDuration()}
+	if drains && c.Accepted > 0 && time.Since(s.awaitedAt) < 2*protocol.OpenRequestsEvery {
+		seen.Unanswered = max(seen.Unanswered, 1)
+	}
 	if !c.LastByte.IsZero() {
 		seen.LastByte = now() - int64(time.Since(c.LastByte))
 	}

@@ -39,6 +39,7 @@ type service struct {
 	deployment lifecycle.Deployment
 	phase      lifecycle.Phase // of deployment, as last reported to orderDeployments
 	diverted   time.Time       // as in Status
+	awaitedAt  time.Time       // when a balancer last had open requests at a draining program
 
 	lastArrival   int64  // as in lifecycle.Observed
 	awaitsTurn    bool   // as last reported to giveTurns

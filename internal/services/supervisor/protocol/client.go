@@ -77,6 +77,15 @@ func (c *Client) Demand(ctx context.Context, id core.ServiceID) error {
 	return err
 }
 
+// OpenRequestsEvery is the interval between calls of NoteOpenRequests. A call counts for twice that time.
+const OpenRequestsEvery = 2 * time.Second
+
+// NoteOpenRequests reports that requests wait for responses from a service's draining program.
+func (c *Client) NoteOpenRequests(ctx context.Context, id core.ServiceID) error {
+	_, err := c.call(ctx, Request{Call: "open_requests", Service: id}, nil)
+	return err
+}
+
 // Sleep freezes idle services. The next byte wakes them.
 func (c *Client) Sleep(ctx context.Context, ids ...core.ServiceID) error {
 	return c.command(ctx, "sleep", ids)
