@@ -181,9 +181,8 @@ func (c *faultCluster) configure(m *faultMachine) {
 		"generation": fmt.Sprint(c.generation), "n1": c.nodes["n1"], "n2": c.nodes["n2"], "n3": c.nodes["n3"], "n4": c.nodes["n4"],
 		"grace": tenantGrace.String(),
 		"ip":    m.ip, "member": m.name, "gossipKey": c.gossipKey, "join": fmt.Sprintf("%q", "file:"+c.seeds), "store": "sqlite",
-		// A slow start would route differently on each balancer, and idle connections would hide leaks. The default time of an
-		// ejection would double from round to round, and outlast the wait for a repair.
-		"common": "health: { slow_start: 0s, eject: 500ms }, limits: { idle_timeout: 2s }",
+		// A slow start would route differently on each balancer, and idle connections would hide leaks.
+		"common": "health: { slow_start: 0s }, limits: { idle_timeout: 2s }",
 	}
 	if c.database != nil {
 		values["join"] = ""

@@ -55,7 +55,7 @@ func replaceNodesWithoutStore(t *testing.T, keeps, lastBinary string) {
 	load := goRound(t, 100, ms...)
 	for i := range 3 {
 		listNodes(t, ms, nodes[i:i+4])
-		checkPlaces("")
+		was = ms[0].places(t) // the new node has taken its share
 		listNodes(t, ms, nodes[i+1:i+4])
 		gone, _, _ := strings.Cut(nodes[i], "=")
 		checkPlaces(gone)

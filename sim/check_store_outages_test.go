@@ -22,9 +22,6 @@ func (o *storeOutage) checkRoutes() {
 		for _, b := range o.balancers {
 			o.checkRoute(b, g, n)
 		}
-		if was := o.places[g]; was != nil && was != n {
-			o.lent[g] = len(o.registry) < len(o.old)
-		}
 		o.places[g], used[n] = n, true
 	}
 	if len(used) == 1 {
@@ -53,44 +50,25 @@ func (o *storeOutage) checkRoute(b *balancer, g *group, want *node) {
 	}
 }
 
-// checkStays fails if a snapshot takes state from a node that is still listed.
+// checkStays fails if a snapshot takes a tenant from a node that is still listed.
 func (o *storeOutage) checkStays(b *balancer, p *core.PoolView) {
 	for _, g := range o.keys {
 		from, to := o.places[g], o.ownerIn(p, g)
-		if to != from && to != nil && o.isListed(from) && !o.mayMove(g, to) {
+		if to != from && to != nil && o.isListed(from) && o.kind == tenants {
 			o.check.fail("%s moved the %s %s from %s, which is still listed, to %s", b.id, o.kind, g.key.Bytes, from.id, to.id)
 		}
 	}
 }
 
-func (o *storeOutage) mayMove(g *group, to *node) bool {
-	switch {
-	case o.kind == tenants:
-		return false
-	case o.kind == cachedKeys || !o.forAll: // a leader with the store gives each new node its share
-		return true
-	case o.kind == connectedRooms:
-		return false
-	}
-	// No balancer knows where the other kinds are in use, so they follow their slots.
-	return o.lent[g] && slices.Contains(o.fresh, to) || len(o.late) > 0
-}
-
-// noteLateNodes finds the nodes that will get their shares when the store returns. There may be some only
-// if a balancer has lost its record of a vacancy.
-func (o *storeOutage) noteLateNodes() {
+func (o *storeOutage) checkAllNodesHaveSlots() {
 	if o.check.failure != "" {
 		return
 	}
-	clear(o.lent)
 	t := o.balancers[0].devicePool().Table
 	for ref, slots := range t.HomeSlots() {
 		if t.Roster[ref].IsOpen() && slots == 0 {
-			o.late = append(o.late, o.node(t.Roster[ref].ID))
+			o.check.fail("node %s has no slots", t.Roster[ref].ID)
 		}
-	}
-	if len(o.late) > 0 && (o.surges || !o.restarted) {
-		o.check.fail("the new nodes %v have no slots, although as many old ones have left", idsOf(o.late))
 	}
 }
 

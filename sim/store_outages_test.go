@@ -2,6 +2,8 @@ package sim
 
 import (
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -13,22 +15,35 @@ import (
 
 func TestStoreOutages(t *testing.T) { testSeeds(t, RunStoreOutages, seedCount()) }
 
-// In these histories, a new node gets most slots of a vacancy that the restarted leader has forgotten, and all of another.
-func TestVacancyOfAForgetfulLeaderMovesNoSessionLater(t *testing.T) {
-	for _, seed := range []uint64{4727, 8433} {
-		if r := RunStoreOutages(seed, false); r.Failure != "" {
-			t.Errorf("seed %d: %s", seed, r.Failure)
-		}
+// RunStoreOutages plays a history in which a registry replaces, adds or restarts nodes while the shared store fails.
+// It must move no more keys than the same history with a working store.
+func RunStoreOutages(seed uint64, transcript bool) Result {
+	r, moved := playRegistryChanges(seed, transcript, true)
+	if r.Failure != "" || restartsBalancers(seed) {
+		return r
 	}
+	control, usual := playRegistryChanges(seed, transcript, false)
+	if control.Failure != "" {
+		return control
+	}
+	if moved > usual {
+		r.Failure = fmt.Sprintf("%d keys have left nodes that are still listed, but only %d without the outage", moved, usual)
+	}
+	return r
 }
 
-// RunStoreOutages plays a history in which a registry replaces nodes while the shared store fails.
-func RunStoreOutages(seed uint64, transcript bool) Result {
-	return playHistory(seed, transcript, func(sim *simulation) {
+// restartsBalancers selects the histories in which balancers restart too. They have no equal with a working store,
+// where the next leader must wait for the lease, and so sees the changes at other times.
+func restartsBalancers(seed uint64) bool { return seed%3 == 0 }
+
+func playRegistryChanges(seed uint64, transcript, storeFails bool) (r Result, moved int) {
+	r = playHistory(seed, transcript, func(sim *simulation) {
 		sim.fleet = &fleet{simulation: sim, owner: core.Available, rate: 500, backOff: time.Second, grace: 30 * time.Second, disrupted: true}
-		o := &storeOutage{fleet: sim.fleet, places: map[*group]*node{}, lent: map[*group]bool{}}
-		o.run()
+		o := &storeOutage{fleet: sim.fleet, script: rand.New(rand.NewPCG(seed, 3)), places: map[*group]*node{}}
+		o.restarts = restartsBalancers(seed)
+		moved = o.run(storeFails)
 	})
+	return r, moved
 }
 
 const (
@@ -50,15 +65,14 @@ type storeOutage struct {
 	registry   []*node
 	version    uint64
 	surges     bool // each new node joins before an old one leaves
-	forAll     bool // the store fails for all balancers
-	restarted  bool
+	restarts   bool
+	script     *rand.Rand // draws the changes, which must not depend on the outage
 
 	places map[*group]*node // at the last check
-	lent   map[*group]bool  // its node has left, and it is on an old one until a new one joins
-	late   []*node          // have no slots when the store returns
 }
 
-func (o *storeOutage) run() {
+// run returns the number of keys that end up away from their first node, although that is listed.
+func (o *storeOutage) run(storeFails bool) (moved int) {
 	o.chooseCluster()
 	for _, b := range o.balancers {
 		o.after(o.randomTime(0, time.Second), b.boot)
@@ -69,20 +83,53 @@ func (o *storeOutage) run() {
 	o.checkRoutes()
 	o.onSnapshot = o.checkStays
 
-	repair := o.breakStore()
-	replaced := len(o.old)
-	if o.chance(0.3) {
-		replaced = 1 + o.rnd.IntN(replaced)
+	first := maps.Clone(o.places)
+
+	repair := func() {}
+	if storeFails {
+		repair = o.breakStore()
 	}
-	for i := range replaced {
-		o.replace(o.old[i], o.fresh[i])
-	}
+	o.wait(o.scriptTime(2*storeTimeout, takeoverTime))
+	o.changeNodes()
 	o.wait(learnTime) // lets the last node become steady
-	o.noteLateNodes()
 	repair()
 	o.wait(takeoverTime)
 	o.checkRoutes()
 	o.checkStored()
+	o.checkAllNodesHaveSlots()
+	for g, n := range first {
+		if o.isListed(n) && o.places[g] != n {
+			moved++
+		}
+	}
+	return moved
+}
+
+func (o *storeOutage) scriptTime(from, to time.Duration) time.Duration {
+	return from + time.Duration(o.script.Int64N(int64(to-from)))
+}
+
+// changeNodes replaces nodes, or adds one and then restarts others.
+func (o *storeOutage) changeNodes() {
+	scalesOut := o.script.IntN(3) == 0
+	if scalesOut {
+		o.toggle(o.fresh[0])
+	}
+	count := len(o.old)
+	if o.script.IntN(2) == 0 {
+		count = 1 + o.script.IntN(count)
+	}
+	for i, old := range o.old[:count] {
+		switch {
+		case scalesOut:
+			o.toggle(old, old)
+		case o.surges:
+			o.toggle(o.fresh[i], old)
+		default:
+			o.toggle(old, o.fresh[i])
+		}
+		old.up = scalesOut
+	}
 }
 
 func (o *storeOutage) chooseCluster() {
@@ -101,6 +148,9 @@ func (o *storeOutage) chooseCluster() {
 	}
 	o.adaptPool = func(p *core.Pool) {
 		p.Settings.Moves.WhenIdle = o.kind == tenants
+		if o.kind == tenants {
+			p.Settings.Moves.Grace = 0 // or they would wait for the nodes that were replaced
+		}
 		if o.kind == cachedKeys || o.kind == sessions {
 			p.Intent.Policy.Owner, p.Settings.Moves = core.Shared, core.MoveSettings{}
 		}
@@ -134,7 +184,6 @@ func (o *storeOutage) breakStore() (repair func()) {
 	case len(o.balancers) > 1 && o.chance(0.2):
 		b := o.mostlyLeader()
 		o.logf("%s is cut off from the store", b.id)
-		defer o.wait(o.randomTime(storeTimeout, takeoverTime))
 		return o.block([][2]int{{b.site, s.site}})
 	case o.chance(0.2):
 		o.logf("the store is full")
@@ -146,41 +195,39 @@ func (o *storeOutage) breakStore() (repair func()) {
 		o.logf("the store is down")
 		s.down = true
 	}
-	o.forAll = true
-	o.wait(o.randomTime(2*storeTimeout, takeoverTime))
 	return func() {
 		o.logf("the store works again")
 		s.down, s.full = false, false
 	}
 }
 
-func (o *storeOutage) replace(old, fresh *node) {
-	steps := []func(){
-		func() { o.registry = slices.DeleteFunc(o.registry, func(n *node) bool { return n == old }) },
-		func() { o.registry = append(o.registry, fresh) },
-	}
-	if o.surges {
-		slices.Reverse(steps)
-	}
-	for _, step := range steps {
-		wait := followTime + o.randomTime(0, 2*time.Second)
-		if o.chance(0.08) {
+// toggle removes or adds each node in turn.
+func (o *storeOutage) toggle(nodes ...*node) {
+	for _, n := range nodes {
+		wait := followTime * time.Duration(1+o.script.IntN(2)) // clearly within the replacement window, or clearly not
+		if o.kind == connectedRooms && !o.restarts {
+			wait += takeoverTime // the result of an interrupted rebalance depends on the leader's ticks
+		}
+		if o.restarts && o.script.IntN(4) == 0 {
 			wait += o.restartBalancer()
 		}
-		step()
+		if i := slices.Index(o.registry, n); i >= 0 {
+			o.registry = slices.Delete(o.registry, i, i+1)
+		} else {
+			o.registry = append(o.registry, n)
+		}
 		o.publishRegistry()
 		o.wait(wait)
 		o.checkRoutes()
 	}
-	old.up = false
 }
 
 // restartBalancer stops or crashes a balancer at about the time of the next step, and returns how long the recovery may take.
 func (o *storeOutage) restartBalancer() time.Duration {
-	b, away := o.mostlyLeader(), o.randomTime(0, 10*time.Second)
-	o.restarted = true
-	o.after(o.randomTime(0, 400*time.Millisecond), func() {
-		b.end(o.chance(0.5))
+	b, away := o.mostlyLeader(), o.scriptTime(0, 10*time.Second)
+	isGraceful := o.script.IntN(2) == 0
+	o.after(o.scriptTime(0, 400*time.Millisecond), func() {
+		b.end(isGraceful)
 		o.after(away, b.boot)
 	})
 	return away + takeoverTime

@@ -3,6 +3,7 @@ package core
 import (
 	"math"
 	"math/bits"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -149,7 +150,7 @@ type PoolView struct {
 // NodeWait is how long PoolView.RecentlyUp outlasts a pool's last working node.
 const NodeWait = 5 * time.Second
 
-// FullHold is the default and the maximum of Policy.HoldFor. With less, the user prefers an error to a wait.
+// FullHold is the default and the maximum of Policy.HoldFor.
 const FullHold = 3 * time.Second
 
 // MajorityWait is the longest that a request waits while PoolView.MajorityInDoubt is set.
@@ -176,7 +177,9 @@ type NodeView struct {
 	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
 	InGrace         bool // unhealthy, but its sessions or rooms should still try it
 	Paced           bool // may still fail everything, and so pauses after each request; see Live.PacedUntil
+	StaysDown       bool // has lost its rooms, and no balancer can connect to it
 	Avoids          AvoidedKeys
+	Dismissed       *KeyList // sessions that leave, because they have long had only errors here
 	Live            *Live
 	Via             *RelayPath // the relaying peer; nil for direct connections
 	Ports           *NodePorts // nil if Addr is the only address
@@ -325,6 +328,26 @@ type AvoidedKeys [3]keyload.Tag
 func (a *AvoidedKeys) Has(k KeyHash) bool {
 	tag := keyload.Tag(k)
 	return (tag == a[0] || tag == a[1] || tag == a[2]) && tag != 0
+}
+
+// KeyList is an immutable list of a few keys, newest first. Unused elements are 0, and nil is the empty list.
+type KeyList [16]keyload.Tag
+
+// Has reports whether k is one of the keys.
+func (l *KeyList) Has(k KeyHash) bool {
+	return l != nil && keyload.Tag(k) != 0 && slices.Contains(l[:], keyload.Tag(k))
+}
+
+// With returns a list that has the key. A full list loses its oldest one.
+func (l *KeyList) With(key keyload.Tag) *KeyList {
+	if l.Has(KeyHash(key)) {
+		return l
+	}
+	next := &KeyList{key}
+	if l != nil {
+		copy(next[1:], l[:])
+	}
+	return next
 }
 
 // LoadHalfLife is the half-life of a load report. A node that gets no requests sends no reports, so

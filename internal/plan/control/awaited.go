@@ -113,7 +113,7 @@ func (n *node) setAwaited(now mono.Time, awaited bool) {
 func (w *World) judgeAwaited(now mono.Time, p *pool, n *node) {
 	// Its connections do not count as serving, because the rest of their groups cannot join them.
 	n.outage.Agree(now, outage.Findings{Responds: true, Counts: true})
-	n.outage.Compare(now, p.othersOf(n), true)
+	n.outage.Compare(now, new(p.othersOf(n)), true)
 	if w.keepsGroups(now, p, n) {
 		return
 	}

@@ -57,6 +57,8 @@ type NodeReport struct {
 	Serving bool `json:"Serving,omitempty"`
 	// InDoubt is true while the node's silence does not count against it; see package outage.
 	InDoubt bool `json:"InDoubt,omitempty"`
+	// Connects is true if an owner that fails its checks accepts connections.
+	Connects bool `json:"Connects,omitempty"`
 }
 
 const (
@@ -160,6 +162,7 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		}
 		observers++
 		all.Serving = all.Serving || found.Serving
+		all.Connects = all.Connects || found.Connects
 		all.Counts = all.Counts || found.Reach.unreachable() && !found.InDoubt
 		switch found.Reach {
 		case Reached:
@@ -178,7 +181,9 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		c.setTimer(since.Add(reportTimeout)) // n keeps its state until then
 	case !all.Responds && silent < min(2, observers):
 		n.recover(p)
-	case !n.dead:
+	case n.dead:
+		n.outage.Agree(now, all)
+	default:
 		n.outage.Agree(now, all)
 		n.dead = !c.isRejoining(now) && !w.frozen(now, p, n) && !w.keepsGroups(now, p, n)
 	}
@@ -203,7 +208,7 @@ func (p *pool) joinsFailedPool(n *node) bool {
 }
 
 func (n *node) report(p *pool) NodeReport {
-	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving, InDoubt: n.inDoubt}
+	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving, InDoubt: n.inDoubt, Connects: n.connects}
 }
 
 // knowsPool reports whether a balancer's reports on a pool's nodes count. A balancer with a

@@ -1,15 +1,12 @@
 package control
 
 import (
-	"cmp"
 	"log/slog"
 	"slices"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
-	"roost/internal/plan/rollout"
 )
 
 // While a shared store fails, pools must still follow their node sources. An interim leader then installs tables at once,
@@ -20,7 +17,7 @@ import (
 //  2. It first installs its own unconfirmed proposal, which the store may have committed.
 //  3. It keeps the term and the voters. Unless it is the only voter, it also keeps the tables with strict owners,
 //     because it would notice a partition only after some seconds.
-//  4. It moves no session or room for a node that merely joins; see [place.Succession].
+//  4. Otherwise it plans like any leader.
 //  5. The next holder of the lease waits until it has stopped, and stores its last tables.
 //
 // Both sides of a partition may then make manifests in one term; see stride. A side without a voter waits for the store.
@@ -28,9 +25,6 @@ import (
 const (
 	// handBackTimeout is how long a new holder of the lease waits for the interim leader to stop.
 	handBackTimeout = 2 * time.Second
-
-	// longInterim is the length of an outage that cancels pending rebalances, instead of delaying them.
-	longInterim = 10 * time.Second
 
 	majorityStride = 1000
 	leaseStride    = 1000 * majorityStride
@@ -114,11 +108,6 @@ func (c *clusterState) peerThat(matches func(*State) bool) core.MemberID {
 func reportsLease(s *State) bool   { return s.Lease }
 func reportsInterim(s *State) bool { return s.Interim }
 
-// inInterim reports whether this side of the cluster does without its store, also between two interim leaders.
-func (c *clusterState) inInterim() bool {
-	return c.interimTerm != 0 && c.interimTerm == c.epoch().Term || c.doesWithoutStore() && c.peerThat(reportsLease) == ""
-}
-
 // adoptUnconfirmed applies rule 2. Otherwise that manifest could return with the store, and undo the interim tables.
 func (c *clusterState) adoptUnconfirmed(now mono.Time) {
 	u := c.unconfirmed
@@ -176,55 +165,9 @@ func (w *World) noteInterim(now mono.Time) {
 	was := c.interim
 	c.interim = c.isInterimLeader(now)
 	switch {
-	case c.interim || c.peerThat(reportsInterim) != "":
-		c.interimTerm = c.epoch().Term
-	case c.leaseTerm != 0 || c.peerThat(reportsLease) != "":
-		c.interimTerm = 0
-	}
-	switch {
 	case c.interim && !was:
 		w.log(slog.LevelWarn, "this balancer leads without the store; pools still follow their node sources")
 	case was && !c.interim:
 		w.log(slog.LevelInfo, "this balancer no longer leads without the store")
 	}
-}
-
-// tableHoldsState reports whether the keys of a pool lose something for good when their slots move.
-func tableHoldsState(conf *core.Pool) bool {
-	return conf.Intent.Policy.Owner != core.Shared || conf.Settings.Keeps == core.KeepsSessions && !placesSessions(conf)
-}
-
-// successionFor applies rule 4 to the table that follows current. It returns nil if that table may move any slot.
-func (w *World) successionFor(conf *core.Pool, current *core.Table) *place.Succession {
-	if !w.cluster.interim || !tableHoldsState(conf) || current == nil {
-		return nil
-	}
-	if p := w.poolOf(conf.ID); p != nil {
-		return new(rollout.NextSuccession(p.succession, p.table, current))
-	}
-	return &place.Succession{}
-}
-
-// followSuccession must be called before a pool adopts table t. All balancers do that, because any may lead next.
-func (w *World) followSuccession(p *pool, t *core.Table) {
-	if tableHoldsState(&p.conf) && w.cluster.inInterim() {
-		p.succession = rollout.NextSuccession(p.succession, p.table, t)
-	} else {
-		p.succession = place.Succession{}
-	}
-}
-
-// defersRebalance reports whether no rebalance may start by itself. After a long outage none is made up for, because the
-// return of the store must move no group either.
-func (w *World) defersRebalance(now mono.Time, m *mover) bool {
-	if !w.cluster.inInterim() {
-		m.deferredAt = 0
-		return false
-	}
-	m.deferredAt = cmp.Or(m.deferredAt, now)
-	if now.Sub(m.deferredAt) >= longInterim {
-		m.ForgetArrivals()
-		m.checkedAt = now
-	}
-	return true
 }

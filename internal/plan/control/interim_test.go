@@ -114,7 +114,7 @@ func TestLeaseOutranksAMajorityAndThatAMinority(t *testing.T) {
 	}
 }
 
-func TestNodeThatReplacesNoneGetsItsShareOnceTheStoreReturns(t *testing.T) {
+func TestNewNodeGetsItsShareWhileTheStoreFails(t *testing.T) {
 	for name, config := range map[string]func(string) *core.Config{
 		"rooms":               func(nodes string) *core.Config { return roomsConfig(nodes) },
 		"rooms without moves": func(nodes string) *core.Config { return cacheConfig(nodes, withOwners) },
@@ -128,7 +128,7 @@ func TestNodeThatReplacesNoneGetsItsShareOnceTheStoreReturns(t *testing.T) {
 		s.do(Configured{config("abc")})
 		s.passChecks()
 		s.run(time.Minute)
-		s.want(name+": slots of the new node in the outage", s.homeSlots()[2], 0)
+		s.want(name+": the new node has its share in the outage", s.homeSlots()[2] > 1300, true)
 		s.setStoreFails(false)
 		s.takeLease()
 		for len(s.proposals) > 0 {
@@ -136,22 +136,6 @@ func TestNodeThatReplacesNoneGetsItsShareOnceTheStoreReturns(t *testing.T) {
 			s.run(time.Second)
 		}
 		s.want(name+": the new node has its share afterwards", s.homeSlots()[2] > 1300, true)
-	}
-}
-
-func TestRoomsReturnToANodeThatRestartsWhileTheStoreFails(t *testing.T) {
-	for _, lists := range [][]string{{"c", "bc"}, {"bcd", "d", "", "c", "ac", "acd"}, {"", "bd"}, {"ab", "cd"}} {
-		s := withoutStore(t, "me", cacheConfig("abcd", withOwners), "p, q")
-		before := s.pool().Table
-		for _, nodes := range append(lists, "abcd") {
-			s.do(Configured{cacheConfig(nodes, withOwners)})
-		}
-		for slot := range uint32(before.Slots()) {
-			if got, want := s.pool().Table.Row(slot)[0], before.Row(slot)[0]; got != want {
-				t.Errorf("after the lists %q, slot %d is on node %d, want it back on %d", lists, slot, got, want)
-				break
-			}
-		}
 	}
 }
 
@@ -191,14 +175,8 @@ func TestStrictOwnersChangeOnlyThroughTheStore(t *testing.T) {
 	s.want("slots of the removed node afterwards", s.homeSlots()[0], 0)
 }
 
-func TestLastNodeSharesItsKeysEvenIfNoVacancyIsKnown(t *testing.T) {
-	s := withoutStore(t, "me", cacheConfig("c", withOwners), "p, q")
-	s.do(Configured{cacheConfig("cd", withOwners)})
-	s.want("slots", s.homeSlots(), []int{2048, 2048})
-}
-
-func TestOnlyALongOutageCancelsTheRebalanceForAJoin(t *testing.T) {
-	for outage, want := range map[time.Duration]int{time.Second: 1, time.Minute: 0} {
+func TestJoinStartsARebalanceDespiteAnOutageOfTheStore(t *testing.T) {
+	for _, outage := range []time.Duration{time.Second, time.Minute} {
 		s := leaseHolder(t, roomsConfig("ab"))
 		s.openRooms()
 		s.do(Configured{roomsConfig("abc")})
@@ -208,6 +186,6 @@ func TestOnlyALongOutageCancelsTheRebalanceForAJoin(t *testing.T) {
 		s.run(outage)
 		s.setStoreFails(false)
 		s.run(10 * time.Second)
-		s.wantLogged("rebalance is running", want)
+		s.wantLogged("rebalance is running", 1)
 	}
 }

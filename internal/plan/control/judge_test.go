@@ -27,7 +27,7 @@ func TestHungServiceIsUnhealthyOnlyWithAFallbackAndWithoutOwners(t *testing.T) {
 	}{
 		"no fallback":         {nil, false},
 		"fallback pool":       {[]poolChange{fallback}, true},
-		"refusal":             {[]poolChange{refusal}, true},
+		"refusal":             {[]poolChange{refusal}, false},
 		"fallback and owners": {[]poolChange{fallback, withOwners}, false},
 	} {
 		s, local := withService(t, c.changes...)

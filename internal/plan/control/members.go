@@ -58,7 +58,6 @@ type clusterState struct {
 	unconfirmed  *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
 	interim      bool          // see State.Interim
 	meetAuthorBy mono.Time     // see awaitAuthor
-	interimTerm  uint64        // of the last interim leader, until a balancer leads with the store
 
 	lastState   State // last State sent to peers
 	leaving     bool  // see State.Leaving

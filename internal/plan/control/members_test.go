@@ -90,10 +90,10 @@ func TestFirstNodeReportIsSentAtOnceAndFurtherOnesWithTheTick(t *testing.T) {
 	s.deliverCheck("b", checkIsRefused)
 	s.deliverCheck("a", checkIsRefused)
 	s.do(Edited{})
-	s.want("reports before the tick", allSent[[]NodeReport](s), "[[{fn b refused false false}]]")
+	s.want("reports before the tick", allSent[[]NodeReport](s), "[[{fn b refused false false false}]]")
 	s.Tick()
 	s.run(time.Second)
-	s.want("reports after it", allSent[[]NodeReport](s)[1:], "[[{fn a refused false false} {fn b refused false false}]]")
+	s.want("reports after it", allSent[[]NodeReport](s)[1:], "[[{fn a refused false false false} {fn b refused false false false}]]")
 }
 
 // In a large cluster, each balancer sends a State after every table and every edit.

@@ -27,20 +27,19 @@ import (
 // mover holds the control state for the groups of one pool.
 type mover struct {
 	moves.Planner
-	rebalance  Rebalance
-	checkedAt  mono.Time   // time of the last check for uneven nodes
-	visitedAt  mono.Time   // when moveGroups last checked the pool
-	deferredAt mono.Time   // see defersRebalance
-	pausedAt   mono.Time   // when moves were last paused
-	next       *core.Table // table of the step in progress
-	status     *core.MovesStatus
-	counts     []core.Census // census of each balancer
-	sum        core.Census
-	raw        bool // see moves.Pool.Raw
-	recent     recentUse
-	reported   bool // status reflects the last observation and all received histories
-	planned    bool // a step without restrictions was planned since the last observation, and changed nothing
-	rests      bool // moveGroups found the pool unused and unchanged, and nothing has happened since
+	rebalance Rebalance
+	checkedAt mono.Time   // time of the last check for uneven nodes
+	visitedAt mono.Time   // when moveGroups last checked the pool
+	pausedAt  mono.Time   // when moves were last paused
+	next      *core.Table // table of the step in progress
+	status    *core.MovesStatus
+	counts    []core.Census // census of each balancer
+	sum       core.Census
+	raw       bool // see moves.Pool.Raw
+	recent    recentUse
+	reported  bool // status reflects the last observation and all received histories
+	planned   bool // a step without restrictions was planned since the last observation, and changed nothing
+	rests     bool // moveGroups found the pool unused and unchanged, and nothing has happened since
 }
 
 func (w *World) moveGroups(now mono.Time) {
@@ -138,9 +137,6 @@ func (w *World) followRebalance(now mono.Time, p *pool) {
 			m.rebalance = r
 		}
 	}
-	if w.defersRebalance(now, m) {
-		return
-	}
 	if now < w.cluster.settledAt || !w.isAuthoritative() {
 		return // the census may be incomplete
 	}
@@ -206,7 +202,7 @@ func (w *World) takeStep(now mono.Time, p *pool) bool {
 	step, even := m.Keep(p.table), false
 	if now.Sub(m.pausedAt) >= moves.StepEvery/2 { // engines have had time to carry out the last step
 		all := w.isAuthoritative()
-		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running, NoRefill: c.interim})
+		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running})
 		m.planned = all && len(step.Slots)+len(step.Keys) == 0 && step.SlotBits == 0
 	}
 	if even {

@@ -21,7 +21,7 @@ const servingFor = 2 * time.Minute
 func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
 	return outage.Decide(&n.outage, &outage.Facts{
 		Now:         now,
-		Others:      *p.othersOf(n),
+		Others:      p.othersOf(n),
 		HasSessions: p.conf.Settings.Keeps == core.KeepsSessions && !p.hasOwners(),
 		HasOwners:   p.hasOwners(),
 		HasGroups:   n.hasGroups,
@@ -42,6 +42,21 @@ func (p *pool) inGrace(now mono.Time, n *node) bool {
 		return n.inDoubt
 	}
 	return (n.health.State == core.Unhealthy || n.dead) && p.keeps(now, n).Sessions
+}
+
+// staysDown returns core.NodeView.StaysDown for n.
+func (p *pool) staysDown(n *node) bool {
+	return p.hasOwners() && n.dead && n.outage.AgreedFitness() == outage.Down
+}
+
+// dismissedKeys returns core.NodeView.Dismissed for n. A node stays in service if only a few sessions get errors, because
+// their own requests may be the cause. So only those sessions leave when their grace is over.
+func (p *pool) dismissedKeys(now mono.Time, n *node) *core.KeyList {
+	keys := p.outliers.FailingSessions(&n.outlier)
+	if keys == nil || !n.outage.KeepsFailing(now) || p.keeps(now, n).Sessions {
+		return nil
+	}
+	return keys
 }
 
 // isDead reports whether requests treat n as dead. Stranded nodes count only all at once: then no room changes its

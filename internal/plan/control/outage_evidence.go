@@ -54,7 +54,7 @@ func (p *pool) holdsState() bool { return p.hasOwners() || p.conf.Settings.Keeps
 
 // hurryChecks requests the checks that decide whether the silence of n counts, because its clients are waiting.
 func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
-	canDecide := p.holdsState() && !p.others.Absent && p.healthSettings(n).Kind != core.HealthNone
+	canDecide := p.holdsState() && !p.othersOf(n).Absent && p.healthSettings(n).Kind != core.HealthNone
 	if !canDecide || !n.outage.NeedsChecks() || n.via != nil {
 		return
 	}
@@ -66,7 +66,7 @@ func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
 	}
 	p.needsWitness = true
 	for i, asked := 1, 0; i < len(p.nodes) && asked < witnesses; i++ {
-		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.canTakeOver(now, o) && !o.outage.IsSilent(now) {
+		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.fitness(now, o) > p.failingFitness(n) && !o.isUnreachable(now) {
 			w.do(ProbeNow{Pool: p.conf.ID, Node: o.conf.ID, Awaited: awaited})
 			asked++
 		}
@@ -78,21 +78,24 @@ func (p *pool) weighSilence(now mono.Time, n *node) {
 	if n.via != nil {
 		n.outage.NoteRelayed(now)
 	} else {
-		n.outage.Compare(now, p.othersOf(n), n.health.State == core.Unhealthy)
+		n.outage.Compare(now, new(p.othersOf(n)), n.health.State == core.Unhealthy)
 	}
 }
 
 // surveyNodes updates the facts about the whole pool on which the verdicts for its failing nodes depend.
 func (p *pool) surveyNodes(now mono.Time) {
 	if !p.holdsState() {
-		p.others, p.working, p.stranded, p.needsWitness = outage.Others{}, nil, false, false
+		p.fitter = nil
+		p.stranded = false
+		p.needsWitness = false
 		return
 	}
-	if p.working == nil {
-		p.working = new(outage.Others)
+	if p.fitter == nil {
+		p.fitter = make([]outage.Others, outage.InService)
 	}
-	p.survey(now, &p.others, func(n *node) bool { return p.canTakeOver(now, n) })
-	p.survey(now, p.working, func(n *node) bool { return p.canTakeOver(now, n) || p.failsOnlyChecks(n) })
+	for than := range outage.InService {
+		p.surveyFitter(now, than)
+	}
 	anyOwner := false
 	p.needsWitness = false
 	for _, n := range p.nodes {
@@ -102,59 +105,63 @@ func (p *pool) surveyNodes(now mono.Time) {
 	p.stranded = !anyOwner
 }
 
-// survey updates others with the nodes for which chosen returns true.
-func (p *pool) survey(now mono.Time, others *outage.Others, chosen func(*node) bool) {
+// surveyFitter updates the facts about the nodes above a fitness.
+func (p *pool) surveyFitter(now mono.Time, than outage.Fitness) {
 	var respondedAt mono.Time
-	present, allSilent := false, true
+	present := false
+	allSilent := true
 	for _, n := range p.nodes {
-		if chosen(n) {
+		if p.fitness(now, n) > than {
 			present = true
-			allSilent = allSilent && n.via == nil && n.outage.IsSilent(now)
+			allSilent = allSilent && n.isUnreachable(now)
 			respondedAt = max(respondedAt, p.respondedAt(now, n))
 		}
 	}
-	others.Update(now, present, allSilent, respondedAt)
+	p.fitter[than].Update(now, present, allSilent, respondedAt)
 }
 
-// othersOf returns the nodes that could take over from n. A node that fails only its checks is better than one
-// that is down, but not than one that fails them too.
-func (p *pool) othersOf(n *node) *outage.Others {
-	isDown := n.outage.IsDown()
-	if p.hasOwners() { // as in canTakeOver
-		isDown = n.outage.IsDownForAll()
+// othersOf returns the nodes that could take over from n.
+func (p *pool) othersOf(n *node) outage.Others {
+	if p.fitter == nil {
+		return outage.Others{}
 	}
-	if isDown && p.working != nil {
-		return p.working
-	}
-	return &p.others
-}
-
-// failsOnlyChecks reports whether n rejects its checks, but serves its clients.
-func (p *pool) failsOnlyChecks(n *node) bool {
-	switch {
-	case !n.listed || !p.table.Roster[n.ref].IsOpen():
-		return false
-	case p.hasOwners():
-		return n.rooms == outage.RoomsServed && n.outage.RespondsToSome()
-	}
-	return n.outage.FailedOnlyCheckAt() != 0 && !p.isBarred(n)
+	return p.fitter[p.failingFitness(n)]
 }
 
 // hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.
 func (n *node) hasFailedForGood() bool { return n.dead || n.rooms == outage.RoomsStranded }
 
-// canTakeOver reports whether n could take the sessions or rooms of another node. For rooms, all balancers must
+// fitness returns how fit n is to take the sessions or rooms of another node. For rooms, all balancers must
 // come to the same result, so their agreement counts instead of this balancer's own findings.
-func (p *pool) canTakeOver(now mono.Time, n *node) bool {
+func (p *pool) fitness(now mono.Time, n *node) outage.Fitness {
 	isOpen := n.listed && p.table.Roster[n.ref].IsOpen()
-	unproven := p.awaitsCheck(n) || n.health.State == core.Checking && n.outage.IsSilent(now)
-	switch {
-	case !isOpen || n.dead || unproven:
-		return false
-	case p.hasOwners():
-		return !n.outage.HasFailedForAll()
+	unproven := p.awaitsCheck(n) || (n.health.State == core.Checking && n.outage.IsSilent(now))
+	works := n.via != nil || (n.health.State != core.Unhealthy && !n.outage.KeepsFailing(now))
+	if p.hasOwners() {
+		works = !n.outage.HasFailedForAll()
 	}
-	return n.via != nil || n.health.State != core.Unhealthy && !n.outage.KeepsFailing(now)
+	switch {
+	case !isOpen || unproven:
+		return outage.Down
+	case works && !n.dead:
+		return outage.InService
+	case p.isBarred(n), !p.hasOwners() && n.outage.RejectsRequests():
+		return outage.Down // a session would gain nothing there
+	}
+	return p.failingFitness(n)
+}
+
+// failingFitness returns the fitness that n has if it is not in service.
+func (p *pool) failingFitness(n *node) outage.Fitness {
+	if p.hasOwners() {
+		return n.outage.AgreedFitness()
+	}
+	return n.outage.Fitness()
+}
+
+// isUnreachable reports whether the machine of n has lately failed to respond, even to a handshake.
+func (n *node) isUnreachable(now mono.Time) bool {
+	return n.via == nil && n.outage.IsSilent(now) && n.outage.IsDown()
 }
 
 // respondedAt returns when n was last known to be reachable, or 0 if it is silent.
@@ -162,10 +169,10 @@ func (p *pool) respondedAt(now mono.Time, n *node) mono.Time {
 	switch {
 	case n.via != nil:
 		return now
-	case n.outage.IsSilent(now):
+	case n.isUnreachable(now):
 		return 0
 	case p.healthSettings(n).Kind == core.HealthNone:
 		return now // only the requests of the silent node may be there to find out
 	}
-	return max(n.outage.PassedAt(), n.outage.FailedOnlyCheckAt(), n.live.LastData.Load())
+	return max(n.outage.ReachedAt(), n.live.LastData.Load())
 }

@@ -58,7 +58,7 @@ func TestFailingNodeKeepsWhatTheGuidePromises(t *testing.T) {
 	faults := map[string]core.ProbeResult{"refuses connections": checkIsRefused, "is silent": checkTimesOut,
 		"hangs": {Connected: true, Reason: "timeout"}, "fails its check": checkGets404}
 	failing := map[string]string{"work": "a", "do the same": "abc"}
-	rows := regexp.MustCompile(`\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \| (stay|move) \| (stay|close) \| (stay|move) \|`).FindAllStringSubmatch(string(guide), -1)
+	rows := regexp.MustCompile(`\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \| (stay|move) \| (stay|close|time out) \| (stay|move) \|`).FindAllStringSubmatch(string(guide), -1)
 	if len(rows) < 11 {
 		t.Fatalf("the guide's table has %d rows, want at least 11", len(rows))
 	}
@@ -215,4 +215,44 @@ func TestOnlyChecksThatDecideASilenceAreAwaited(t *testing.T) {
 	s.want("awaited checks after a slow response", fmt.Sprint(s.awaited), "[]")
 	s.deliverCheck("a", checkTimesOut)
 	s.want("awaited checks after silence", fmt.Sprint(s.awaited), "[a b]")
+}
+
+func TestStateLeavesADeadMachineForANodeThatIsTooSlowForItsChecks(t *testing.T) {
+	tooSlow := core.ProbeResult{Connected: true, Reason: "timeout"}
+	play := func(s *stage, seconds int) {
+		for range seconds {
+			s.deliverCheck("a", checkTimesOut)
+			s.deliverCheck("b", tooSlow)
+			s.run(time.Second)
+		}
+	}
+	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	play(s, 7)
+	s.want("a keeps its sessions", s.node("a").KeepsSessions, false)
+	play(s, 60)
+	s.want("b keeps its sessions", s.node("b").KeepsSessions, true)
+
+	s = standalone(t, roomsConfig("ab", withGrace, withDefaultTimes))
+	s.openRooms()
+	play(s, 40)
+	s.want("a has lost its rooms, and does not stand in", s.node("a").StaysDown, true)
+	s.want("the same for b", s.node("b").StaysDown, false)
+}
+
+func TestSessionsLeaveAFlappingNodeButNotAFlappingNetwork(t *testing.T) {
+	for flapping, leave := range map[string]bool{"a": true, "ab": false} {
+		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+		flap := func(rounds int) (left bool) {
+			for range rounds {
+				s.silence(flapping, 3*time.Second)
+				left = left || !s.node("a").KeepsSessions
+				s.silence("", time.Second)
+			}
+			return left
+		}
+		s.want(flapping+": sessions leave within their grace", flap(7), false)
+		s.want(flapping+": sessions leave later", flap(7), leave)
+		s.silence("", 20*time.Second)
+		s.want(flapping+": sessions leave in a silence after the recovery", flap(2), false)
+	}
 }

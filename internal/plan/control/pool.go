@@ -12,7 +12,6 @@ import (
 	"roost/internal/plan/health"
 	"roost/internal/plan/outage"
 	"roost/internal/plan/outlier"
-	"roost/internal/plan/place"
 	"roost/internal/plan/rollout"
 )
 
@@ -35,11 +34,9 @@ type pool struct {
 	live           *core.PoolLive
 	outliers       outlier.Pool
 	rollout        rollout.State
-	gains          rollout.Gains    // of table, until updateNodes has applied them
-	succession     place.Succession // empty unless the store fails
+	gains          rollout.Gains // of table, until updateNodes has applied them
 	createdAt      mono.Time
-	others         outage.Others
-	working        *outage.Others // also has the nodes that fail only their checks; nil unless the pool holds state
+	fitter         []outage.Others // by outage.Fitness, the nodes with a higher one; nil unless the pool holds state
 
 	view         core.PoolView // as last published
 	viewedAt     mono.Time     // when view was built
@@ -85,6 +82,7 @@ type node struct {
 	lastReach       Reach        // last Reach seen by applyHealth
 	serving         bool         // see NodeReport.Serving
 	inDoubt         bool         // see NodeReport.InDoubt
+	connects        bool         // see NodeReport.Connects
 	hasGroups       bool         // see outage.Facts
 	rooms           outage.Rooms // the last verdict
 	dead            bool         // dead for all balancers, so its keys have moved
@@ -136,7 +134,6 @@ func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes ma
 			t = plans[id].table
 		}
 		p.rollout = p.rollout.Expire(now)
-		w.followSuccession(p, t)
 		if t != p.table {
 			p.rollout, p.gains = p.rollout.Next(t, w.isInUse(now, p), now)
 			p.settleNewcomers(now)
@@ -326,6 +323,7 @@ func (n *node) reset(now mono.Time) {
 	n.outlier = outlier.Node{}
 	n.deadByResponses, n.serving, n.inDoubt = false, false, false
 	n.closed = false
+	n.connects = false
 	n.outage = outage.Record{}
 	n.rooms = outage.RoomsUndisputed
 	n.trouble = nil
@@ -460,6 +458,7 @@ func (p *pool) checkView(now mono.Time, n *node) {
 	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(now, n) != v.InGrace
 	p.urgent = p.urgent || n.outlier.Avoids() != v.Avoids || n.outlier.Paced() != v.Paced
 	p.urgent = p.urgent || p.isBarred(n) != v.Barred || p.isCut(n) != v.Cut
+	p.urgent = p.urgent || p.staysDown(n) != v.StaysDown || p.dismissedKeys(now, n) != v.Dismissed
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
 	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || p.isDead(n) != p.view.Liveness.IsDead(n.ref)
@@ -490,6 +489,8 @@ func (p *pool) buildView(now mono.Time) {
 		x.Cut = p.isCut(n)
 		unchecked = unchecked || n.listed && x.Barred && x.Health == core.Checking
 		x.InGrace = p.inGrace(now, n)
+		x.StaysDown = p.staysDown(n)
+		x.Dismissed = p.dismissedKeys(now, n)
 		x.Avoids = n.outlier.Avoids()
 		x.Paced = n.outlier.Paced()
 		x.Phase = p.phase(now, n, nil)

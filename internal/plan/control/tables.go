@@ -15,9 +15,8 @@ import (
 
 // plan is the table that this balancer has built for a pool, together with its input.
 type plan struct {
-	intent     core.Intent
-	table      *core.Table
-	restricted bool // by a place.Succession
+	intent core.Intent
+	table  *core.Table
 }
 
 // planTables returns the table that each pool should have. The leader rebuilds a table when its
@@ -40,8 +39,6 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 			continue
 		}
 		base := w.tableBase(now, id, hash)
-		base.succession = w.successionFor(&pools[i], current)
-		base.fillsEmpty = i < own && pools[i].Settings.Moves.Rate == 0 // otherwise package moves does that
 		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
 			base.groups, base.prev = groups, prev
 		}
@@ -110,8 +107,6 @@ type tableBase struct {
 	handover    *place.Handover
 	due         bool // a reservation or vacancy has ended
 	removedAt   map[core.NodeID]mono.Time
-	succession  *place.Succession
-	fillsEmpty  bool
 }
 
 func (w *World) tableBase(now mono.Time, id core.PoolID, hash core.Hash) tableBase {
@@ -155,27 +150,26 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 		want.Nodes = b.groups.keepDraining(conf, want.Nodes, b.prev)
 	}
 	if b.repeatsLast(&want) { // skip the build, which is slow and would delay probe results
-		return &plan{want, b.prev, b.last.restricted}, nil
+		return &plan{want, b.prev}, nil
 	}
 	t, err := ws.Build(b.prev, b.input(conf.ID, &want))
 	if err == nil && b.groups != nil {
 		t = b.groups.keepGroups(t)
 	}
-	return &plan{want, t, b.succession != nil}, err
+	return &plan{want, t}, err
 }
 
 // repeatsLast reports whether the last plan is in effect, and had the same input.
 func (b *tableBase) repeatsLast(want *core.Intent) bool {
 	last := &b.last
-	if last.table == nil || b.due || last.restricted && b.succession == nil {
+	if last.table == nil || b.due {
 		return false
 	}
 	return last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, want)
 }
 
 func (b *tableBase) input(id core.PoolID, want *core.Intent) place.Input {
-	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover, RemovedAt: b.removedAt,
-		Succession: b.succession, FillsEmpty: b.fillsEmpty}
+	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover, RemovedAt: b.removedAt}
 }
 
 // keepUnconfirmed adds the nodes of the current table that an unreachable member may still list.

@@ -28,13 +28,6 @@ func (p *Planner) Arrived() (some bool) {
 	return some && p.pool.Settings.Rebalances()
 }
 
-// ForgetArrivals ensures that no arrival so far starts a rebalance.
-func (p *Planner) ForgetArrivals() {
-	for _, n := range p.nodes {
-		n.arrived, n.recheck, n.joinedAt = false, false, 0
-	}
-}
-
 // observeWeight applies rule 1.
 func (p *Planner) observeWeight(n *node, old uint32) {
 	changed := n.weight > 0 && n.weight != old

@@ -24,7 +24,7 @@ const minRefill = 16
 // counts, and sending them to the leader each happen twice a second.
 const censusLag = 1500 * time.Millisecond
 
-func (p *Planner) moveEmptySlots(scope Scope) {
+func (p *Planner) moveEmptySlots() {
 	t := p.pool.Table
 	fallback := p.leastLoaded((*node).receives)
 	if fallback == nil {
@@ -55,7 +55,7 @@ func (p *Planner) moveEmptySlots(scope Scope) {
 			p.divert(slot, first, fallback)
 		}
 	}
-	if len(p.step.Slots) == 0 && !scope.NoRefill {
+	if len(p.step.Slots) == 0 {
 		p.refill(empty)
 	}
 }

@@ -20,8 +20,6 @@ import (
 type Scope struct {
 	Relieve bool // relieve nodes that are short of memory, and return displaced groups
 	Even    bool
-
-	NoRefill bool // a node that is short of empty slots gets none
 }
 
 // Next returns the next step, and whether the nodes are as even as the planner can make them. Call
@@ -40,7 +38,7 @@ func (p *Planner) Next(scope Scope) (step Step, even bool) {
 
 func (p *Planner) plan(scope Scope) (step Step, even bool) {
 	p.expireExceptions()
-	p.moveEmptySlots(scope)
+	p.moveEmptySlots()
 	p.step.SlotBits = p.growTo(scope)
 	if p.pool.Settings.WhenIdle {
 		return p.step, scope.Even

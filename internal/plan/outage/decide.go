@@ -15,13 +15,14 @@ import (
 //
 //  1. A refusal comes from the node's own machine, and counts at once.
 //  2. Silence counts once it has lasted for minSilence, and the node has missed a check that began after another
-//     node had responded (silence.go). Until then, it moves nothing.
+//     node had responded (silence.go). Until then, it moves nothing. After sessionGrace of repeated silences, each counts at once.
 //  3. Sessions leave as soon as a refusal or silence counts. After other failures, they leave when sessionGrace is over.
 //  4. Rooms stay while the node serves their connections, and then for the pool's grace.
 //  5. No grace runs while no other node could take over. When the first one returns, at least returnTime of it is left.
-//     A node that fails only its checks can take over from one that is down. For rooms, so can a fallback pool.
+//     Any node of a higher [Fitness] can take over. For rooms, so can a fallback pool.
 //  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
 //     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
+//     Whatever the verdict, the engine ends a connection that its machine has long stopped acknowledging.
 
 const (
 	// sessionGrace is how long a node may fail before its sessions move, which logs their users out. It equals the

@@ -20,14 +20,26 @@ const (
 
 func (s Symptom) isUnanswered() bool { return s == Silence || s == Hang }
 
+// Fitness ranks nodes by how far their checks get. A failing node loses its state only to a fitter one.
+type Fitness uint8
+
+const (
+	Down     Fitness = iota // refuses connections, or is silent
+	Connects                // accepts connections, but is too slow for its checks or hangs
+	Responds                // fails by its responses, or has yet to return to service
+	InService
+)
+
 // Record holds the evidence about one node's outage. It is kept apart from the node's health, because an ejection may
 // outlast its cause, or end while the cause remains. The zero value is a node that works.
 type Record struct {
 	failures     run // of checks and requests, with any symptom
 	missedChecks run // without a response
+	lapses       run // silences with only short gaps between them
 	silence      silence
 	agreement    agreement
 	passedAt     mono.Time     // of the last check, if it passed
+	reachedAt    mono.Time     // the earliest time at which the last check that connected can have done so
 	comparedAt   mono.Time     // of the last call of Compare
 	paused       time.Duration // the part of failures during which no other node could take over
 
@@ -54,6 +66,12 @@ type Observation struct {
 // the check uses their port.
 func (r *Record) NoteCheck(o Observation, usesTrafficPort bool) {
 	r.passedAt = 0
+	switch o.Symptom {
+	case None, Errors:
+		r.reachedAt = o.At
+	case Hang:
+		r.reachedAt = o.At.Add(-o.Timeout)
+	}
 	if o.Symptom.isUnanswered() {
 		r.missedChecks.extend(o.At)
 	} else {
@@ -94,6 +112,9 @@ func (r *Record) fail(o Observation) {
 		r.end()
 	}
 	r.failures.extend(o.At)
+	if o.Symptom == Silence && o.Unhealthy {
+		r.noteLapse(o.At)
+	}
 	if r.symptom != Refusal || o.Symptom != Silence { // a machine that shuts down refuses first
 		r.symptom = o.Symptom
 	}
@@ -116,6 +137,7 @@ func (r *Record) end() {
 // Findings sums up the reports of all balancers on a node that none of them reaches.
 type Findings struct {
 	Responds bool // its machine responds to some balancer
+	Connects bool // it accepts the connections of some balancer
 	Counts   bool // some balancer's report is more than silence that does not count yet
 	Serving  bool // some balancer has live connections to it
 }
@@ -162,25 +184,41 @@ func (r *Record) pauseGraces(now mono.Time) {
 // HasFailedForAll reports whether the balancers agree on the node's failure.
 func (r *Record) HasFailedForAll() bool { return r.agreement.holds }
 
-// RespondsToSome reports whether the node has failed for all balancers, although its machine responds to one.
-func (r *Record) RespondsToSome() bool { return r.agreement.holds && r.agreement.Responds }
-
 // IsDown reports whether the node refuses this balancer's connections, or is silent.
 func (r *Record) IsDown() bool { return r.symptom == Refusal || r.symptom == Silence }
 
-// IsDownForAll reports whether the node refuses connections, or responds to no balancer.
-func (r *Record) IsDownForAll() bool { return r.lastCheck == Refusal || !r.RespondsToSome() }
+// Fitness returns the fitness of a node that is not in service, as this balancer finds it.
+func (r *Record) Fitness() Fitness {
+	switch {
+	case r.IsDown():
+		return Down
+	case r.lastCheck == Hang:
+		return Connects
+	}
+	return Responds
+}
+
+// AgreedFitness is like Fitness, but uses the reports of all balancers once they agree on the failure.
+func (r *Record) AgreedFitness() Fitness {
+	switch a := &r.agreement; {
+	case !a.holds:
+		return r.Fitness()
+	case !a.Connects:
+		return Down
+	case !a.Responds:
+		return Connects
+	}
+	return Responds
+}
 
 // RejectsChecks reports whether the last check has failed although the node's machine responded.
 func (r *Record) RejectsChecks() bool { return r.lastCheck == Errors || r.lastCheck == Refusal }
 
-// FailedOnlyCheckAt returns the time of the last check if that has had a bad response while requests succeed, and otherwise 0.
-func (r *Record) FailedOnlyCheckAt() mono.Time {
-	if r.lastCheck != Errors || r.lastRequests != None {
-		return 0
-	}
-	return r.failures.last
-}
+// RejectsRequests reports whether the node's last requests have had errors, and slowness does not explain that.
+func (r *Record) RejectsRequests() bool { return r.lastRequests == Errors && r.lastCheck != Hang }
+
+// ReachedAt returns when a check last connected to the node, or 0.
+func (r *Record) ReachedAt() mono.Time { return r.reachedAt }
 
 // PassedAt returns the time of the last check if it passed, and otherwise 0.
 func (r *Record) PassedAt() mono.Time { return r.passedAt }

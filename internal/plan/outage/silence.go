@@ -9,13 +9,15 @@ import (
 
 // Silence alone does not show whose fault it is. The node may be dead, but it may also pause for a live migration, or
 // this balancer's own link may be down. So silence counts against the node only if it lasts, and has a witness:
-// another node that responds meanwhile.
+// another node that accepts a connection meanwhile. The silences of a node that flaps add up.
 
 const (
 	// minSilence is the length of a silence that moves nothing.
 	minSilence = 3 * time.Second
 	// returnTime is how long after the first node the others may return from a common outage.
 	returnTime = 10 * time.Second
+	// maxLapseGap is how long a node must work before its next silence begins anew.
+	maxLapseGap = 15 * time.Second
 	// noticeTime is how long a balancer usually waits before it notices silence.
 	noticeTime = time.Second
 )
@@ -71,6 +73,9 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 	if others.Absent {
 		r.pauseGraces(now)
 	}
+	if others.Absent || others.allSilent { // the network may be flapping
+		r.lapses = run{}
+	}
 	r.comparedAt = now
 	s := &r.silence
 	switch {
@@ -84,7 +89,7 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 		s.witnessedAt = 0
 	default:
 		s.witnessedAt = cmp.Or(s.witnessedAt, now)
-		s.counts = s.counts || s.last >= s.deadline(others)
+		s.counts = s.counts || s.last >= s.deadline(others) || r.flaps(now)
 	}
 	// A node that responds to some requests, but not to its checks, never has a long silence.
 	if s.counts || r.doubt == inDoubt && r.hasFailedFor(sessionGrace, others) {
@@ -101,6 +106,19 @@ func (s *silence) deadline(others *Others) mono.Time {
 	return deadline
 }
 
+func (r *Record) noteLapse(now mono.Time) {
+	if now.Sub(r.lapses.last) > maxLapseGap {
+		r.lapses = run{}
+	}
+	r.lapses.extend(now)
+}
+
+// flaps reports whether the node has kept falling silent for a whole grace, whatever it did in between.
+func (r *Record) flaps(now mono.Time) bool {
+	isLong := r.lapses.last.Sub(r.lapses.first) >= sessionGrace
+	return isLong && now.Sub(r.lapses.last) <= maxLapseGap
+}
+
 func (r *Record) forgetWitness() {
 	r.silence.witnessedAt = 0
 	r.silence.counts = false
@@ -112,6 +130,7 @@ func (r *Record) NoteRelayed(now mono.Time) {
 	if r.silence.first != 0 {
 		r.silence.first = max(r.silence.first, now.Add(-noticeTime))
 		r.failures = run{now, now}
+		r.lapses = run{}
 		r.paused = 0
 		r.forgetWitness()
 	}

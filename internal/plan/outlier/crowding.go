@@ -87,6 +87,7 @@ type errorRun struct {
 	took        time.Duration // until the last error
 	paced       bool          // see Node.Paced
 	left        core.KeySet   // sessions that have failed here, and moved to another node
+	sessions    *core.KeyList // the latest sessions that have had these errors
 }
 
 func (r *errorRun) add(now mono.Time, took time.Duration) {

@@ -119,6 +119,9 @@ func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 		return
 	}
 	key.errorAt = n
+	if p.KeysStay {
+		n.errorRun.sessions = n.errorRun.sessions.With(s.Key)
+	}
 	source := core.KeySetOf(core.KeyHash(s.Key))
 	n.failedKeys |= source
 	if key.servedBy == 0 {

@@ -124,9 +124,15 @@ func (n *Node) Steady() bool {
 // FailsAlone reports whether the node's errors stand out from those of the other nodes.
 func (n *Node) FailsAlone() bool { return n.failing }
 
-// idleAfter is the length of a run of errors after which the sessions that a node served before it no longer excuse the
-// node. It equals their grace.
-const idleAfter = 30 * time.Second
+// FailingSessions returns the sessions that have had a node's consecutive errors, or nil unless there are several, with Burst errors.
+func (p *Pool) FailingSessions(n *Node) *core.KeyList {
+	run := &n.errorRun
+	isBurst := p.Burst > 0 && run.count >= p.Burst
+	if !isBurst || n.sources.Len() < 2 {
+		return nil
+	}
+	return run.sessions
+}
 
 // AtFault reports whether a node's consecutive errors are its own fault. Without a comparison with other
 // nodes, that takes Burst sources of errors, or more than the keys that it spares. A single source suffices
@@ -138,8 +144,7 @@ func (p *Pool) AtFault(n *Node) bool {
 		return true
 	case sources > 1:
 		spared := n.served.all() &^ (n.failedKeys | n.errorRun.left)
-		sparedAreIdle := p.KeysStay && n.errorRun.last.Sub(n.errorRun.first) >= idleAfter
-		return sources >= p.Burst || sources > spared.Len() || sparedAreIdle
+		return sources >= p.Burst || sources > spared.Len()
 	}
 	return n.failedKeys.Len() == 1 && p.served.all()&^n.failedKeys == 0
 }

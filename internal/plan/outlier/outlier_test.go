@@ -470,19 +470,20 @@ func TestSessionsThatHaveLeftDoNotExcuseTheirFormerNode(t *testing.T) {
 	}
 }
 
-func TestIdleSessionsExcuseANodeOnlyDuringTheGrace(t *testing.T) {
-	for _, keysStay := range []bool{true, false} {
-		f := newFarm(1, 0)
-		f.KeysStay = keysStay
-		f.respond(0, core.Succeeded, 1, 1, 2, 3, 4, 5, 6, 7, 8)
-		for began := f.now; f.now.Sub(began) < 35*time.Second; f.tick() {
-			f.respond(0, core.Failed, 1, 7, 8)
-			if after := f.now.Sub(began); after < 29*time.Second && f.AtFault(f.nodes[0]) {
-				t.Fatalf("KeysStay %t: AtFault() = true after %v, want false", keysStay, after)
-			}
-		}
-		if got := f.AtFault(f.nodes[0]); got != keysStay {
-			t.Errorf("KeysStay %t: AtFault() = %t after 35 s, want %[1]t", keysStay, got)
-		}
+func TestFewFailingSessionsAreNamedAndDoNotConvictTheirNode(t *testing.T) {
+	f := newFarm(1, 0)
+	f.KeysStay = true
+	n := f.nodes[0]
+	f.respond(0, core.Succeeded, 1, 1, 2, 3, 4, 5, 6, 7, 8)
+	for began := f.now; f.now.Sub(began) < 35*time.Second; f.tick() {
+		f.respond(0, core.Failed, 1, 7, 8)
+	}
+	if keys := f.FailingSessions(n); f.AtFault(n) || !keys.Has(7) || !keys.Has(8) || keys.Has(1) {
+		t.Errorf("AtFault() = %t and FailingSessions() = %v, want false and the keys 7 and 8", f.AtFault(n), keys)
+	}
+	f.respond(0, core.Succeeded, 1, 1)
+	f.tick()
+	if keys := f.FailingSessions(n); keys != nil {
+		t.Errorf("FailingSessions() = %v after a good response, want nil", keys)
 	}
 }

@@ -137,3 +137,11 @@ func (d *draft) lend(prev *core.Table, v *Vacancy) {
 		}
 	}
 }
+
+func (d *draft) takeVacancy(ref core.NodeRef, v *Vacancy) {
+	for slot := range v.Slots(d.bits) {
+		if d.homes[slot] != ref {
+			d.changeHome(slot, ref)
+		}
+	}
+}

@@ -37,9 +37,6 @@ type Input struct {
 	KeepSlots bool      // no slot moves unless a node's weight has changed
 	PeakNodes int       // the table has enough slots for at least this many nodes
 
-	Succession *Succession // may be nil; takes precedence over Handover
-	FillsEmpty bool        // an open node without slots gets its share, even if a pool with owners is unchanged
-
 	// RemovedAt orders the removed nodes of the previous table. Those that it lacks are the oldest.
 	RemovedAt map[core.NodeID]mono.Time
 }
@@ -88,7 +85,7 @@ type Workspace struct {
 //   - drains, down nodes, pins and policy changes move no slots.
 //
 // In every table, a node is the first home of at most 1.05 times its share of slots, rounded up,
-// plus one, unless [Move] gave it more or a [Handover] or [Succession] is under way.
+// plus one, unless [Move] gave it more or a [Handover] is under way.
 //
 // A removed node stays in the roster without a weight, and has the same NodeRef if it returns. Beyond
 // [core.MinRemovedNodes], a new node takes the NodeRef of the one that was removed first. No other
@@ -142,12 +139,7 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 		d.buildFirst()
 	case !d.inherit(prev, changed):
 		d.buildFirst()
-		if in.Succession != nil && len(d.nodes) > 0 {
-			d.succeed(prev, in.Succession)
-		}
-	case in.Succession != nil && !reweighs(prev, t, changed):
-		d.succeed(prev, in.Succession)
-	case len(changed) > 0, in.FillsEmpty && d.hasEmptyNode(), !in.KeepSlots && (in.Policy.Owner == core.Shared || reopens(prev, t)):
+	case len(changed) > 0, !in.KeepSlots && (in.Policy.Owner == core.Shared || reopens(prev, t)):
 		// Skipped in an exclusive pool whose nodes are unchanged, to preserve the effects of Move.
 		if in.Handover != nil && in.Policy.Owner == core.Shared {
 			d.handOver(prev, in.Handover)

@@ -36,6 +36,8 @@ type Kernel interface {
 	LocalAddr(fd int32) netip.AddrPort // zero for a Unix socket
 	// Unacked reports whether the remote host has stopped acknowledging data. See package ack.
 	Unacked(fd int32, reported bool) bool
+	// Silence returns for how long the host of a dialed connection has not acknowledged anything; see package ack.
+	Silence(fd int32) time.Duration
 
 	Recv(fd int32, b []byte) (int, syscall.Errno)
 	Send(fd int32, b []byte) (int, syscall.Errno)

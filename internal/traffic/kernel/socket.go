@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/traffic/ack"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -38,6 +40,10 @@ func (socketOptions) SetKeepAlive(fd int32, idle time.Duration) {
 	}
 	setsockopt(int(fd), unix.IPPROTO_TCP, tcpKeepIdle, int32(idle/time.Second))
 	setsockopt(int(fd), unix.IPPROTO_TCP, tcpKeepInterval, int32(min(idle, maxKeepInterval)/time.Second))
+}
+
+func (socketOptions) Silence(fd int32) time.Duration {
+	return ack.Silence(int(fd), keepIdle*time.Second)
 }
 
 func (socketOptions) LimitUnsent(fd int32, bytes int) {

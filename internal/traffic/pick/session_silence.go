@@ -5,7 +5,7 @@ import (
 	"roost/internal/core/mono"
 )
 
-// A request never takes its session from a silent node. It waits until the node responds, or until the control plane has
+// A request never takes its session or its room from a silent node. It waits until the node responds, or until the control plane has
 // found that the fault is the node's own:
 //
 //   - An attempt that is under way goes on, because the kernel keeps retransmitting. But that gives the control plane
@@ -56,3 +56,6 @@ func keeperOf(p *core.PoolView, a *core.Attempt) *core.NodeView {
 func needsEvidence(p *core.PoolView, n *core.NodeView, now mono.Time) bool {
 	return n.InGrace && n.Via == nil && !n.InBackoff(now) && p.ActiveNodes > 0
 }
+
+// AwaitsSilentNode reports whether the request waits to try the silent node of its session or room again.
+func (r *Request) AwaitsSilentNode() bool { return r.own == awaitsSilent }

@@ -35,6 +35,7 @@
 //     dismissNow resets the tunnel instead if a message is incomplete.
 //   - evict resets the tunnels of a node that is lost. For a node that is cut, it starts a move if
 //     the key has another owner, and then calls shutdownTunnel.
+//   - endSilentConns resets the tunnels to a machine that acknowledges nothing.
 //   - shutdownTunnel half-closes both sides, and resets them if they have not closed after cutGrace.
 //   - abortTunnel resets at once: at the shutdown deadline, when a listener or loop is stopped, and
 //     after a recovered panic.

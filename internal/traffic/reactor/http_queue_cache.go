@@ -73,34 +73,3 @@ func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot co
 	}
 	return cmp.Or(best, last), slot
 }
-
-// evictAmong is the number of newest requests that a full queue searches for a key that floods it.
-const evictAmong = 32
-
-// evictFor makes room for an exchange in its full queue, by refusing the newest request of a key that dominates
-// the pool. It reports whether there was one.
-func (l *loop) evictFor(ex *exchange) bool {
-	p := ex.Pool
-	if p.WaitsForNodes() || admit.RefusedFirst(p, ex.KeyHash(), l.now) {
-		return false
-	}
-	var victim *queued
-	l.lockQueues(func() {
-		if q := l.engine.queues.of[p.Live]; q != nil {
-			for _, e := range slices.Backward(q.entries[max(len(q.entries)-evictAmong, 0):]) {
-				if !e.evicted && !e.pending && admit.RefusedFirst(p, e.key, l.now) {
-					admit.GaveWay(p, e.key, l.now)
-					e.evicted = true
-					victim = e
-					return
-				}
-			}
-		}
-	})
-	return victim != nil && victim.loop.post(func(l *loop) {
-		if ex := victim.ex; ex != nil {
-			defer l.recoverPanic(ex.client)
-			l.sendLocalReply(ex, ex.Refused(l.dequeue(ex)))
-		}
-	})
-}

@@ -62,6 +62,7 @@ type fakeFD struct {
 	aborted      bool
 	closed       bool
 	connecting   bool
+	silence      time.Duration
 	connectErrno syscall.Errno
 
 	// The calls of kernel.Buffers, which have no effect.
@@ -290,6 +291,8 @@ func (k *fakeKernel) Unacked(fd int32, _ bool) bool {
 	}
 	return k.oneIn(3)
 }
+
+func (k *fakeKernel) Silence(fd int32) time.Duration { return k.at(fd).silence }
 
 func (k *fakeKernel) SocketError(fd int32) syscall.Errno {
 	f := k.at(fd)

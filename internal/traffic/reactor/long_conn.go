@@ -19,6 +19,7 @@ type longList struct {
 	keys []core.KeyHash
 	hash core.Hash // hash function used for keys
 
+	examined int       // index of the connection that endSilentConns has examined last
 	replaced mono.Time // Live.Replaced, if evictReplaced has seen all of conns
 }
 

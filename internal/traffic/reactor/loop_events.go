@@ -179,7 +179,10 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
 	case l.horizon.at < ex.headDeadline:
-		l.retryIfUnacked(ex, false)
+		ex.Attempt.Live.NoteOpenRequest(ex.node.created, l.now)
+		if !l.failIfSilent(ex) {
+			l.retryIfUnacked(ex, false)
+		}
 	default:
 		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
 	}
@@ -256,6 +259,7 @@ func (l *loop) housekeeping() {
 	if l.now.Sub(l.lastEviction) >= evictEvery {
 		l.lastEviction = l.now
 		l.evict(snapshot)
+		l.endSilentConns()
 		l.retryUnreachable(snapshot)
 	}
 }

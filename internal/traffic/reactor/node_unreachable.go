@@ -9,7 +9,8 @@ import (
 
 // A node that does not respond may be either busy or unreachable. TCP can tell the difference,
 // because a host acknowledges data promptly however busy its programs are. A request that is
-// waiting on an unreachable node is retried elsewhere if that is allowed, and otherwise keeps waiting.
+// waiting on an unreachable node is retried elsewhere if that is allowed, and otherwise keeps waiting
+// until node_silence.go gives its connection up.
 // An HTTP/2 request cannot be withdrawn, so only GET and HEAD are retried there. These retries need no
 // budget, because they cannot overload an unreachable node.
 //

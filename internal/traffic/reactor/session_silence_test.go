@@ -10,6 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/choices"
+	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/proxy"
@@ -133,7 +134,8 @@ func TestLimitsOfTheWaitForASilentOwner(t *testing.T) {
 	}{
 		"the owner keeps its rooms after the verdict": {1, core.FullHold, 5 * time.Second, 5 * time.Second},
 		"no verdict":          {1, core.FullHold, time.Hour, proxy.SessionWait},
-		"a shorter hold time": {1, time.Second, time.Hour, time.Second},
+		"a shorter hold time": {1, time.Second, time.Hour, proxy.SessionWait / 3},
+		"nearly the full one": {1, core.FullHold - time.Millisecond, time.Hour, proxy.SessionWait},
 		"no other node":       {2, core.FullHold, time.Hour, core.FullHold},
 	} {
 		s := newTestLoop(t, nil, oneNode, otherNode)
@@ -164,14 +166,16 @@ func TestLimitsOfTheWaitForASilentOwner(t *testing.T) {
 	}
 }
 
-func TestRoomTriesItsOwnerOnceMoreAfterSilence(t *testing.T) {
+func TestRoomTriesItsOwnerAgainAfterSilence(t *testing.T) {
 	for _, c := range []struct {
 		errno   syscall.Errno
 		holdFor time.Duration
 		dials   int
 	}{
 		{syscall.EHOSTUNREACH, core.FullHold, 2},
-		{syscall.EHOSTUNREACH, time.Second, 1},
+		{syscall.EHOSTUNREACH, core.FullHold - time.Millisecond, 2},
+		{syscall.EHOSTUNREACH, time.Second, 2},
+		{syscall.EHOSTUNREACH, 0, 1},
 		{syscall.ECONNREFUSED, core.FullHold, 1},
 	} {
 		s := newTestLoop(t, nil, oneNode)
@@ -182,6 +186,38 @@ func TestRoomTriesItsOwnerOnceMoreAfterSilence(t *testing.T) {
 		s.run(time.Minute, nil)
 		if len(s.dialled) != c.dials || len(s.records) != 1 {
 			t.Errorf("%v with hold_for %v: %d dials and %d finished requests, want %d and 1", c.errno, c.holdFor, len(s.dialled), len(s.records), c.dials)
+		}
+	}
+}
+
+func TestOneNodeCannotTakeTheWholeQueue(t *testing.T) {
+	s := newLoopWithSession(t, func(set *setup) {
+		set.pool.MaxInFlight = 1
+		set.pool.QueueLen = 12
+		set.pool.QueueTimeout = time.Minute
+	}, oneNode, otherNode)
+	pool := &s.snap.Load().Pools[0]
+	pick.Bind(pool, pool.Table.Hash.Sum([]byte("/other")), 1, mono.Of(s.kernel.now))
+	s.clients(13, getRequest)
+	for i := range 4 {
+		if c := s.client(1<<20, "GET /other HTTP/1.1\r\nHost: h\r\n\r\n"); len(c.out) > 0 {
+			t.Errorf("request %d for the other node got %.20q, want it to wait", i, c.out)
+		}
+	}
+	if waiting := pool.Live.Waiting.Load(); waiting != 12 || len(s.records) != 3 {
+		t.Errorf("%d requests wait and %d were refused, want 12 and 3", waiting, len(s.records))
+	}
+}
+
+func TestOnlyADismissedSessionLeavesItsNode(t *testing.T) {
+	for key, want := range map[string]int64{"/k": 0, "/other": 1} {
+		s := newLoopWithSession(t, func(*setup) {}, oneNode, otherNode)
+		s.changePool(func(p *core.PoolView) {
+			p.Nodes[0].Dismissed = &core.KeyList{keyload.Tag(p.Table.Hash.Sum([]byte(key)))}
+		})
+		s.client(1<<20, getRequest)
+		if got := s.live().InFlight.Load(); got != want {
+			t.Errorf("with %s dismissed, the node of /k has %d requests, want %d", key, got, want)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 //  1. A response stands, unless it is a 503.
 //  2. Nothing is retried once the client has a part of the response, and early data never is.
 //  3. In an outage, the request goes on to the next node or waits for one (outage.go). That uses no try.
-//     If the node of its session is silent, it waits for that one.
+//     If the node of its session or room is silent, it waits for that one.
 //  4. After a busy response, the request goes to another node, unless it is bound to this one.
 //  5. After a fault, it depends on how far the request got; see afterFault.
 //
@@ -25,7 +25,7 @@ type Facts struct {
 	Replay      core.Replay
 	Kind        core.RequestKind
 	Session     bool   // the request belongs to a session, which another node does not have
-	AtOwnNode   bool   // the attempt went to the node that has that session
+	AtOwnNode   bool   // the attempt went to the node that has that session, or to the owner of its room
 	PeerRefused bool   // a node has refused the peer that relayed the request
 	Excused     bool   // the client has caused the failure, which therefore says nothing about the node
 	Others      Others // needed only after a busy response

@@ -321,6 +321,15 @@ func (n *network) Unacked(fd int32, _ bool) bool {
 	return s.lostAt > 0 && n.now-s.lostAt > firstRetransmission
 }
 
+// Silence is not called by releases up to 0.8.0.
+func (n *network) Silence(fd int32) time.Duration {
+	s := n.sockets[fd]
+	if s.lostAt == 0 {
+		return 0
+	}
+	return time.Duration((n.now - s.lostAt) * float64(time.Second))
+}
+
 func (n *network) Listen(fd int32, t kernel.Token) syscall.Errno { return n.Watch(fd, t) }
 func (n *network) SocketError(fd int32) syscall.Errno            { return n.sockets[fd].errno }
 func (n *network) Abort(fd int32)                                { n.Close(fd) }
