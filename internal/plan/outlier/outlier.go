@@ -103,7 +103,7 @@ type Node struct {
 
 	observed
 	scores    [2]score
-	keyTrials [len(core.AvoidedKeys{})]keyTrial
+	keyTrials *keyTrials // nil until the first one, which most nodes never have
 	slowTrial slowTrial
 }
 

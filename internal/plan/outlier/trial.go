@@ -30,6 +30,9 @@ type keyTrial struct {
 	errors bool  // the key had errors, which have yet to count against the node
 }
 
+// keyTrials has a place for each key that a node may avoid.
+type keyTrials [len(core.AvoidedKeys{})]keyTrial
+
 // noteUnanswered records a request that has failed, or has waited in vain.
 func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now mono.Time) {
 	n.unanswered += (1 - n.unanswered) / recentRequests
@@ -39,6 +42,9 @@ func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now mono.Time) {
 	if i := key.trialOutside(n, s.Key); i >= 0 {
 		key.triedFrom.avoids[i] = 0 // it fails here too
 		return
+	}
+	if n.keyTrials == nil {
+		n.keyTrials = &keyTrials{}
 	}
 	free := slices.IndexFunc(n.keyTrials[:], func(t keyTrial) bool { return now >= t.until })
 	if free < 0 || free > 0 && s.Result == core.Failed {
@@ -62,7 +68,7 @@ func (n *Node) needsKeyTrial(key *keyFacts, last core.Result) bool {
 
 // trialOutside returns the index of the key's trial at triedFrom, or -1 if it has none or n is that node.
 func (key *keyFacts) trialOutside(n *Node, tag keyload.Tag) int {
-	if key.triedFrom == nil || key.triedFrom == n {
+	if tag == 0 || key.triedFrom == nil || key.triedFrom == n {
 		return -1
 	}
 	return slices.Index(key.triedFrom.avoids[:], tag)
@@ -80,6 +86,9 @@ func (p *Pool) passKeyTrial(n *Node, trial int) {
 }
 
 func (n *Node) expireKeyTrials(now mono.Time) {
+	if n.keyTrials == nil {
+		return
+	}
 	for i, t := range n.keyTrials {
 		if now >= t.until {
 			n.avoids[i] = 0
