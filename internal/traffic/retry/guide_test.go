@@ -15,6 +15,7 @@ var guideRows = map[string][]string{
 	"the connection is refused or times out, or TLS fails": {"refused", "silent", "tls"},
 	"the node's machine does not acknowledge":              {"unacked"},
 	"the connection breaks before the response":            {"drop", "stale"},
+	"the machine dies while the request waits":             {"died"},
 	"no response within":                                   {"timeout"},
 	"503 with `Retry-After`":                               {"busy"},
 	"any other status":                                     {"200", "500", "503"},
@@ -60,6 +61,12 @@ func checkCell(t *testing.T, cell, outcome string, idempotent bool) {
 				t.Errorf("%s, idempotent %t: the request may be sent again, but the guide has %q", outcome, idempotent, statement)
 			}
 			continue
+		}
+		if outcome == "died" { // the engine reports a timeout unless the request may be sent again
+			outcome = "unacked"
+			if _, forbidden := retry.ForbidsResend(r.Pool, r.Replay, true); forbidden {
+				outcome = "timeout"
+			}
 		}
 		if second {
 			r.attempt(1, outcome)
