@@ -88,7 +88,7 @@ func Catalog() []Description {
 			"A node failed its health checks, or was ejected for errors.",
 			"Check its program. If that works, compare its response with the pool's `health` settings."},
 		{"groups_waiting", "warn",
-			"A node has failed, and its groups wait for it during `moves.grace`.",
+			"A node has failed, is not ready or is no longer listed, and its groups wait for it during `moves.grace`.",
 			"Restart it, or move them now with `roost nodes down NODE`."},
 		{"node_full", "warn",
 			"A node is short of memory, or fails its checks while it still serves connections. It gets no new groups.",
