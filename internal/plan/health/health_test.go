@@ -129,6 +129,10 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 		p := health.Passive{LastReason: reason, AtFault: true}
 		for _, w := range words[2:] {
 			name, value, _ := strings.Cut(w, "=")
+			if name == "last" {
+				p.IsLast = true
+				continue
+			}
 			if name == "spared" {
 				p.AtFault = false
 				continue

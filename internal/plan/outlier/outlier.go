@@ -49,8 +49,8 @@ const (
 	maxDoublings = 5
 
 	stepEvery = time.Second
-	// blindStep is the time after which a share rises without evidence.
-	blindStep = 10 * time.Second
+	// blindStep is the time after which a share rises without evidence. Four steps restore it.
+	blindStep = 5 * time.Second
 	// A suspect's share falls while its lag exceeds that of the others by fallsAbove, and rises below risesBelow.
 	fallsAbove = 1
 	risesBelow = 0.6

@@ -263,8 +263,8 @@ func TestSuspectWithoutRequestsReturns(t *testing.T) {
 	for !f.nodes[0].Steady() {
 		f.tick()
 	}
-	if took := f.now.Sub(began); took < 30*time.Second || took > 42*time.Second {
-		t.Errorf("the node had its full share after %v, want four steps of 10 s", took)
+	if took := f.now.Sub(began); took < 15*time.Second || took > 22*time.Second {
+		t.Errorf("the node had its full share after %v, want four steps of 5 s", took)
 	}
 }
 
