@@ -289,9 +289,15 @@ func TestDoubtLastsUntilSilenceCountsOrEnds(t *testing.T) {
 			l.check(3, Silence)
 			l.commonOutage(Silence)
 		}, state{inDoubt: true, needsChecks: true, needsWitness: true}},
-		{"after a whole grace without a witness", func(l *timeline) {
+		{"after a whole grace in which all were silent", func(l *timeline) {
 			l.othersAreSilent = true
 			l.check(30, Silence)
+		}, state{inDoubt: true, needsChecks: true, needsWitness: true}},
+		{"after a whole grace of missed checks between good responses", func(l *timeline) {
+			for range 30 {
+				l.NoteRequests(Observation{At: l.Now})
+				l.check(1, Silence)
+			}
 		}, state{needsChecks: true, needsWitness: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -70,10 +70,8 @@ const (
 
 // Compare decides whether the node's silence counts, and whether its grace runs. Call it after each observation, and after each change of the others.
 func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
-	if others.Absent {
+	if others.Absent || others.allSilent { // the network may be at fault
 		r.pauseGraces(now)
-	}
-	if others.Absent || others.allSilent { // the network may be flapping
 		r.lapses = run{}
 	}
 	r.comparedAt = now
