@@ -10,6 +10,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/moves"
+	"roost/internal/plan/outage"
 	"roost/internal/plan/place"
 )
 
@@ -122,6 +123,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 		}
 		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: statusOfRooms(n.rooms),
 			Outlier: n.outlier.Suspect(),
+			Absent:  n.outage.HasFailedForAll() && n.outage.AgreedFitness() == outage.Down,
 			Doubted: !n.listed || n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)

@@ -307,6 +307,9 @@ func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (start
 	if state == was {
 		return starts
 	}
+	if p.mover != nil && was >= core.AdminDraining {
+		p.mover.NoteDrainEnded(now, c.ID)
+	}
 	attrs := append(n.logAttrs(p), slog.String("admin_state", state.String()))
 	if n.hold != nil {
 		if attrs = append(attrs, slog.String("cause", n.hold.Cause)); n.hold.Deadline != nil {

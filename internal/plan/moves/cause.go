@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // tableLag is how long after a drain or failure has ended its last step may still arrive.
@@ -43,6 +44,14 @@ func (p *Planner) observeOutage(n *node) {
 		return
 	}
 	n.outageAt = p.now
+}
+
+// NoteDrainEnded records the end of a node's drain. A short one can move groups between two calls of Observe.
+func (p *Planner) NoteDrainEnded(now mono.Time, id core.NodeID) {
+	if n := p.byID[id]; n != nil {
+		n.outage = Drain
+		n.outageAt = now
+	}
 }
 
 // causeOf infers the cause of a move from the state of the nodes, because the table does not record

@@ -17,7 +17,7 @@ import (
 // Keep returns the step that keeps groups on their current nodes in next, a table built from the
 // observed one. Only empty slots therefore go to a new node immediately. If next is the observed
 // table itself, the step records the successors of dead and closed nodes as owners, so that the
-// groups later return in steps.
+// groups later return in steps. A successor that is absent itself is recorded once it is back.
 func (p *Planner) Keep(next *core.Table) Step {
 	step, t := Step{Slots: map[uint32]core.NodeRef{}, Keys: map[core.KeyHash]core.NodeRef{}}, p.pool.Table
 	if next.Hash != t.Hash {
@@ -32,7 +32,8 @@ func (p *Planner) Keep(next *core.Table) Step {
 	}
 	halvings := next.SlotBits - t.SlotBits
 	p.eachOccupied(dead, func(u *unit, n *node) {
-		if !next.Roster[n.ref].IsOpen() {
+		mayLoseThemToo := next == t && n.Absent
+		if mayLoseThemToo || !next.Roster[n.ref].IsOpen() {
 			return
 		}
 		if u.key != 0 {

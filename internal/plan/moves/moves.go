@@ -31,6 +31,7 @@ type Pool struct {
 type Node struct {
 	Draining bool
 	Doubted  bool    // some balancer finds the node degraded or unhealthy
+	Absent   bool    // no balancer can connect to the node, though it may keep its groups
 	Outlier  bool    // the node serves its keys badly; it keeps its groups, and gets no new ones
 	Memory   float64 // fraction of memory in use; 0 if not reported
 	// Unhealthy is set if the node has failed for all balancers but keeps its groups. See
