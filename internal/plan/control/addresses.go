@@ -59,7 +59,7 @@ func (w *World) installHeld(now mono.Time) {
 	}
 	c.held = nil
 	w.install(h.manifest, h.tables)
-	c.awaitAuthor(now)
+	c.noteAuthor(now)
 	w.rebuildWithSameInputs(now)
 }
 

@@ -17,7 +17,34 @@ func (c *clusterState) leads(now mono.Time) bool {
 	if c.lacksFirstTables() && len(c.balancers) == 1 {
 		return false
 	}
-	return len(c.newerPeers()) == 0 && c.leader() == c.self.ID && c.peersSynced(now)
+	return len(c.newerPeers()) == 0 && c.leader() == c.self.ID && !c.awaitsAuthor(now) && c.peersSynced(now)
+}
+
+// noteAuthor follows the arrival of a manifest, and records whether it has come from the other side of a partition.
+func (c *clusterState) noteAuthor(now mono.Time) {
+	isAuthor := func(id core.MemberID) bool { return c.peers[id].member.Incarnation == c.manifest.Epoch.Leader }
+	wasMissed := c.isVoter(c.self.ID) && slices.Contains(c.manifest.Unreachable, c.self.ID)
+	c.missedAuthorAt = 0
+	if (wasMissed || c.condition.StoreFails) && !slices.ContainsFunc(c.balancers, isAuthor) {
+		c.missedAuthorAt = now
+	}
+}
+
+// awaitsAuthor reports whether the unreachable author of the manifest probably still leads. Two leaders would undo each
+// other's tables until they have exchanged their lists. A manifest that came through a peer shows that the partition is healing.
+// One that came through the store does not, so a minority waits longer.
+func (c *clusterState) awaitsAuthor(now mono.Time) bool {
+	if c.missedAuthorAt == 0 {
+		return false
+	}
+	until := c.missedAuthorAt.Add(syncTimeout)
+	if c.hasStore() && !c.hasMajority() {
+		until = c.missedAuthorAt.Add(freezeTimeout)
+	}
+	if now < until {
+		c.setTimer(until)
+	}
+	return now < until
 }
 
 func (c *clusterState) mayPropose(now mono.Time) bool {

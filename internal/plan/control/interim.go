@@ -48,20 +48,10 @@ func (c *clusterState) isInterimLeader(now mono.Time) bool {
 		return c.holdsLease() && !c.awaitsHandBack(now)
 	case c.peerThat(reportsLease) != "" || c.isRejoining(now):
 		return false
-	case now < c.meetAuthorBy:
-		c.setTimer(c.meetAuthorBy)
+	case c.awaitsAuthor(now):
 		return false
 	}
 	return c.leader() == c.self.ID && !c.missesOlderRelease()
-}
-
-// awaitAuthor follows the arrival of a manifest. If its author is unreachable, a partition is probably healing, and the
-// author still leads. Both would undo each other's tables until they have exchanged their lists.
-func (c *clusterState) awaitAuthor(now mono.Time) {
-	isAuthor := func(id core.MemberID) bool { return c.peers[id].member.Incarnation == c.manifest.Epoch.Leader }
-	if c.condition.StoreFails && !slices.ContainsFunc(c.balancers, isAuthor) {
-		c.meetAuthorBy = now.Add(syncTimeout)
-	}
 }
 
 // missesOlderRelease reports whether an unreachable balancer might hold the lease without taking strides. Interim tables

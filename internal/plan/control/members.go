@@ -54,10 +54,10 @@ type clusterState struct {
 	proposed   *core.Manifest              // pending proposal to the store
 	held       *heldManifest               // received, but not yet installed
 
-	leasedAt     mono.Time     // when leaseTerm last changed
-	unconfirmed  *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
-	interim      bool          // see State.Interim
-	meetAuthorBy mono.Time     // see awaitAuthor
+	leasedAt       mono.Time     // when leaseTerm last changed
+	unconfirmed    *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
+	interim        bool          // see State.Interim
+	missedAuthorAt mono.Time     // see awaitsAuthor
 
 	lastState   State // last State sent to peers
 	leaving     bool  // see State.Leaving
