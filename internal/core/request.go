@@ -111,6 +111,8 @@ type Record struct {
 	Listener   ListenerID
 	Fault      Fault  // fault of the last attempt
 	ClosedBy   Closer // set for long connections
+	CallFailed bool   // gRPC's status blames the server
+	GaveUp     GaveUp
 	User       string // the name that basic auth has verified, or ""
 	Reason     string // code of a local reply; "" if the node responded
 	Cause      string // description of the error for operators; "" if there was none
@@ -125,6 +127,15 @@ type Record struct {
 	UserAgent  string // set only if the access log is on
 	Referer    string // likewise
 }
+
+// GaveUp states where a request was when its client stopped waiting for the response head.
+type GaveUp uint8
+
+const (
+	DidNotGiveUp     GaveUp = iota
+	GaveUpBeforeNode        // in a queue, or waiting for a connection
+	GaveUpAtNode
+)
 
 // LeftNode describes the first node that a request left for a retry on another. The zero value
 // means that it left none.

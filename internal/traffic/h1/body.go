@@ -48,18 +48,18 @@ const (
 
 // Body parses a message body. The zero Body is an empty body.
 type Body struct {
-	Framing Framing
 	Field   Field // set by the last TrailerField event
+	Framing Framing
 
 	response     bool
 	part         part
 	reason       Reason // why the body was rejected, or 0
 	digits       uint8  // digits read of the current chunk size
 	fields       uint8  // trailer fields seen
+	trailerBytes int32  // bytes of complete trailer lines
 	ext          int    // extension bytes of the current chunk
 	extAhead     int    // bytes by which extensions exceed payload
 	left         int64  // payload bytes left in the body or the current chunk
-	trailerBytes int    // bytes of complete trailer lines
 	reader       lineReader
 }
 
@@ -261,7 +261,7 @@ func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
 	if b.response {
 		maxBytes, maxFields = MaxResponseTrailer, MaxResponseTrailerFields
 	}
-	room := maxBytes - b.trailerBytes
+	room := maxBytes - int(b.trailerBytes)
 	line := in[i:min(len(in), i+room)]
 	if b.reader.scan > len(line) {
 		return NeedMore, i, nil, 0 // the caller did not pass the unconsumed bytes again
@@ -281,7 +281,7 @@ func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
 		return NeedMore, i, nil, ErrTooManyFields
 	}
 	b.fields++
-	b.trailerBytes += used
+	b.trailerBytes += int32(used)
 	b.Field = f
 	return TrailerField, i + used, nil, 0
 }

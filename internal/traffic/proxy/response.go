@@ -347,6 +347,7 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now mono.Time) core.S
 			o.Stage = core.StageBody // counts as a response to this request, so do not retry
 		}
 	}
+	x.Record.CallFailed = o.CallFailed
 	x.Record.NodeNanos, x.Record.Wait = o.Nanos, int64(x.report.wait)
 	if x.traced {
 		x.endAttemptSpan(fault, now)

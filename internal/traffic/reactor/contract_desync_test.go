@@ -79,10 +79,10 @@ func (engine subject) TestUnbufferedBodyIsNotRetriedAfterRefusedStream(t *testin
 			if d, ok := frame.(*http2.DataFrame); ok {
 				got += len(d.Data())
 				switch got {
-				case 65535:
+				case 65535, 2 * 65535:
 					f.WriteWindowUpdate(0, 65535)
 					f.WriteWindowUpdate(d.StreamID, 65535)
-				case 2 * 65535:
+				case 3 * 65535: // more than is kept for a refused stream
 					f.WriteRSTStream(d.StreamID, http2.ErrCodeRefusedStream)
 				}
 			}

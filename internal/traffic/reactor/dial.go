@@ -329,6 +329,10 @@ func (l *loop) connected(d *dialing) {
 }
 
 func (l *loop) dialDone(d *dialing) {
+	if d.exchange != nil && d.exchange.hasGivenUp() {
+		l.clientGone(d.exchange)
+		return
+	}
 	(*d.node).idleConns = d.conns
 	l.endDial(d)
 	if d.tunnel != nil {

@@ -154,10 +154,14 @@ func TestRequestsShareADial(t *testing.T) {
 		then           func(s *testLoop, first *fakeFD)
 		dials, streams int
 	}{
-		"dial succeeds":       {func(s *testLoop, _ *fakeFD) { s.node(0).finishConnect(0) }, 1, 20},
-		"dial is refused":     {func(s *testLoop, _ *fakeFD) { s.node(0).finishConnect(syscall.ECONNREFUSED) }, 2, 20},
-		"dial times out":      {func(s *testLoop, _ *fakeFD) { s.run(5*time.Second, nil) }, 2, 20},
-		"first client leaves": {func(_ *testLoop, first *fakeFD) { first.receiveReset() }, 2, 19},
+		"dial succeeds":   {func(s *testLoop, _ *fakeFD) { s.node(0).finishConnect(0) }, 1, 20},
+		"dial is refused": {func(s *testLoop, _ *fakeFD) { s.node(0).finishConnect(syscall.ECONNREFUSED) }, 2, 20},
+		"dial times out":  {func(s *testLoop, _ *fakeFD) { s.run(5*time.Second, nil) }, 2, 20},
+		"first client leaves": {func(s *testLoop, first *fakeFD) {
+			first.receiveReset()
+			s.turns(1)
+			s.node(0).finishConnect(0)
+		}, 2, 19},
 		"node becomes unhealthy": {func(s *testLoop, _ *fakeFD) {
 			s.changePool(func(p *core.PoolView) { p.Nodes[0].Health = core.Unhealthy })
 		}, 2, 20},

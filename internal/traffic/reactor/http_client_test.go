@@ -89,9 +89,9 @@ func TestHalfClosedClientGetsItsResponse(t *testing.T) {
 }
 
 func TestRequestOfAClientThatClosesAtOnceReachesItsNode(t *testing.T) {
-	s := newTestLoop(t, nil, oneNode)
+	s := newSessionLoop(t, nil)
 	s.dialsHang = true
-	c := s.client(1<<20, "POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nping")
+	c := s.send(1<<20, "POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nping")
 	c.receiveEOF()
 	s.turns(3)
 	if len(c.out) > 0 {

@@ -184,6 +184,10 @@ func TestClientResetInEachPhase(t *testing.T) {
 	inEachPhase(t, func(t *testing.T, s waitLoop, client *fakeFD, _ phaseCase) {
 		client.receiveReset()
 		s.settle()
+		if c := s.conn(client); c != nil && c.exchange.isDialing() { // its result is evidence about the node
+			s.node(0).finishConnect(0)
+			s.settle()
+		}
 		if !client.closed || s.pool.Live.Waiting.Load() != 0 || s.loop.parked != 0 || s.loop.throttle.waiting != 0 {
 			t.Errorf("after the client's reset: closed %v, %d queued, %d parked, %d throttled; want closed and none waiting",
 				client.closed, s.pool.Live.Waiting.Load(), s.loop.parked, s.loop.throttle.waiting)

@@ -3,6 +3,8 @@ package reactor
 import (
 	"syscall"
 	"time"
+
+	"roost/internal/core"
 )
 
 // A client that sends FIN before it has its response is one of three kinds:
@@ -12,12 +14,13 @@ import (
 //   - It sends a request and closes at once, because it needs no response. It is probed only when the node
 //     has the whole request.
 //   - It has waited and given up, and may send the request again. It is also probed while the request
-//     waits for a node, so that the request never runs.
+//     waits for a node or a connection, so that the request never runs. A dial goes on without it, because
+//     its result may be the only evidence that the node has failed.
 
 const (
 	// closeAtOnce is the time after a request's last byte within which a FIN does not mean that the client
-	// has given up. It allows for one retransmission.
-	closeAtOnce = 500 * time.Millisecond
+	// has given up.
+	closeAtOnce = 20 * time.Millisecond
 	// maxReadAhead bounds the input of a waiting request to what its first read could have returned. If
 	// the request is longer, the time of its last byte is unknown, and it is served.
 	maxReadAhead = readBufSize
@@ -27,11 +30,11 @@ const (
 func (l *loop) probeClient(c *conn) {
 	ex := c.exchange
 	u := &ex.upload
-	if c.isStream() || ex.phase == phaseFlushing {
+	if c.isStream() || ex.phase == phaseFlushing || ex.hasGivenUp() {
 		return
 	}
-	// An attempt continues while it connects, because its result may be a fault of the node.
-	readAll := (ex.phase == phaseQueued || ex.phase == phaseParked) && l.readAhead(ex)
+	waits := ex.phase == phaseQueued || ex.phase == phaseParked || ex.phase == phaseSharedDial || ex.isDialing()
+	readAll := waits && l.readAhead(ex)
 	if !c.hup {
 		return
 	}
@@ -63,3 +66,22 @@ func (l *loop) readAhead(ex *exchange) (ended bool) {
 	c.canRead = true // upload continues only while this is set
 	return errno != 0 && errno != syscall.EAGAIN
 }
+
+// isDialing reports whether the exchange's own socket is connecting to a node.
+func (ex *exchange) isDialing() bool {
+	return ex.phase == phaseConnecting && ex.node != nil && ex.node.state == connecting
+}
+
+// noteGaveUp records where the request was when its client left.
+func (ex *exchange) noteGaveUp() {
+	switch ex.phase {
+	case phaseQueued, phaseParked, phaseThrottled, phaseConnecting, phaseSharedDial, phaseRelayLimit, phaseResolving:
+		ex.Record.GaveUp = core.GaveUpBeforeNode
+	case phaseResponseHead:
+		if ex.upload.sent {
+			ex.Record.GaveUp = core.GaveUpAtNode
+		}
+	}
+}
+
+func (ex *exchange) hasGivenUp() bool { return ex.Record.GaveUp != core.DidNotGiveUp }

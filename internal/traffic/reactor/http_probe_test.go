@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -89,7 +90,7 @@ func TestWaitingRequestIsDroppedOnlyIfItsClientGaveUp(t *testing.T) {
 }
 
 // The time of the FIN decides, even if the request joins the queue only after a slow attempt.
-func TestClientThatClosedDuringAnAttemptIsProbedInTheQueue(t *testing.T) {
+func TestClientThatClosedDuringADialIsProbedOnlyIfItHasWaited(t *testing.T) {
 	for after, want := range map[time.Duration]string{0: "", time.Second: "H"} {
 		s := newSessionLoop(t, func(set *setup) {
 			set.pool.ConnectTimeout = 2 * time.Second
@@ -102,12 +103,34 @@ func TestClientThatClosedDuringAnAttemptIsProbedInTheQueue(t *testing.T) {
 		s.pass(after)
 		client.receiveEOF()
 		s.settle()
-		if len(client.out) > 0 {
-			t.Errorf("FIN after %v: the client received %q during the attempt, want nothing", after, client.out)
+		if string(client.out) != want {
+			t.Errorf("FIN after %v: the client received %q during the attempt, want %q", after, client.out, want)
 		}
 		s.pass(2 * time.Second)
 		if string(client.out) != want {
 			t.Errorf("FIN after %v: the client received %q in the queue, want %q", after, client.out, want)
+		}
+	}
+}
+
+func TestRequestIsDroppedIfItsClientLeavesDuringTheDial(t *testing.T) {
+	for result, failures := range map[syscall.Errno]uint64{0: 0, syscall.ETIMEDOUT: 1} {
+		s := newTestLoop(t, nil, oneNode, otherNode)
+		s.dialsHang = true
+		client := s.client(1<<20, emptyPost)
+		client.receiveReset()
+		s.turns(2)
+		s.node(0).finishConnect(result)
+		s.turns(3)
+		if len(s.dialled) != 1 || len(s.node(0).out) > 0 || !client.closed {
+			t.Errorf("dial result %d: %d dials, %q was sent, client closed: %v; want one dial, nothing sent, and a closed client",
+				result, len(s.dialled), s.node(0).out, client.closed)
+		}
+		if got := s.live().ConnectFail.Load(); got != failures {
+			t.Errorf("dial result %d: the node has %d failed connects, want %d", result, got, failures)
+		}
+		if r := s.last(); r.GaveUp != core.GaveUpBeforeNode {
+			t.Errorf("dial result %d: the record is %+v, want one of a client that gave up before the node", result, r)
 		}
 	}
 }

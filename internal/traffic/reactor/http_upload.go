@@ -158,6 +158,10 @@ var errRequestBodyTimeout = errors.New("timed out reading the request body")
 // connection is broken.
 func (l *loop) upload(client *conn, gone bool) {
 	ex := client.exchange
+	if gone && ex.isDialing() && !client.isStream() {
+		ex.noteGaveUp() // the request ends with its dial; see http_probe.go
+		return
+	}
 	if gone {
 		l.clientGone(ex)
 		return
