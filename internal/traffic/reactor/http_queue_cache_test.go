@@ -73,9 +73,9 @@ func TestFreeSlotGoesToARequestThatIsAtHomeThere(t *testing.T) {
 func TestHeadStartAtHomeIsBounded(t *testing.T) {
 	s, _ := fullCaches(t, 1, time.Hour)
 	s.getAll("/a1", "/b1", "/a2")
-	s.kernel.now = s.kernel.now.Add(1100 * time.Millisecond)
+	s.kernel.now = s.kernel.now.Add(2600 * time.Millisecond)
 	s.getAll("/b2")
-	wantAtNodes(t, "after a fifth of the timeout", s.respondTo("/b1"), "/a1", "/a2")
+	wantAtNodes(t, "after half of the timeout", s.respondTo("/b1"), "/a1", "/a2")
 }
 
 func TestRequestWaitsForItsHomeAsLongAsAMissCosts(t *testing.T) {
