@@ -135,6 +135,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	collectAnnounced(ch, st.Announced)
 	for i := range st.Pools {
 		collectPool(ch, &st.Pools[i])
+		m.collectFailures(ch, &st, &st.Pools[i])
 		m.collectCameHome(ch, &st.Pools[i])
 		collectMoves(ch, &st.Pools[i])
 	}

@@ -103,6 +103,7 @@ type routing struct{ route, pool string }
 // row holds the counters of one routing on one listener.
 type row struct {
 	requests          [classes][numReasons]atomic.Uint64
+	failed            atomic.Uint64
 	bytesIn, bytesOut atomic.Uint64
 	whole             *histogram // request durations of the route, across all listeners
 	pool              *poolCounts
@@ -206,7 +207,9 @@ func (m *Metrics) Observe(r *core.Record) {
 	if strings.HasPrefix(r.Reason, "auth_") { // the failure of a service counts for its own pool
 		pool = cmp.Or(t.pools[string(r.Pool)], pool)
 	}
-	pool.add(r)
+	if pool.add(r) {
+		w.failed.Add(1)
+	}
 	if r.Via != "" {
 		m.relayed.Add(1)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"roost/internal/admin/problems"
 	"roost/internal/core"
 )
 
@@ -12,7 +13,22 @@ var (
 	cameHomeDesc = newDesc("came_home_total", "Affinity hits: requests whose node had served their key in the last ten minutes. Estimated from a sample when there are very many keys.", "pool")
 	coldDesc     = newDesc("cold_requests_total", "Affinity misses: requests whose key was served only by other nodes in the last ten minutes, by reason: its home was busy or gone, or the key moved.", "pool", "reason")
 	ratioDesc    = newDesc("came_home_ratio", "Share of requests that came home (affinity hits) in the last ten seconds. Absent if no request repeated an earlier key.", "pool")
+	failedDesc   = newDesc("failed_requests_total", "Requests that got a 5xx or a server error of gRPC, whose response broke off, or whose client waited in vain, and raw connections that got no node.", "pool")
+	fallbackDesc = newDesc("fallback_serving", "1 while the pool has no healthy node, and its fallback pool has one. Absent without a fallback pool.", "pool")
 )
+
+// collectFailures sends the metrics on which the alerts for a failing pool depend.
+func (m *Metrics) collectFailures(ch chan<- prometheus.Metric, s *core.Status, p *core.PoolStatus) {
+	counter(ch, failedDesc, m.Outcomes(p.ID).Failed, string(p.ID))
+	if p.Fallback == "" {
+		return
+	}
+	serving := 0.0
+	if problems.FallbackServes(s, p) {
+		serving = 1
+	}
+	gauge(ch, fallbackDesc, serving, string(p.ID))
+}
 
 // collectCameHome sends a pool's affinity metrics, unless the pool never had a key.
 func (m *Metrics) collectCameHome(ch chan<- prometheus.Metric, p *core.PoolStatus) {
@@ -37,10 +53,11 @@ type poolCounts struct {
 	node            histogram
 	long            atomic.Uint64 // upgraded and raw connections counted in node
 	refused, failed atomic.Uint64
+	answers         recentAnswers
 }
 
-func (p *poolCounts) add(r *core.Record) {
-	failed := r.Status/100 == 5
+// add counts a request, and reports whether it has failed.
+func (p *poolCounts) add(r *core.Record) (failed bool) {
 	switch {
 	case r.NodeNanos > 0:
 		if r.Upgraded || r.Proto == core.ProtoTCP {
@@ -49,11 +66,12 @@ func (p *poolCounts) add(r *core.Record) {
 		p.node.add(r.NodeNanos)
 	case r.Reason != "":
 		p.refused.Add(1)
-		failed = failed || r.Proto == core.ProtoTCP && r.Reason != "client_gone" && r.Reason != "too_many_requests" && !r.Moved
 	}
+	failed = p.answers.judge(r)
 	if failed {
 		p.failed.Add(1)
 	}
+	return failed
 }
 
 // Outcomes returns a pool's request counts. They are kept only while some route leads to the pool.
@@ -71,20 +89,18 @@ func (m *Metrics) Outcomes(pool core.PoolID) core.Outcomes {
 }
 
 // EachRoute calls f with the number of finished requests of each route on each listener, and the
-// number of those that got a 5xx status. It skips routes without requests.
+// number of those that have failed. It skips routes without requests.
 func (m *Metrics) EachRoute(f func(listener, route string, requests, failed uint64)) {
 	for l := range m.counters.Load().distinctListeners() {
 		for to, w := range l.rows {
-			var byClass [classes]uint64
 			var all uint64
 			for class := range w.requests {
 				for why := range w.requests[class] {
-					byClass[class] += w.requests[class][why].Load()
+					all += w.requests[class][why].Load()
 				}
-				all += byClass[class]
 			}
 			if all > 0 {
-				f(l.name, to.route, all, byClass[5])
+				f(l.name, to.route, all, w.failed.Load())
 			}
 		}
 	}

@@ -22,7 +22,7 @@ type LoopStats struct {
 type Outcomes struct {
 	Served  uint64 // exchanges with a response from a node, excluding upgraded and raw connections
 	Refused uint64 // exchanges and raw connections that ended without a response from a node
-	Failed  uint64 // of both, those with a 5xx status and raw connections that the balancer gave up on
+	Failed  uint64 // of both, those that have failed; package admin has the definition
 }
 
 // GossipStats holds gossip counters for operators.

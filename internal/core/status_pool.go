@@ -23,6 +23,9 @@ type PoolStatus struct {
 	Panics   uint64       `json:"panics"`
 	Nodes    []NodeStatus `json:"nodes"`
 
+	// Fallback names the pool that takes the requests while no node is healthy, if there is one.
+	Fallback PoolID `json:"fallback,omitempty"`
+
 	// NotReady lists the pods, containers and instances that their source reports as not ready, and those that it no longer
 	// lists while their groups wait. They are not nodes of the pool, and their AdminState is not_ready.
 	NotReady []NodeStatus `json:"not_ready,omitempty"`

@@ -28,7 +28,7 @@ groups:
 
       - alert: RoostNoHealthyNode
         # Every pool has slots, even a pool without nodes.
-        expr: roost_table_slots unless on (job, instance, pool) roost_node_up == 1
+        expr: roost_table_slots unless on (job, instance, pool) (roost_node_up == 1 or roost_fallback_serving == 1)
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -45,7 +45,7 @@ groups:
 
       - alert: RoostErrors
         expr: |
-          sum by (job, pool) (rate(roost_requests_total{code_class="5xx"}[5m]))
+          sum by (job, pool) (rate(roost_failed_requests_total[5m]))
           / sum by (job, pool) (rate(roost_requests_total[5m])) > 0.05
         for: 10m
         labels: { severity: critical }

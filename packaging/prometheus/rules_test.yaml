@@ -57,6 +57,15 @@ tests:
               summary: "lb1 has no healthy node in pool a"
               description: "Run 'roost nodes' on that balancer to see why health checks fail. If other balancers are fine, check its network."
 
+  - name: a fallback pool serves
+    interval: 1m
+    input_series:
+      - { series: 'roost_table_slots{instance="lb1",pool="a"}', values: 4096x5 }
+      - { series: 'roost_node_up{instance="lb1",pool="a",node="n1"}', values: 0x5 }
+      - { series: 'roost_fallback_serving{instance="lb1",pool="a"}', values: 1x5 }
+    alert_rule_test:
+      - { alertname: RoostNoHealthyNode, eval_time: 4m }
+
   - name: a pool has no node
     interval: 1m
     input_series:
@@ -97,6 +106,8 @@ tests:
       - { series: 'roost_requests_total{pool="a",code_class="5xx"}', values: 0x30 100+100x30 }
       - { series: 'roost_requests_total{pool="b",code_class="2xx"}', values: 0+990x60 }
       - { series: 'roost_requests_total{pool="b",code_class="5xx"}', values: 0+10x10 1100+10x50 }
+      - { series: 'roost_failed_requests_total{pool="a"}', values: 0x30 100+100x30 }
+      - { series: 'roost_failed_requests_total{pool="b"}', values: 0+10x10 1100+10x50 }
     alert_rule_test:
       - { alertname: RoostErrors, eval_time: 15m }
       - { alertname: RoostErrors, eval_time: 22m }

@@ -38,7 +38,7 @@ func Catalog() []Description {
 		{"pool_empty", "error",
 			"The pool has no nodes, or its source reports none as ready.",
 			"Add a node, or check the pool's sources and the readiness of their nodes."},
-		{"no_healthy_node", "error",
+		{"no_healthy_node", "error; warn while a fallback pool serves",
 			"Every node that is not drained has failed.",
 			"Start the nodes, or check their addresses in `roost nodes`. If every check gets a 404, correct `health.probe`. If every check times " +
 				"out, raise `health.timeout` and `health.interval`. If no node can be reached or resolved, check this balancer's network or resolver."},
@@ -113,7 +113,7 @@ func Catalog() []Description {
 			"A node passes its health checks, but serves its keys worse than the other nodes do. It gets fewer keys until it recovers; sessions and rooms stay.",
 			"Check its program and its machine."},
 		{"requests_failing", "warn; error from 50 %",
-			"Over 1 % of a pool's requests, and at least 3, failed in the last 10 s.",
+			"Over 1 % of a pool's requests, and at least 3, [failed](guide/operating.md#failed-requests) in the last 10 s.",
 			"Find the reason in the access log. If a node is named without a key, drain it."},
 		{"source_failing", "warn",
 			"A node source does not respond, or its list cannot be applied. Its last list stays in use.",

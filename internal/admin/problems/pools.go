@@ -137,7 +137,8 @@ func (f *finder) pools() {
 		// unless this balancer's health check is the likely cause.
 		outage := (a == nil || p.CheckFailure != "") && f.outage(p)
 		serviceDown := a != nil && a.State == "down"
-		if !outage && !serviceDown && !p.Minority {
+		isServed := !outage || FallbackServes(f.status, p)
+		if isServed && !serviceDown && !p.Minority {
 			f.poolTraffic(p)
 		}
 		f.minority(p)
@@ -170,6 +171,22 @@ func isCutOff(p *core.PoolStatus) bool {
 	return silent > 1
 }
 
+// FallbackServes reports whether no node of p can serve, but one of its fallback pool can.
+func FallbackServes(s *core.Status, p *core.PoolStatus) bool {
+	if p.Fallback == "" || canServe(p) {
+		return false
+	}
+	i := slices.IndexFunc(s.Pools, func(other core.PoolStatus) bool { return other.ID == p.Fallback })
+	return i >= 0 && canServe(&s.Pools[i])
+}
+
+func canServe(p *core.PoolStatus) bool {
+	return slices.ContainsFunc(p.Nodes, func(n core.NodeStatus) bool {
+		state := State(&n)
+		return state != api.StateUnhealthy && state != api.StateDraining && state != api.StateDown
+	})
+}
+
 // outage reports a pool in which no node can serve, and returns whether p is one.
 func (f *finder) outage(p *core.PoolStatus) bool {
 	var failed *core.NodeStatus // the last node that failed
@@ -194,6 +211,9 @@ func (f *finder) outage(p *core.PoolStatus) bool {
 		checkFix = "Check the node's machine and address, and this balancer's network."
 	}
 	switch {
+	case FallbackServes(f.status, p):
+		f.warnf("no_healthy_node", subject, "Pool %s has no healthy node, so its fallback %s takes over", p.ID, p.Fallback).
+			fix("Start or undrain its nodes. 'roost nodes%s' shows why they are out.", flag)
 	case failed == nil && len(p.NotReady) > 0:
 		f.errorf("pool_empty", subject, "Pool %s has no ready node, so its clients are refused: %s", p.ID, whyNotReady(&p.NotReady[0])).
 			fix("Check its readiness probe or health check. 'roost nodes%s' lists all that are not ready.", flag)

@@ -344,3 +344,16 @@ func TestFailingResolverIsAProblemWhileNodesAreHealthy(t *testing.T) {
 		t.Errorf("Find = %+v, want resolver_failing with the text %q", got, want)
 	}
 }
+
+func TestPoolWhoseFallbackServesIsOnlyAWarning(t *testing.T) {
+	for health, want := range map[core.Health]string{core.Healthy: "warn no_healthy_node", core.Unhealthy: "error no_healthy_node"} {
+		s := healthy()
+		s.Pools = append(s.Pools[:1], core.PoolStatus{ID: "spare", Nodes: []core.NodeStatus{node("s1", health)}})
+		s.Pools[0].Nodes = []core.NodeStatus{node("n1", core.Unhealthy)}
+		s.Pools[0].Fallback = "spare"
+		got := summary(problems.Find(s, &problems.Traffic{}, testTime()))
+		if !strings.HasPrefix(got, want) || strings.Contains(got, "warn no_healthy_node") == strings.Contains(got, "error") {
+			t.Errorf("problems with a %v fallback = %q, want %q first, and that code with no other severity", health, got, want)
+		}
+	}
+}

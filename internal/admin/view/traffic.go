@@ -11,8 +11,8 @@ import (
 // Counters provides the totals since startup. Counts that are zero may be omitted.
 type Counters interface {
 	Outcomes(core.PoolID) core.Outcomes
-	// EachRoute reports the finished requests of each route on each listener, and how many got a
-	// 5xx status. route is "" for requests that matched none.
+	// EachRoute reports the finished requests of each route on each listener, and how many have
+	// failed. route is "" for requests that matched none.
 	EachRoute(func(listener, route string, requests, failed uint64))
 	EachRefusal(func(listener, code string, n uint64))
 }

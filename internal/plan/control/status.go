@@ -70,6 +70,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	f.status.Minority = p.view.Minority
 	f.status.Keeps = p.conf.Settings.Keeps.String()
 	f.status.KeepsGuessed = p.conf.GuessedCache
+	f.status.Fallback = p.conf.Settings.Fallback
 	f.status.MustPass = p.conf.Health.MustPass
 	f.status.CheckFailure = p.commonCheckFailure()
 	if p.mover != nil {
