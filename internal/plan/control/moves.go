@@ -343,7 +343,8 @@ func (w *World) updateGroupStatus(p *pool, census *core.Census) {
 		return
 	}
 	for _, n := range s.Nodes {
-		if n.Full && n.Unhealthy == "" && s.Connections > 0 && !slices.ContainsFunc(m.status.Nodes, func(was core.NodeLoad) bool { return was.Full && was.ID == n.ID }) {
+		wasFull := func(was core.NodeLoad) bool { return was.Full && was.ID == n.ID }
+		if m.IsShortOfMemory(n.ID) && s.Connections > 0 && !slices.ContainsFunc(m.status.Nodes, wasFull) {
 			w.log(slog.LevelWarn, "node is short of memory, and gets no new groups", slog.String("pool", string(p.conf.ID)), slog.String("node", string(n.ID)), slog.Float64("memory", n.Memory))
 		}
 	}

@@ -46,7 +46,10 @@ func (p *pool) inGrace(now mono.Time, n *node) bool {
 
 // staysDown returns core.NodeView.StaysDown for n.
 func (p *pool) staysDown(n *node) bool {
-	return p.hasOwners() && n.dead && n.outage.AgreedFitness() == outage.Down
+	if p.hasOwners() {
+		return n.dead && n.outage.AgreedFitness() == outage.Down
+	}
+	return p.holdsState() && n.outage.SilenceCounts()
 }
 
 // dismissedKeys returns core.NodeView.Dismissed for n. A node stays in service if only a few sessions get errors, because

@@ -229,6 +229,7 @@ func TestStateLeavesADeadMachineForANodeThatIsTooSlowForItsChecks(t *testing.T) 
 	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
 	play(s, 7)
 	s.want("a keeps its sessions", s.node("a").KeepsSessions, false)
+	s.want("a stays down", s.node("a").StaysDown, true)
 	play(s, 60)
 	s.want("b keeps its sessions", s.node("b").KeepsSessions, true)
 

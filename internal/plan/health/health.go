@@ -2,8 +2,7 @@
 //
 // A dead node always has a Reason. It recovers when its probes succeed or, if it has no probes, on
 // probation, but never before its ejection ends. An ejection lasts cfg.Eject, and up to 32 times as
-// long if the node keeps responding with errors. After failed connections, which are retried, and for a pool's
-// last node, it lasts at most twice as long. The exceptions are Readmit, and the first ejection for a failed
+// long if the node keeps failing. The exceptions are Readmit, Passive.NoBackoff, and the first ejection for a failed
 // connection, which ends as soon as probes show that the node accepts connections.
 //
 // Times must come from a monotonic clock. Callers must call Tick regularly; otherwise ejections do
@@ -48,8 +47,6 @@ const (
 	// maxDoublings caps the backoff of repeated ejections: 10 s grows to 5 min, by which time an
 	// operator will be looking.
 	maxDoublings = 5
-	// fewDoublings applies instead where trying the node again loses no request that would otherwise succeed.
-	fewDoublings = 1
 	// backoffResetPeriods is how long a node must stay in service, in multiples of cfg.Eject, for
 	// the backoff to reset.
 	backoffResetPeriods = 10
@@ -66,7 +63,7 @@ type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
 	Aborted                           uint64 // the part of Good that was cut off; see core.Live
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
-	IsLast                            bool   // no other node of the pool is in service
+	NoBackoff                         bool   // an ejection lasts at most cfg.Eject
 	NotListening                      bool   // the last connection has failed because nothing listens
 	Rejected                          bool   // as in core.DialError, for the last connection
 	LastReason                        string // cause of a failure, for operators; may be empty
@@ -130,20 +127,21 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 	}
 	switch {
 	case p.ConnectFail > 0:
-		n.eject(cfg, now, cfg.Kind != core.HealthNone, fewDoublings, reason(p, "a connection failed"))
+		n.eject(cfg, now, cfg.Kind != core.HealthNone, reason(p, "a connection failed"))
 	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && p.AtFault:
-		n.eject(cfg, now, false, p.mostDoublings(), reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
+		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
 	case cfg.Kind == core.HealthNone && p.Good > 0:
 		n.setState(core.Healthy, "", now) // without probes, this is the best evidence
+	}
+	if p.NoBackoff {
+		n.ejectedUntil = min(n.ejectedUntil, now.Add(cfg.Eject))
 	}
 	return n.changed(cfg, now)
 }
 
-func (p *Passive) mostDoublings() int {
-	if p.IsLast {
-		return fewDoublings
-	}
-	return maxDoublings
+// Eject ejects the node as a burst of errors would.
+func (n *Node) Eject(cfg *core.HealthSettings, now mono.Time, reason string) {
+	n.eject(cfg, now, false, reason)
 }
 
 func reason(p Passive, what string) string { return strings.TrimSuffix(what+": "+p.LastReason, ": ") }
@@ -152,12 +150,11 @@ func reason(p Passive, what string) string { return strings.TrimSuffix(what+": "
 // is set, probes can detect recovery, and the first ejection lasts only until they do. One refused
 // connection, caused by a restart or a briefly full backlog, must not displace the node's keys for
 // long.
-func (n *Node) eject(cfg *core.HealthSettings, now mono.Time, probed bool, mostDoublings int, reason string) {
+func (n *Node) eject(cfg *core.HealthSettings, now mono.Time, probed bool, reason string) {
 	doublings := n.ejections
 	if probed {
 		doublings--
 	}
-	doublings = min(doublings, mostDoublings)
 	n.ejectedUntil = now
 	if doublings >= 0 {
 		n.ejectedUntil = n.ejectedUntil.Add(cfg.Eject << doublings)

@@ -129,8 +129,8 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 		p := health.Passive{LastReason: reason, AtFault: true}
 		for _, w := range words[2:] {
 			name, value, _ := strings.Cut(w, "=")
-			if name == "last" {
-				p.IsLast = true
+			if name == "nobackoff" {
+				p.NoBackoff = true
 				continue
 			}
 			if name == "spared" {

@@ -3,6 +3,8 @@ package moves
 import (
 	"math"
 	"time"
+
+	"roost/internal/core"
 )
 
 // A node that is short of memory sheds groups:
@@ -27,6 +29,12 @@ const (
 	// memoryLag is how long a move takes to show in the nodes' memory reports.
 	memoryLag = 10 * time.Second
 )
+
+// IsShortOfMemory reports whether a node is full for that reason.
+func (p *Planner) IsShortOfMemory(id core.NodeID) bool {
+	n := p.byID[id]
+	return n != nil && n.short
+}
 
 func (p *Planner) observeMemory(n *node) {
 	if p.now.Sub(n.sentAt) >= memoryLag {

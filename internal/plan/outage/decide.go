@@ -93,7 +93,7 @@ func Decide(r *Record, f *Facts) (v Verdict) {
 }
 
 func (r *Record) keepsSessions(f *Facts) bool {
-	if r.symptom == Refusal || r.symptom == Silence && r.silence.counts {
+	if r.symptom == Refusal || r.SilenceCounts() {
 		return false
 	}
 	if f.FailsAlone && r.symptom != Silence {

@@ -134,6 +134,9 @@ func (r *Record) NoteRelayed(now mono.Time) {
 	}
 }
 
+// SilenceCounts reports whether the node's machine is silent by its own fault. Some other node then accepts connections.
+func (r *Record) SilenceCounts() bool { return r.symptom == Silence && r.silence.counts }
+
 // InDoubt reports whether the only evidence against the node is silence that has not counted.
 func (r *Record) InDoubt() bool { return r.doubt == inDoubt }
 

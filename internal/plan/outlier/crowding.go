@@ -58,7 +58,7 @@ func (p *Pool) updateCrowding(nodes []*Node, lag, inFlight mean) {
 	c.usualLoad += (load - c.usualLoad) / float64(c.steps)
 
 	hasBacklog := load > c.usualLoad+backlogDeviations*math.Sqrt(c.usualLoad)
-	mostHadQueues := c.crowded || 2*countQueues(nodes) > inFlight.count // the nodes that have returned since have none yet
+	mostHadQueues := c.crowded || 2*countQueues(nodes) > int(inFlight.count) // the nodes that have returned since have none yet
 	fallsBehind := hasBacklog && mostHadQueues && c.lag > crowdedLag
 	c.crowded = fallsBehind && !p.Limited
 }

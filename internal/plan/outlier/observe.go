@@ -32,14 +32,15 @@ type observed struct {
 
 	served     recentKeys
 	errorRun   errorRun
-	failedKeys core.KeySet // since the last good response
-	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
+	abandoned  *abandonedRun // nil if there is none
+	failedKeys core.KeySet   // since the last good response
+	sources    core.KeySet   // those keys, or their clients if they have never succeeded: a client can invent keys
 	sentAt     *[core.SentSlots]mono.Time
 }
 
 type mean struct {
 	sum   float32
-	count int
+	count int32
 }
 
 func (m mean) value() float32 { return m.sum / float32(max(m.count, 1)) }
@@ -90,6 +91,7 @@ func (p *Pool) observePending(n *Node, live *core.Live, now mono.Time) {
 }
 
 func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
+	p.observeAbandoned(n, s, now)
 	key := p.keys.get(s.Key)
 	switch {
 	case s.Result == core.Failed:

@@ -12,7 +12,7 @@ import (
 //     it can wait for the backoff to end.
 //  4. If no node takes keys, the health checks may be wrong about all of them (Envoy calls this panic mode). Unless
 //     the pool forbids it, the nodes are tried in the key's order, except for those that are draining or down.
-//     Only a generation respects their backoff.
+//     Only a generation respects their backoff. Sessions skip a machine that is known to be dead.
 
 func (s *search) lastResort() choice {
 	if s.passed.full {
@@ -58,7 +58,7 @@ func (s *search) chooseUnhealthy() choice {
 	w := s.pool.Table.Walk(s.hash)
 	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
 		switch n, tried := s.node(ref), s.request.History.Tried(ref); {
-		case !n.LastResort:
+		case !n.LastResort, n.StaysDown && s.pool.Kind == core.SessionPool:
 		case s.waitsOutBackoff() && (tried || n.InBackoff(s.now)):
 		case tried:
 			if refusal == core.RefusedEmpty {

@@ -57,7 +57,7 @@ func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Ti
 	if !ok || !r.session || a.Why == core.WhyCookie {
 		return false
 	}
-	s := search{pool: p, request: r, now: now}
+	s := search{pool: p, request: r, hash: a.Key, now: now}
 	known := m.Get(a.Key, now)
 	failedForPeer := r.PeerDialFailed && r.History.Tried(known.Node) // the loss of only the peer moves no session
 	if known.Node == a.Node || failedForPeer || !s.keepsSession(m, known) {

@@ -221,3 +221,60 @@ func TestOnlyADismissedSessionLeavesItsNode(t *testing.T) {
 		}
 	}
 }
+
+func TestDismissedSessionStaysOnItsNewNode(t *testing.T) {
+	s := newLoopWithSession(t, func(*setup) {}, oneNode, otherNode)
+	s.changePool(func(p *core.PoolView) {
+		p.Nodes[0].Dismissed = &core.KeyList{keyload.Tag(p.Table.Hash.Sum([]byte("/k")))}
+	})
+	s.client(1<<20, getRequest)
+	s.node(0).receive([]byte(noContent))
+	s.turns(2)
+	s.changePool(func(p *core.PoolView) { p.Nodes[0].Dismissed = nil })
+	s.client(1<<20, getRequest)
+	if got := s.live().InFlight.Load(); got != 0 {
+		t.Errorf("the session's former node has %d requests, want 0", got)
+	}
+}
+
+// A client with a short timeout would otherwise never reach the other node.
+func TestSessionSkipsADeadMachineWhileNoNodeIsHealthy(t *testing.T) {
+	for staysDown, want := range map[bool]int64{true: 0, false: 1} {
+		s := newLoopWithSession(t, func(*setup) {}, oneNode, otherNode)
+		s.changePool(func(p *core.PoolView) {
+			for i := range p.Nodes {
+				p.Nodes[i].Health = core.Unhealthy
+				p.Nodes[i].EffectiveWeight = 0
+			}
+			p.Nodes[0].StaysDown = staysDown
+		})
+		s.client(1<<20, getRequest)
+		if got := s.live().InFlight.Load(); got != want || len(s.dialled) != 1 {
+			t.Errorf("with StaysDown %v, the session's node has %d of %d attempts, want %d of 1", staysDown, got, len(s.dialled), want)
+		}
+	}
+}
+
+// The first node that returns from a restart of the whole pool would otherwise get every session.
+func TestSessionWaitsForItsOwnNodeInAShortOutage(t *testing.T) {
+	for isShort, dials := range map[bool]int{true: 1, false: 2} {
+		s := newLoopWithSession(t, func(set *setup) {
+			set.pool.QueueLen = 8
+			set.pool.QueueTimeout = 5 * time.Second
+		}, oneNode, otherNode)
+		s.changePool(func(p *core.PoolView) {
+			p.RecentlyUp = isShort
+			for i := range p.Nodes {
+				p.Nodes[i].Health = core.Unhealthy
+				p.Nodes[i].EffectiveWeight = 0
+			}
+		})
+		s.dialsHang = true
+		s.client(1<<20, getRequest)
+		s.node(0).finishConnect(syscall.ECONNREFUSED)
+		s.settle()
+		if len(s.dialled) != dials || len(s.records) > 0 {
+			t.Errorf("short outage %v: %d dials and %d ended requests after the refusal, want %d and 0", isShort, len(s.dialled), len(s.records), dials)
+		}
+	}
+}
