@@ -119,6 +119,12 @@ scenes: ## generated scenes in which the tree is worse or better than BASE: rele
 	@$(GO) build -buildvcs=false -o bin/scenes ./sim/scenes
 	@bin/scenes -base '$(BASE)' -scenes '$(SCENES)' $(ARGS)
 
+.PHONY: promises
+promises: BASE = tree
+promises: SCENES = 2000000:2000500
+promises: ## check recovery, failover, moves and status in scenes with overlapping faults; one scene prints its timeline
+	@$(MAKE) --no-print-directory scenes BASE='$(BASE)' SCENES='$(SCENES)' ARGS='-promises $(ARGS)'
+
 .PHONY: mutate
 mutate: ## plant faults in the packages that decide, and fail if their tests catch under 90 %; SEED=n repeats the samples
 	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/retry internal/plan/health internal/plan/outlier internal/plan/outage+internal/plan/control internal/plan/rollout internal/core/keyload

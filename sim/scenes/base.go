@@ -41,6 +41,7 @@ func openSides(name string) (tree, base *side, err error) {
 	switch name {
 	case "haproxy":
 		base.program = play.HAProxy
+	case "tree":
 	case "jitter":
 		base.jitter = 1
 	default:
@@ -111,11 +112,25 @@ func isModel(path string, d fs.DirEntry) bool {
 // isShared reports whether both sides must use our version of a file. That includes the model of the kernel, which
 // decides what a fault of the network does.
 func isShared(path string, d fs.DirEntry) bool {
-	return isModel(path, d) || d.Name() == "roost_network.go"
+	return isModel(path, d) || strings.HasPrefix(d.Name(), "roost_network")
+}
+
+// takesOurWiring reports whether a checkout, such as release 0.8.0, cannot check the promises by itself, but has the
+// interfaces that our files need for that.
+func takesOurWiring(checkout string) bool {
+	has := func(path string) bool {
+		_, err := os.Stat(filepath.Join(checkout, path))
+		return err == nil
+	}
+	return has("internal/plan/outage") && !has(folder+"/play/roost_status.go")
 }
 
 // copyModels replaces the simulator in another checkout with ours, except for the files that connect Roost.
 func copyModels(checkout string) error {
+	isShared := isShared
+	if takesOurWiring(checkout) {
+		isShared = func(path string, _ fs.DirEntry) bool { return strings.HasSuffix(path, ".go") }
+	}
 	if err := os.RemoveAll(filepath.Join(checkout, releases)); err != nil {
 		return err
 	}

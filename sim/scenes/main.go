@@ -4,6 +4,7 @@
 //	scenes [-base BASE] [-scenes FROM:TO] [-kinds cache,functions] [-most N]
 //	scenes [-base BASE] -reduce SCENE
 //	scenes -base BASE -identical [-scenes FROM:TO]
+//	scenes -base tree -promises -scenes FROM:TO
 //	scenes -real -scenes 3,17,40
 //
 // Run it in the repository's root, or with make scenes. BASE is one of these:
@@ -31,10 +32,13 @@
 // A verdict counts only if three fresh seeds give the same
 // one for the same measure. The printed figures are means of all six seeds, the base's first.
 //
+// A verdict is noticeable if the sides differ by two points of lost calls, or by 0.5 s of delay.
+//
 // A scene has collapsed if the tree loses ten points more of its calls, as the mean of six seeds. That needs no
 // verdict, because an overloaded pool may collapse with some seeds only. With -most, a collapse fails the run,
 // unless testdata/accepted.txt names its cause.
 //
+// -promises compares nothing. It checks four promises in the scenes from 2000000 on; see play.Promise and play.Exception.
 // -identical is for a change that must alter no decision. It compares a hash of every choice and every retry.
 // -reduce removes all that a scene does not need for its verdict, and prints the timelines of both sides.
 // -real plays scenes in real time against the installed haproxy and bin/roost, beside the simulation.
@@ -72,6 +76,7 @@ func run(args []string, out io.Writer) error {
 	most := flags.Int("most", -1, "fail if more scenes than this are worse, or if one collapses without an accepted cause")
 	reduced := flags.Int64("reduce", -1, "reduce this `scene`, and print its timelines")
 	identical := flags.Bool("identical", false, "fail if any choice or retry differs from the base")
+	promises := flags.Bool("promises", false, "check the promises in the base, which may be tree")
 	realTime := flags.Bool("real", false, "compare the simulation with real programs")
 	serve := flags.Bool("serve", false, "play the runs on standard input; for this program itself")
 	relay := flags.String("relay", "", "be the process of a node; for this program itself")
@@ -100,6 +105,9 @@ func run(args []string, out io.Writer) error {
 	defer base.close()
 	if *reduced >= 0 {
 		return reduce(tree, base, scene.Generate(uint64(*reduced)), out)
+	}
+	if *promises {
+		return checkPromises(base, scenes, out)
 	}
 	if *identical {
 		return checkIdentical(tree.figures, base.figures, scenes, out)

@@ -78,10 +78,13 @@ func (t tally) String() string {
 
 // report prints the scenes that differ and the totals.
 func report(tree, base source, scenes []scene.Scene, out io.Writer) (found regressions, _ error) {
-	var all, lostByBoth tally
+	var all, noticeable, lostByBoth tally
 	byKind := map[scene.Kind]tally{}
 	err := compareAll(tree, base, scenes, func(s scene.Scene, c comparison) {
 		all.add(c.verdict)
+		if c.isNoticeable() {
+			noticeable.add(c.verdict)
+		}
 		t := byKind[s.Kind]
 		t.add(c.verdict)
 		byKind[s.Kind] = t
@@ -103,6 +106,7 @@ func report(tree, base source, scenes []scene.Scene, out io.Writer) (found regre
 			fmt.Fprintf(out, "%s, %v\n", kind, t)
 		}
 	}
+	fmt.Fprintf(out, "the difference is noticeable in %v\n", noticeable)
 	fmt.Fprintf(out, "both sides lose a quarter of the calls in %v\n%v\n", lostByBoth, all)
 	found.worse = all.worse
 	return found, nil

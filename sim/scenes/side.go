@@ -22,11 +22,13 @@ import (
 type request struct {
 	Run      play.Run
 	Timeline bool
+	Promises bool // check them, instead of measuring figures
 }
 
 type reply struct {
-	Figures  play.Figures
-	Timeline string
+	Figures    play.Figures
+	Violations []play.Violation
+	Timeline   string
 }
 
 func serveRuns(in io.Reader, out io.Writer) error {
@@ -40,11 +42,18 @@ func serveRuns(in io.Reader, out io.Writer) error {
 		if r.Timeline {
 			timeline = &text
 		}
-		figures, err := play.Play(r.Run, timeline)
+		var result reply
+		var err error
+		if r.Promises {
+			result.Violations, err = play.Check(r.Run, timeline)
+		} else {
+			result.Figures, err = play.Play(r.Run, timeline)
+		}
+		result.Timeline = text.String()
 		if err != nil {
 			return err
 		}
-		if err := json.NewEncoder(out).Encode(reply{figures, text.String()}); err != nil {
+		if err := json.NewEncoder(out).Encode(result); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -158,6 +159,15 @@ func confirmCollapse(tree, base source, s scene.Scene, c comparison) (_ comparis
 func (c comparison) collapsed() bool {
 	lost := measures()[0]
 	return lost.mean(c.tree)-lost.mean(c.base) >= collapsePoints
+}
+
+// isNoticeable reports whether users would notice the difference behind the verdict.
+func (c comparison) isNoticeable() bool {
+	const points, seconds = 2, 0.5
+	differs := func(m measure, by float64) bool {
+		return slices.Contains(c.because, m.name) && math.Abs(m.mean(c.tree)-m.mean(c.base)) >= by
+	}
+	return c.verdict != same && (differs(measures()[0], points) || differs(measures()[1], seconds))
 }
 
 // String lists the measures whose means differ by at least half of their amount.

@@ -36,19 +36,22 @@ type call struct {
 	broken   bool    // fails on every node
 	downtime float64 // if positive, the call crashes its process for that long
 
+	link *link // the WebSocket that the call opens, or nil
+
 	next    *call // the following turn of its conversation
 	follows bool  // it is the next of another call
 
-	began       float64 // at, unless the previous turn has ended late or early
-	ended       bool
-	tries, runs int
-	succeeded   bool
-	took        float64
+	began          float64 // at, unless the previous turn has ended late or early
+	ended          bool
+	tries, runs    int
+	lackedCapacity bool // see noteLoss
+	succeeded      bool
+	took           float64
 }
 
 // counts reports whether the call is measured. Those that no balancer could save are not.
 func (c *call) counts() bool {
-	return c.at >= scene.CountsFrom && !c.broken && c.downtime == 0 && c.work < c.patience
+	return c.at >= scene.CountsFrom && c.link == nil && !c.broken && c.downtime == 0 && c.work < c.patience
 }
 
 // traffic draws the calls of a scene.
@@ -165,12 +168,20 @@ func (t *traffic) addFlood(e scene.Event) {
 	})
 }
 
+// userAt returns the key of the user who has the place of a key at a time. Rooms and tenants outlast a scene.
+func userAt(s *scene.Scene, key int, at float64) int {
+	if s.HasOwners() {
+		return key
+	}
+	phase := float64(mix(uint64(key)) % sessionLength)
+	return key + int((at+phase)/sessionLength)<<20
+}
+
 // add draws the remaining properties of a call.
 func (t *traffic) add(c call) {
 	switch {
 	case t.HasSessions():
-		phase := float64(mix(uint64(c.key)) % sessionLength)
-		c.key += int((c.at+phase)/sessionLength) << 20
+		c.key = userAt(t.Scene, c.key, c.at)
 	case t.Keys == 0 && t.Kind != scene.Conversations:
 		c.key = noKey
 	}

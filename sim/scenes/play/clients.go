@@ -9,10 +9,11 @@ import (
 
 // A try ends with an HTTP status or with one of the first two values. A gRPC error counts as statusError.
 const (
-	statusLeft   = 0 // the client gave up
-	statusBroken = 1 // the balancer closed the connection
-	statusOK     = 200
-	statusError  = 500
+	statusLeft      = 0 // the client gave up
+	statusBroken    = 1 // the balancer closed the connection
+	statusSwitching = 101
+	statusOK        = 200
+	statusError     = 500
 )
 
 // maxPause is the longest time between two tries.
@@ -20,23 +21,28 @@ const maxPause = 1.1
 
 // user is the client of a session.
 type user struct {
-	cookie  string
-	process *process // holds the session
+	cookie   string
+	process  *process // holds the session
+	movedAt  float64  // when the session came to that process
+	servedAt float64
 }
 
 // try is one request of a client.
 type try struct {
 	*call
-	id     int
-	user   *user // nil without sessions
-	cookie string
-	holder *process // of the session, when the try began
-	server *process // that has responded
-	leave  func()   // closes the client's connection
+	id      int
+	user    *user // nil without sessions
+	cookie  string
+	holder  *process // of the session, when the try began
+	server  *process // that has responded
+	reached *node    // the last one that has received it
+	leave   func()   // closes the client's connection
 
-	ended   bool
-	endedAt float64
-	status  int
+	sentAt     float64
+	isRepeated bool // it has failed, and another try follows
+	ended      bool
+	endedAt    float64
+	status     int
 }
 
 func (w *world) longestCall() float64 {
@@ -49,7 +55,7 @@ func (w *world) begin(c *call) {
 		c.began = w.now
 	}
 	c.tries++
-	t := &try{call: c, id: len(w.tries)}
+	t := &try{call: c, id: len(w.tries), sentAt: w.now}
 	w.tries = append(w.tries, t)
 	if w.Scene.HasSessions() {
 		if w.users[c.key] == nil {
@@ -65,6 +71,9 @@ func (w *world) begin(c *call) {
 		t.status = statusOK
 		t.leave()
 		w.endCall(c)
+		if w.observer != nil {
+			w.after(c.patience, func() { w.observer.noteLoss(t) })
+		}
 		return
 	}
 	w.after(c.patience, func() {
@@ -83,20 +92,33 @@ func (w *world) finish(t *try, status int, cookie string) {
 	t.ended = true
 	t.endedAt = w.now
 	t.status = status
-	t.succeeded = status == statusOK
+	t.succeeded = status == statusOK || status == statusSwitching
 	t.took = w.now - t.began
+	t.isRepeated = !t.succeeded && t.tries <= w.Scene.Retries && t.downtime == 0
+	if w.observer != nil {
+		w.observer.tryEnded(t)
+	}
 	if u := t.user; u != nil && t.holder == u.process { // otherwise a concurrent call has moved the session
 		u.cookie = cmp.Or(cookie, u.cookie)
-		if t.succeeded {
+		if t.succeeded && !t.server.isSpare() {
 			if u.process != nil && u.process != t.server && t.at >= scene.CountsFrom {
 				w.logouts++
 			}
+			if u.process != t.server {
+				u.movedAt = w.now
+			}
 			u.process = t.server
+			u.servedAt = w.now
 		}
 	}
-	if !t.succeeded && t.tries <= w.Scene.Retries && t.downtime == 0 {
+	switch {
+	case t.link != nil && t.succeeded:
+		t.link.process = t.server
+	case t.link != nil:
+		w.reconnect(t.link)
+	case t.isRepeated:
 		w.after(0.1+(maxPause-0.1)*t.chance(forPause), func() { w.begin(t.call) })
-	} else {
+	default:
 		w.endCall(t.call)
 	}
 }
@@ -121,6 +143,9 @@ func (w *world) appendRequest(b []byte, t *try) []byte {
 		b = append(b, "GET / HTTP/1.1"...)
 	}
 	b = strconv.AppendInt(append(b, "\r\nHost: app\r\nX-Try: "...), int64(t.id), 10)
+	if t.link != nil {
+		b = append(b, "\r\nConnection: upgrade\r\nUpgrade: websocket"...)
+	}
 	if w.Scene.GRPC {
 		b = append(b, "\r\nContent-Type: application/grpc\r\nTE: trailers"...)
 	}

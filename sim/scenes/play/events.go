@@ -69,7 +69,7 @@ func (w *world) happen(e scene.Event) {
 		return
 	}
 	first := int(e.Pick * float64(len(all)))
-	nodes := slices.Concat(all[first:], all[:first])[:max(1, int(math.Round(e.Part*float64(len(all)))))]
+	nodes := slices.Concat(all[first:], all[:first])[:e.Affected(len(all))]
 	switch e.Action {
 	case scene.Add:
 		w.add(len(nodes))
@@ -89,7 +89,15 @@ func (w *world) happen(e scene.Event) {
 		for _, n := range nodes {
 			w.cutOff(n, e.For)
 		}
-	case scene.Slow, scene.Hang, scene.Fail, scene.Checks:
+	case scene.Flap:
+		for _, n := range nodes {
+			w.flap(n, e)
+		}
+	case scene.Replace:
+		for _, n := range nodes {
+			w.replace(n, e.For)
+		}
+	case scene.Slow, scene.Hang, scene.Stall, scene.Fail, scene.Checks:
 		for _, n := range nodes {
 			if p := n.process; p != nil {
 				p.suffer(e, 1)
@@ -97,6 +105,18 @@ func (w *world) happen(e scene.Event) {
 			}
 		}
 	}
+}
+
+// replace lets a node's machine die. After a delay, an operator adds another node and removes that one.
+func (w *world) replace(n *node, delay float64) {
+	w.crash(n, math.Inf(1), true)
+	w.after(delay, func() {
+		if !n.leaving {
+			n.leaving = true
+			w.add(1)
+			w.unlist(n)
+		}
+	})
 }
 
 // suffer begins a fault if sign is 1, and ends it if sign is -1.
@@ -108,6 +128,9 @@ func (p *process) suffer(e scene.Event, sign int) {
 		p.failing += float64(sign) * e.Size
 	case scene.Checks:
 		p.unready += sign
+	case scene.Stall:
+		p.stalled += sign
+		fallthrough
 	case scene.Hang:
 		p.hung += sign
 		p.work()

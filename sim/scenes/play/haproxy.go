@@ -270,11 +270,7 @@ func (h *haproxy) chooseByHash(st *stream) *server {
 		}
 	}
 	slots := float64(((h.served+1)*h.tuning.factor + 99) / 100)
-	anyHasRoom := slices.ContainsFunc(h.servers, func(s *server) bool { return s.usable() && !h.full(s) })
 	hasSlot := func(s *server) bool {
-		if anyHasRoom && h.full(s) { // hash-preserve-affinity
-			return false
-		}
 		before := 0.0
 		for _, other := range h.servers[:s.number-1] {
 			if other.usable() {

@@ -28,8 +28,10 @@ type haproxyTuning struct {
 
 func haproxyTuningOf(s *scene.Scene) haproxyTuning {
 	t := haproxyTuning{abortsOnClose: s.Beacons == 0, interval: 2, queueTimeout: 5, serverTimeout: 60, factor: 150}
-	if s.InFlight > 0 { // full servers are skipped anyway
-		t.factor = 200
+	if s.InFlight > 0 {
+		// This loses fewer calls than a larger factor, even with hash-preserve-affinity. While all servers are full,
+		// that setting queues every key on the same one.
+		t.factor = 125
 	}
 	switch s.Kind {
 	case scene.Cache, scene.Functions:
@@ -68,7 +70,6 @@ func haproxyFile(s *scene.Scene, listen, socket, servers string) string {
 		"http-request disable-l7-retry if METH_POST", "http-reuse always", "use_backend outage if { nbsrv(app) eq 0 }")
 	addIf(s.HTTPCheck, "option httpchk GET /health")
 	addIf(t.hashes, "balance hdr(x-key)", "hash-type consistent", fmt.Sprint("hash-balance-factor ", t.factor))
-	addIf(t.hashes && s.InFlight > 0, ".if version_atleast(3.2)", "hash-preserve-affinity maxconn", ".endif")
 	addIf(t.sticks, "stick-table type string size 1m expire 1h", "stick on req.hdr(x-key)")
 	add(fmt.Sprintf("default-server weight 100 check inter %gs rise %d fall %d", t.interval, checkRise, checkFall),
 		fmt.Sprintf("default-server fastinter %gms downinter %[1]gms", 1000*fastInterval),

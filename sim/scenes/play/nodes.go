@@ -26,7 +26,10 @@ type node struct {
 	stopped  bool     // no process starts
 	outages  int      // that keep the process from starting
 	silent   int      // outages in which the machine sends nothing
-	arrived  int      // calls since the last line of the timeline
+	silentAt float64  // when the first of those began
+	flapping int      // events that cut it off most of the time
+	isSpare  bool
+	arrived  int // calls since the last line of the timeline
 }
 
 func (n *node) listens() bool { return n.process != nil && !n.process.closing }
@@ -36,11 +39,13 @@ type process struct {
 	*world
 	node    *node
 	began   float64
+	ended   float64
 	closing bool // it finishes its calls, and accepts no connection
 	conns   []connection
 
 	slow, failing  float64
 	hung, unready  int // events that last
+	stalled        int // those of hung that spare the checks
 	running, calls int // at the workers, and in all
 	waiting        []*job
 
@@ -84,6 +89,7 @@ func (w *world) start(n *node) {
 func (w *world) kill(n *node, delay float64) {
 	if p := n.process; p != nil {
 		n.process = nil
+		p.ended = w.now
 		w.after(delay, func() {
 			for _, c := range p.conns {
 				c.reset()
@@ -96,7 +102,7 @@ func (w *world) kill(n *node, delay float64) {
 func (w *world) crash(n *node, downtime float64, silent bool) {
 	n.outages++
 	if silent {
-		n.silent++
+		w.silence(n)
 		w.kill(n, downtime)
 	} else {
 		w.kill(n, 0)
@@ -112,8 +118,26 @@ func (w *world) crash(n *node, downtime float64, silent bool) {
 
 // cutOff loses a node's packets for a time. Its process goes on.
 func (w *world) cutOff(n *node, seconds float64) {
-	n.silent++
+	w.silence(n)
 	w.after(seconds, func() { n.silent-- })
+}
+
+func (w *world) silence(n *node) {
+	if n.silent == 0 {
+		n.silentAt = w.now
+	}
+	n.silent++
+}
+
+// flap cuts a node off again and again.
+func (w *world) flap(n *node, e scene.Event) {
+	if e.Size >= e.Gap {
+		n.flapping++
+		w.after(e.For, func() { n.flapping-- })
+	}
+	for at := 0.0; at < e.For; at += e.Size + e.Gap {
+		w.after(at, func() { w.cutOff(n, min(e.Size, e.For-at)) })
+	}
 }
 
 // transmit calls arrive once data has passed between the process and a balancer. TCP doubles its pause after each loss.
@@ -170,7 +194,7 @@ func (w *world) check(n *node) checkResult {
 		return checkSilent
 	case !n.listens():
 		return checkRefused
-	case w.Scene.HTTPCheck && n.process.hung > 0:
+	case w.Scene.HTTPCheck && (n.process.hung > n.process.stalled || n.process.timeOfCheck() > checkTimeout):
 		return checkHangs
 	case w.Scene.HTTPCheck && n.process.unready > 0:
 		return checkFails
@@ -178,12 +202,39 @@ func (w *world) check(n *node) checkResult {
 	return checkPasses
 }
 
+// checkTimeout is Roost's default.
+const checkTimeout = 1
+
+// timeOfCheck estimates how long an HTTP check takes under the current load.
+func (p *process) timeOfCheck() float64 {
+	s := &p.Scene
+	if !s.ChecksQueue {
+		return 0
+	}
+	const quickCall = 0.2
+	ahead := 0
+	for _, j := range p.waiting {
+		if !j.closed || !s.Cancels {
+			ahead++
+		}
+	}
+	return p.slow * (min(s.Service, quickCall) + s.Service*float64(ahead)/float64(s.Workers))
+}
+
+// isSpare reports whether p, which may be nil, belongs to the fallback pool.
+func (p *process) isSpare() bool { return p != nil && p.node.isSpare }
+
 func (p *process) alive() bool { return p.node.process == p }
 
 // submit accepts a request.
 func (p *process) submit(j *job) {
 	p.node.arrived++
 	p.calls++
+	j.reached = p.node
+	if p.isSpare() {
+		p.after(0.002, func() { p.end(j, statusOK) })
+		return
+	}
 	if p.hung == 0 && j.chance(forFailure+p.node.number) < p.failing {
 		p.after(0.002, func() { p.end(j, statusError) })
 		return
@@ -217,6 +268,9 @@ func (p *process) coldStart(j *job) (wait float64) {
 		p.cold++
 	}
 	j.cold = true
+	if p.observer != nil {
+		p.observer.noteColdStart(p, j.key)
+	}
 	return p.Scene.ColdWait
 }
 
@@ -310,6 +364,9 @@ func (p *process) end(j *job, status int) {
 		return
 	}
 	p.calls--
+	if j.link != nil && status == statusOK {
+		status = statusSwitching
+	}
 	if j.beacon && status == statusOK && !j.succeeded && p.now-j.began < j.patience {
 		j.succeeded = true
 		j.took = p.now - j.began
@@ -325,6 +382,8 @@ func (p *process) end(j *job, status int) {
 // appendResponse appends a process's response.
 func (p *process) appendResponse(b []byte, status int) []byte {
 	switch {
+	case status == statusSwitching:
+		return append(b, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"...)
 	case p.Scene.GRPC:
 		b = append(b, "HTTP/1.1 200 OK\r\nContent-Type: application/grpc\r\nGrpc-Status: "+grpcStatus(status)+"\r\n"...)
 	case status == statusOK:

@@ -60,16 +60,19 @@ type world struct {
 	timeline  io.Writer // may be nil
 	jitter    *rand.Rand
 	balancers balancers
+	observer  *observer // nil unless the promises are checked
 	// started, if not nil, is called for each new process.
 	started func(*process)
 
 	nodes  []*node // all that have existed
 	listed []*node // those in the registry
+	spare  *node   // the only node of the fallback pool, with the number 0
 	seen   map[int]bool
 
 	calls []call
 	tries []*try // by id
 	users map[int]*user
+	links []*link
 
 	cold, logouts, twice, crashes int
 	decisions                     digest
@@ -78,29 +81,39 @@ type world struct {
 // Play returns the figures of a run. It writes the events to timeline, unless that is nil.
 func Play(r Run, timeline io.Writer) (Figures, error) {
 	w := newWorld(r, timeline)
-	var roost *roostCluster
-	switch r.Program {
-	case Roost:
-		var err error
-		if roost, err = newRoostCluster(w); err != nil {
-			return Figures{}, err
-		}
-		w.balancers = roost
-	case HAProxy:
-		w.balancers = newHAProxyCluster(w)
-	default:
-		return Figures{}, fmt.Errorf("unknown program %q", r.Program)
-	}
-	w.add(w.Scene.Nodes)
-	w.perform(w.advance)
-	if roost != nil && roost.err != nil {
-		return Figures{}, fmt.Errorf("scene %d, seed %d: %w", r.Scene.ID, r.Seed, roost.err)
+	if err := w.play(); err != nil {
+		return Figures{}, err
 	}
 	return w.figures(), nil
 }
 
+func (w *world) play() error {
+	var roost *roostCluster
+	switch {
+	case w.Program == Roost:
+		var err error
+		if roost, err = newRoostCluster(w); err != nil {
+			return err
+		}
+		w.balancers = roost
+	case w.Program == HAProxy && w.Scene.ID < scene.FirstOverlap:
+		w.balancers = newHAProxyCluster(w)
+	default:
+		return fmt.Errorf("there is no model of %q for scene %d", w.Program, w.Scene.ID)
+	}
+	w.add(w.Scene.Nodes)
+	w.openLinks()
+	w.perform(w.advance)
+	if roost != nil && roost.err != nil {
+		return fmt.Errorf("scene %d, seed %d: %w", w.Scene.ID, w.Seed, roost.err)
+	}
+	return nil
+}
+
 func newWorld(r Run, timeline io.Writer) *world {
 	w := &world{Run: r, timeline: timeline, jitter: rand.New(rand.NewPCG(r.Jitter, r.Seed)), users: map[int]*user{}, seen: map[int]bool{}}
+	w.spare = &node{isSpare: true}
+	w.start(w.spare)
 	w.calls = drawCalls(&w.Scene, r.Seed)
 	return w
 }

@@ -43,6 +43,9 @@ func TestCalmPoolsDoNoHarm(t *testing.T) {
 	for _, kind := range scene.Kinds() {
 		for _, program := range []Program{Roost, HAProxy} {
 			s := calm(kind)
+			if s.HasOwners() && program == HAProxy {
+				continue // it has no model for them
+			}
 			s.Balancers = 2
 			s.GRPC = kind == scene.Functions
 			s.Posts = 1

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
 	"roost/internal/plan/loads"
+	"roost/internal/plan/moves"
 	"roost/internal/traffic/reactor"
 )
 
@@ -44,13 +46,14 @@ type roost struct {
 	engine   *reactor.Stepped
 	network  *network
 	turnAt   float64 // of the engine's next turn
+	status   *status // nil unless the promises are checked
 	checks   map[core.NodeID]*roostCheck
 
 	keys      *remember.Keys
 	keysTopic peers.Topic
 
 	manifest *core.Manifest
-	table    *core.Table
+	tables   map[core.PoolID]*core.Table
 	fetches  catchup.Schedule
 	fetchAt  mono.Time
 }
@@ -59,7 +62,7 @@ func newRoostCluster(w *world) (*roostCluster, error) {
 	c := &roostCluster{world: w}
 	var members []core.Member
 	for i := range w.Scene.Balancers {
-		r := &roost{roostCluster: c, turnAt: math.Inf(1)}
+		r := &roost{roostCluster: c, turnAt: math.Inf(1), tables: map[core.PoolID]*core.Table{}}
 		if name := fmt.Sprint("lb", i); w.Scene.Balancers > 1 {
 			r.self = core.Member{ID: core.MemberID(name), Incarnation: core.Incarnation{byte(i + 1)}, Roles: core.Balancer, Addr: name + ":7946"}
 			members = append(members, r.self)
@@ -115,12 +118,21 @@ func (r *roost) start(cfg *core.Config, members []core.Member) {
 	r.network = newNetwork(r.world, func() { r.turnAfter(0) })
 	r.engine = reactor.NewStepped(reactor.Options{Snapshot: &r.snapshot, Clock: r.readClock, Recaller: r, Record: r.record}, r.network, r.jitter.Uint64())
 	r.everyInterval(loads.TickEvery, r.control.Tick)
+	if r.Scene.HasOwners() {
+		r.everyInterval(moves.StepEvery, func() { r.step(control.Counted{Pools: r.engine.Census()}) })
+	}
+	if r.observer != nil {
+		r.watchStatus()
+	}
 }
 
 // record notes how a request has ended, and why it went to its last node.
 func (r *roost) record(e *core.Record) {
 	r.noteDecision(e.Reason, uint64(e.Status), uint64(e.Fault), uint64(e.Queued))
 	r.noteDecision(string(e.Node), uint64(e.Why), uint64(e.Tries))
+	if r.status != nil {
+		r.status.metrics.Observe(e)
+	}
 }
 
 func (r *roost) everyInterval(interval time.Duration, run func()) {
@@ -178,8 +190,8 @@ func (c *roostCluster) listChanged() {
 
 func (r *roost) keep(m *core.Manifest, tables []*core.Table) {
 	r.manifest = m
-	if len(tables) > 0 {
-		r.table = tables[0]
+	for _, t := range tables {
+		r.tables[t.Pool] = t
 	}
 }
 
@@ -236,7 +248,7 @@ func (r *roost) fetchDue() {
 func (r *roost) fetch(f catchup.Fetch) error {
 	switch peer := r.member(f.From); f.Kind {
 	case catchup.Tables:
-		r.step(control.ManifestReceived{Manifest: peer.manifest, Tables: []*core.Table{peer.table}})
+		r.step(control.ManifestReceived{Manifest: peer.manifest, Tables: slices.Collect(maps.Values(peer.tables))})
 	case catchup.Addresses:
 		r.step(control.AddressesReceived{From: f.From, Version: f.Version, Nodes: peer.control.World().Lend(r.control.World().UnknownNodes())})
 	case catchup.GroupHistory:

@@ -76,6 +76,7 @@ func (c *roostCheck) run() {
 		if !result.OK {
 			result.Reason = "the check failed"
 			result.Refused = found == checkRefused || found == checkFails
+			result.NotListening = found == checkRefused
 			result.Connected = found == checkFails || found == checkHangs
 		}
 		c.step(control.Probed{ProbeResult: result})

@@ -21,6 +21,10 @@ func roostFile(s *scene.Scene, listen, nodes string) string {
 		}
 	case s.Kind == scene.Conversations:
 		pool = append(pool, "keeps: conversations")
+	case s.Kind == scene.Rooms:
+		pool = append(pool, "keeps: rooms")
+	case s.Kind == scene.Tenants:
+		pool = append(pool, "keeps: rooms", "moves: { when: idle, remember: 8760h, grace: 1h }")
 	case s.Keys == 0:
 		route = "key: none"
 	}
@@ -30,13 +34,29 @@ func roostFile(s *scene.Scene, listen, nodes string) string {
 	if s.InFlight > 0 {
 		pool = append(pool, fmt.Sprintf("limits: { in_flight: %d }", s.InFlight))
 	}
+	if s.Tries > 0 {
+		pool = append(pool, fmt.Sprintf("retry: { tries: %d }", s.Tries))
+	}
+	if s.HoldFor != "" {
+		pool = append(pool, "hold_for: "+s.HoldFor)
+	}
+	if s.Fallback != "" {
+		pool = append(pool, "fallback: "+s.Fallback)
+	}
+	otherPools := ""
+	if s.Fallback == scene.Spare {
+		otherPools = `, spare: { nodes: [ "10.0.0.0:80" ], protocol: http1 }`
+	}
 	health := "probe: tcp"
+	if s.NoCheck {
+		health = "probe: none"
+	}
 	if s.HTTPCheck {
 		health = "probe: /health"
 	}
 	if s.SlowStart > 0 {
 		health += fmt.Sprintf(", slow_start: %gs", s.SlowStart)
 	}
-	return fmt.Sprintf("listeners: { web: { address: %q } }\nroutes: [ { %s } ]\npools: { app: { %s, health: { %s } } }\n",
-		listen, route, strings.Join(pool, ", "), health)
+	return fmt.Sprintf("listeners: { web: { address: %q } }\nroutes: [ { %s, pool: app } ]\npools: { app: { %s, health: { %s } }%s }\n",
+		listen, route, strings.Join(pool, ", "), health, otherPools)
 }

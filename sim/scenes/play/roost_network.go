@@ -34,10 +34,12 @@ type socket struct {
 	in                     []byte // not yet read by the engine
 	buffer                 []byte
 
-	try *try // of a client
+	try  *try  // of a client
+	link *link // likewise, once it is a WebSocket
 
 	process  *process
 	job      *job
+	upgraded bool
 	bodyLeft int     // of the job's request
 	lostAt   float64 // when data went to a silent machine
 }
@@ -54,7 +56,10 @@ func addressOf(n *node) netip.AddrPort {
 
 func (w *world) nodeAt(addr netip.AddrPort) *node {
 	ip := addr.Addr().As4()
-	return w.nodes[int(ip[2])<<8+int(ip[3])-1]
+	if number := int(ip[2])<<8 + int(ip[3]); number > 0 {
+		return w.nodes[number-1]
+	}
+	return w.spare
 }
 
 func (n *network) open() *socket {
@@ -218,6 +223,10 @@ func (n *network) Send(fd int32, b []byte) (int, syscall.Errno) {
 		return 0, syscall.EPIPE
 	case s.eof: // the other side has closed
 		n.after(roundTrip, func() { s.fail(syscall.ECONNRESET) })
+	case s.upgraded:
+		s.echo()
+	case s.link != nil && b[0] == closeOpcode:
+		s.endLink()
 	case s.process != nil && !s.process.alive():
 		s.lostAt = n.now
 	case s.process != nil:
@@ -261,6 +270,7 @@ func (s *socket) sendToNode(b []byte) {
 
 func (s *socket) respond(status int) {
 	s.job = nil
+	s.upgraded = status == statusSwitching
 	s.buffer = s.process.appendResponse(s.buffer[:0], status)
 	s.in = s.buffer
 	s.eof = s.process.closing
@@ -279,18 +289,22 @@ func parseResponse(head []byte) (status int, cookie string) {
 func (s *socket) sendToClient(b []byte) {
 	n, t := s.net, s.try
 	s.try = nil
-	if bytes.Contains(b, []byte("Connection: close")) {
+	status, cookie := parseResponse(b)
+	switch {
+	case status == statusSwitching:
+		s.openLink(t.link)
+	case bytes.Contains(b, []byte("Connection: close")):
 		n.after(roundTrip, s.hangUp)
-	} else {
+	default:
 		n.after(roundTrip, func() { n.idle = append(n.idle, s) })
 	}
-	status, cookie := parseResponse(b)
 	n.finish(t, status, cookie)
 }
 
 func (n *network) Close(fd int32) {
 	s := n.sockets[fd]
 	s.closed = true
+	s.endLink()
 	n.free = append(n.free, fd)
 	if s.job != nil {
 		s.job.closed = true
@@ -324,10 +338,14 @@ func (n *network) Unacked(fd int32, _ bool) bool {
 // Silence is not called by releases up to 0.8.0.
 func (n *network) Silence(fd int32) time.Duration {
 	s := n.sockets[fd]
-	if s.lostAt == 0 {
-		return 0
+	const keepAlive = 15
+	seconds := 0.0
+	if node := s.process.node; s.lostAt > 0 {
+		seconds = n.now - s.lostAt
+	} else if node.silent > 0 {
+		seconds = max(n.now-node.silentAt-keepAlive, 0)
 	}
-	return time.Duration((n.now - s.lostAt) * float64(time.Second))
+	return time.Duration(seconds * float64(time.Second))
 }
 
 func (n *network) Listen(fd int32, t kernel.Token) syscall.Errno { return n.Watch(fd, t) }
@@ -341,4 +359,3 @@ func (n *network) Unwatch(int32)                                 {}
 func (n *network) SetOptions(int32)                              {}
 func (n *network) SetKeepAlive(int32, time.Duration)             {}
 func (n *network) AckNow(int32)                                  {}
-func (n *network) ShutdownWrite(int32)                           {}

@@ -36,6 +36,9 @@ const FirstCut = 1_000_000
 // Generate returns the scene with a number.
 func Generate(id uint64) Scene {
 	d := dice{rand.New(rand.NewPCG(id, 1))}
+	if id >= FirstOverlap {
+		return d.drawOverlap(id)
+	}
 	s := Scene{ID: id, Kind: oneOf(d, Cache, Cache, Functions, Functions, Cookie, Session, Conversations)}
 	s.Balancers = oneOf(d, 1, 1, 3)
 	s.GRPC = (s.Kind == Functions || s.Kind == Session) && d.oneIn(5)
@@ -61,15 +64,7 @@ func (d dice) drawNodes(s *Scene) {
 	if d.oneIn(10) {
 		s.Busy = d.uniform(0.8, 1)
 	}
-	// Fewer calls would show little, and more would cost too much time.
-	leastRate, mostRate, leastService := 8.0, 50.0, 0.01
-	if s.Kind == Conversations {
-		leastRate, mostRate, leastService = 3, 15, 0.3
-	}
-	for s.Workers == 0 || s.Rate() < leastRate || s.Rate() > mostRate {
-		s.Workers = int(d.spread(1, 33))
-		s.Service = d.spread(leastService, 4)
-	}
+	d.drawWorkers(s)
 	s.Cancels = d.oneIn(2)
 	s.HTTPCheck = d.oneIn(2)
 	if d.oneIn(3) || (s.Kind == Conversations || s.Busy > 0.6) && d.oneIn(2) { // operators limit busy nodes
@@ -78,6 +73,18 @@ func (d dice) drawNodes(s *Scene) {
 	if d.oneIn(4) {
 		s.WarmUp = d.spread(5, 40)
 		s.SlowStart = oneOf(d, 0, s.WarmUp, 30)
+	}
+}
+
+func (d dice) drawWorkers(s *Scene) {
+	// Fewer calls would show little, and more would cost too much time.
+	leastRate, mostRate, leastService := 8.0, 50.0, 0.01
+	if s.Kind == Conversations {
+		leastRate, mostRate, leastService = 3, 15, 0.3
+	}
+	for s.Workers == 0 || s.Rate() < leastRate || s.Rate() > mostRate {
+		s.Workers = int(d.spread(1, 33))
+		s.Service = d.spread(leastService, 4)
 	}
 }
 

@@ -5,6 +5,8 @@
 // Times are in seconds.
 package scene
 
+import "math"
+
 // A scene lasts until End. Calls before CountsFrom only warm the pool up.
 const (
 	CountsFrom = 30.0
@@ -20,10 +22,12 @@ const (
 	Cookie        Kind = "cookie"        // a session, which the balancer's cookie names
 	Session       Kind = "session"       // a session with an ID that the client chooses
 	Conversations Kind = "conversations" // the earlier turns of a conversation
+	Rooms         Kind = "rooms"         // a room in memory, whose members keep a connection open
+	Tenants       Kind = "tenants"       // data on disk
 )
 
 // Kinds returns all kinds.
-func Kinds() []Kind { return []Kind{Cache, Functions, Cookie, Session, Conversations} }
+func Kinds() []Kind { return []Kind{Cache, Functions, Cookie, Session, Conversations, Rooms, Tenants} }
 
 // Scene is a pool with its load, its clients and some events.
 type Scene struct {
@@ -32,10 +36,11 @@ type Scene struct {
 	GRPC      bool `json:",omitempty"` // errors have the HTTP status 200 and a grpc-status
 	Balancers int
 
-	Nodes   int
-	Workers int     // calls that a node works on at once; further ones wait there
-	Cancels bool    `json:",omitempty"` // nodes drop a waiting call if its connection has closed
-	WarmUp  float64 `json:",omitempty"` // a new process is slow, and reaches its speed after this time
+	Nodes       int
+	Workers     int     // calls that a node works on at once; further ones wait there
+	Cancels     bool    `json:",omitempty"` // nodes drop a waiting call if its connection has closed
+	WarmUp      float64 `json:",omitempty"` // a new process is slow, and reaches its speed after this time
+	ChecksQueue bool    `json:",omitempty"` // an HTTP check waits for a worker, and takes as long as a quick call
 
 	Busy    float64 // the part of the workers that warm calls keep busy
 	Service float64 // mean time of a warm call
@@ -52,20 +57,36 @@ type Scene struct {
 	Retries   int     `json:",omitempty"`
 	Posts     float64 `json:",omitempty"` // share of the calls
 	Beacons   float64 `json:",omitempty"` // share of the calls whose client sends a POST and closes
+	Sockets   int     `json:",omitempty"` // keys that also have a WebSocket
 
 	// Operators know these facts about their nodes, and write them into the file of either balancer.
 	InFlight  int     `json:",omitempty"` // limit for each node and balancer
 	HTTPCheck bool    `json:",omitempty"` // otherwise the health check only connects
 	SlowStart float64 `json:",omitempty"`
 
+	// These settings are only Roost's. The zero values stand for its defaults.
+	NoCheck  bool   `json:",omitempty"`
+	Fallback string `json:",omitempty"`
+	Tries    int    `json:",omitempty"`
+	HoldFor  string `json:",omitempty"`
+
 	Events []Event
 }
+
+// These are the values of Scene.Fallback.
+const (
+	Refuse = "refuse"
+	Spare  = "spare" // a pool that answers each call at once, and keeps no state
+)
 
 // Rate returns the calls per second before any event.
 func (s *Scene) Rate() float64 { return s.Busy * float64(s.Nodes*s.Workers) / s.Service }
 
-// HasSessions reports whether a key that moves loses its login.
-func (s *Scene) HasSessions() bool { return s.Kind == Cookie || s.Kind == Session }
+// HasSessions reports whether a key that moves loses its login, or other state that cannot be rebuilt.
+func (s *Scene) HasSessions() bool { return s.Kind == Cookie || s.Kind == Session || s.HasOwners() }
+
+// HasOwners reports whether each key must be on one node.
+func (s *Scene) HasOwners() bool { return s.Kind == Rooms || s.Kind == Tenants }
 
 // Action is the kind of an event.
 type Action string
@@ -79,6 +100,9 @@ const (
 	Vanish  Action = "vanish"  // machines go silent, and return with new processes
 	Pause   Action = "pause"   // nodes are cut off, and return with their state
 	Isolate Action = "isolate" // the balancers are cut off from all nodes, but not from their clients
+	Stall   Action = "stall"   // nodes respond only to their checks
+	Flap    Action = "flap"    // nodes are cut off for Size, again and again after Gap
+	Replace Action = "replace" // machines go silent for good, and new nodes take their places after For
 	Poison  Action = "poison"  // Size calls, 20 s apart, each crash the processes that run them
 	Add     Action = "add"     // nodes join
 	Grow    Action = "grow"    // the load rises by the factor Size, and nodes join after Gap
@@ -117,3 +141,6 @@ type Event struct {
 	Size    float64 `json:",omitempty"`
 	Gap     float64 `json:",omitempty"`
 }
+
+// Affected returns how many of some nodes the event affects.
+func (e Event) Affected(nodes int) int { return max(1, int(math.Round(e.Part*float64(nodes)))) }

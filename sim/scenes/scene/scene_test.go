@@ -8,8 +8,8 @@ import (
 
 func TestGeneratorDrawsEveryKindAndEvent(t *testing.T) {
 	drawn := map[string]bool{}
-	for id := range uint64(200) {
-		s := Generate(id)
+	for i := range uint64(400) {
+		s := Generate(i/2 + i%2*FirstOverlap)
 		drawn[string(s.Kind)] = true
 		for _, e := range s.Events {
 			drawn[string(e.Action)] = true
@@ -20,13 +20,13 @@ func TestGeneratorDrawsEveryKindAndEvent(t *testing.T) {
 			drawn[field.Name] = drawn[field.Name] || !value.IsZero()
 		}
 	}
-	const kinds, actions, variants = 5, 13, 10 + 1 // with the empty one
+	const kinds, actions, variants = 7, 18, 10 + 1 // with the empty one
 	if want := kinds + actions + variants + reflect.TypeFor[Scene]().NumField(); len(drawn) != want {
-		t.Errorf("200 scenes have %d kinds, actions, variants and fields, want %d: %v", len(drawn), want, drawn)
+		t.Errorf("400 scenes have %d kinds, actions, variants and fields, want %d: %v", len(drawn), want, drawn)
 	}
 	for name, set := range drawn {
 		if !set {
-			t.Errorf("none of 200 scenes sets %s", name)
+			t.Errorf("none of 400 scenes sets %s", name)
 		}
 	}
 }

@@ -1,0 +1,110 @@
+package play
+
+import (
+	"slices"
+
+	"roost/sim/scenes/scene"
+)
+
+// An Exception names a class of violations that Roost accepts, because the cure would do more harm.
+type Exception string
+
+const (
+	// SessionsStay: sessions have rightly left a failed node, or have begun before it was back, and overload another.
+	// Moving them would log their users out.
+	SessionsStay Exception = "sessions do not move back"
+
+	// RoomsFollowChecks: a room's node fails its requests, but no check. One room's requests may be the cause, and each
+	// balancer sees other requests, so only checks and failed connections can give a room another owner.
+	RoomsFollowChecks Exception = "rooms follow checks"
+
+	// MostNodesFail: over half of the nodes fail requests, but pass their checks. Only some are ejected for that, or a broken
+	// key could empty the pool.
+	MostNodesFail Exception = "most nodes fail"
+
+	// BriefLapses: a node flaps, but each silence is shorter than the connect timeout. Most requests are only late, and
+	// a balancer with few of them cannot tell that from a slow node.
+	BriefLapses Exception = "brief lapses"
+
+	// PlacedTwice: a session has just lost its node, and its first requests go to two others. It has no state there yet.
+	PlacedTwice Exception = "placed twice"
+
+	// LikeLongPolls: clients give up at a node that still answers others. Cancelled long polls look the same. Then
+	// status stays calm, and sessions do not leave another node at which their clients only give up.
+	LikeLongPolls Exception = "like long polls"
+
+	// ColdStarts: nodes have restarted empty, and cold starts take the slots of limits.in_flight. Keys then also start
+	// on other nodes than their homes, which prolongs that. Waiting for the homes would leave slots idle.
+	ColdStarts Exception = "cold starts"
+
+	// Probation: a node that has served badly is still kept out or limited, and status says so. Only lost calls could
+	// show sooner that it works again. The pool must recover all the same. In a cluster, a session that begins on that
+	// node through one balancer may meanwhile be moved by another.
+	Probation Exception = "probation"
+)
+
+func exceptIf(condition bool, e Exception) Exception {
+	if condition {
+		return e
+	}
+	return ""
+}
+
+func (o *observer) exceptionForMove(u *user) Exception {
+	const placing = 5 // seconds
+	if o.isStillEjected(u.process.node) {
+		return Probation
+	}
+	return exceptIf(!o.Scene.HasOwners() && u.movedAt > scene.CountsFrom && u.servedAt-u.movedAt < placing, PlacedTwice)
+}
+
+// isStillEjected reports whether a node has lost its sessions earlier, and some balancer of a cluster still lists an unhealthy node.
+func (o *observer) isStillEjected(n *node) bool {
+	hadFailed := !o.Scene.HasOwners() && o.historyOf(n).forfeitedAt > 0
+	return hadFailed && o.Scene.Balancers > 1 && slices.Contains(o.alarms(), "node_unhealthy")
+}
+
+// exceptionForKey judges a key that fails at a node, which may be nil.
+func (o *observer) exceptionForKey(at *node) Exception {
+	const lately, connectTimeout = 5, 2 // seconds
+	passesChecks := func(n *node) bool { return n != nil && o.now-o.historyOf(n).passedAt < lately }
+	isBrief := func(e scene.Event) bool { return e.Action == scene.Flap && e.Size < connectTimeout }
+	hangsUnnoticed := passesChecks(at) && at.listens() && at.process.hung > 0
+	failing := 0
+	for _, n := range o.listed {
+		if !n.isSound() && n.flapping == 0 && passesChecks(n) {
+			failing++
+		}
+	}
+	switch {
+	case o.Scene.Kind == scene.Rooms && passesChecks(at):
+		return RoomsFollowChecks
+	case 2*failing > len(o.listed):
+		return MostNodesFail
+	case o.Scene.HasSessions() && hangsUnnoticed && o.now-o.stranded.gaveUpAt < longestFailover:
+		return LikeLongPolls
+	}
+	hadLapse := passesChecks(at) && o.now-o.historyOf(at).silentAt < relapseWithin
+	return exceptIf(hadLapse && slices.ContainsFunc(o.Scene.Events, isBrief), BriefLapses)
+}
+
+func (o *observer) exceptionForRecovery(lost float64) Exception {
+	hasRestarted := func(n *node) bool { return n.process.began > scene.CountsFrom }
+	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && slices.ContainsFunc(o.listed, hasRestarted) {
+		return ColdStarts
+	}
+	const rightfulAfter = 3 // seconds for which only some nodes could serve
+	mostlyCrowded := 2*o.recovery.lostAtCrowdedNode > lost
+	someWereReplaced := len(o.nodes) > len(o.listed)
+	movedRightly := o.recovery.partlyDown >= rightfulAfter || someWereReplaced || o.logouts == 0
+	return exceptIf(mostlyCrowded && movedRightly, SessionsStay)
+}
+
+func (o *observer) exceptionForCalm(p statusPeriod) Exception {
+	return exceptIf(2*p.leftAtWorkingNode > p.failed, LikeLongPolls)
+}
+
+func (o *observer) exceptionForAlarm(codes []string) Exception {
+	isOther := func(code string) bool { return code != "node_suspect" && code != "node_unhealthy" }
+	return exceptIf(!slices.ContainsFunc(codes, isOther) && o.now > o.faultsEnd(), Probation)
+}
