@@ -63,7 +63,7 @@ type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
 	Aborted                           uint64 // the part of Good that was cut off; see core.Live
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
-	NoBackoff                         bool   // an ejection lasts at most cfg.Eject
+	NoBackoff                         bool   // an ejection lasts at most cfg.Eject, and its repetitions do not prolong later ones
 	NotListening                      bool   // the last connection has failed because nothing listens
 	Rejected                          bool   // as in core.DialError, for the last connection
 	LastReason                        string // cause of a failure, for operators; may be empty
@@ -125,6 +125,7 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 	if p.Good > 0 {
 		n.errorsInRow = 0
 	}
+	earlier := n.ejections
 	switch {
 	case p.ConnectFail > 0:
 		n.eject(cfg, now, cfg.Kind != core.HealthNone, reason(p, "a connection failed"))
@@ -135,6 +136,7 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 	}
 	if p.NoBackoff {
 		n.ejectedUntil = min(n.ejectedUntil, now.Add(cfg.Eject))
+		n.ejections = min(n.ejections, max(earlier, 1))
 	}
 	return n.changed(cfg, now)
 }

@@ -49,8 +49,7 @@ func (m mean) value() float32 { return m.sum / float32(max(m.count, 1)) }
 // has requests.
 func (p *Pool) Collect(n *Node, live *core.Live, now mono.Time) {
 	if n.bit == 0 {
-		n.bit = 1 << (p.nodesSeen % 64)
-		p.nodesSeen++
+		n.bit = p.nextBit()
 	}
 	n.inFlight = float32(live.InFlight.Load())
 	responds := false
@@ -69,6 +68,23 @@ func (p *Pool) Collect(n *Node, live *core.Live, now mono.Time) {
 		n.sentAt = nil
 	} else if n.inFlight >= minBad {
 		p.observePending(n, live, now)
+	}
+}
+
+func (p *Pool) nextBit() uint64 {
+	bit := uint64(1) << (p.nodesSeen % 64)
+	p.nodesSeen++
+	return bit
+}
+
+// forgetKeysOf makes all keys new to a node, so that its cold starts after a restart do not count as slowness.
+func (p *Pool) forgetKeysOf(n *Node, nodes []*Node) {
+	var taken uint64
+	for _, other := range nodes {
+		taken |= other.bit
+	}
+	for taken != math.MaxUint64 && taken&n.bit != 0 {
+		n.bit = p.nextBit()
 	}
 }
 

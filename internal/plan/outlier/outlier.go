@@ -159,6 +159,9 @@ func (p *Pool) Judge(nodes []*Node, now mono.Time) {
 	}
 	p.budget = budgetOf(nodes)
 	for _, n := range nodes {
+		if mayRestart := n.Out && !n.Ejected && !n.wasOut; mayRestart {
+			p.forgetKeysOf(n, nodes)
+		}
 		p.budget.count(n, -1)
 		p.decide(n, !n.Out && p.budget.allowsSuspect(), now)
 		p.budget.count(n, 1)

@@ -528,3 +528,23 @@ func TestAnswersNobody(t *testing.T) {
 		}
 	}
 }
+
+func TestColdStartsAfterAnOutageAreNoSlowness(t *testing.T) {
+	for wasOut, suspected := range map[bool]bool{true: false, false: true} {
+		f := newFarm(1, 600)
+		f.run(120, healthy)
+		f.nodes[0].Out = wasOut
+		f.tick()
+		f.nodes[0].Out = false
+		warm := map[int]bool{}
+		isCold := func(node, key int) bool {
+			cold := node == 0 && !warm[key]
+			warm[key] = warm[key] || node == 0
+			return cold
+		}
+		f.run(20, when(isCold, core.Succeeded, 10*quick))
+		if got := f.evidence[0] != ""; got != suspected {
+			t.Errorf("out of service before: %v; suspected: %v, want %v", wasOut, got, suspected)
+		}
+	}
+}
