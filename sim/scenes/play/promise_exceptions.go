@@ -22,7 +22,7 @@ const (
 	// key could empty the pool.
 	MostNodesFail Exception = "most nodes fail"
 
-	// BriefLapses: a node flaps, but each silence is shorter than the connect timeout. Most requests are only late, and
+	// BriefLapses: a node flaps, and has no check or only silences shorter than the connect timeout. Most requests are only late, and
 	// a balancer with few of them cannot tell that from a slow node.
 	BriefLapses Exception = "brief lapses"
 
@@ -68,7 +68,9 @@ func (o *observer) isStillEjected(n *node) bool {
 func (o *observer) exceptionForKey(at *node) Exception {
 	const lately, connectTimeout = 5, 2 // seconds
 	passesChecks := func(n *node) bool { return n != nil && o.now-o.historyOf(n).passedAt < lately }
-	isBrief := func(e scene.Event) bool { return e.Action == scene.Flap && e.Size < connectTimeout }
+	isBrief := func(e scene.Event) bool {
+		return e.Action == scene.Flap && (e.Size < connectTimeout || o.Scene.NoCheck)
+	}
 	hangsUnnoticed := passesChecks(at) && at.listens() && at.process.hung > 0
 	failing := 0
 	for _, n := range o.listed {
@@ -94,9 +96,11 @@ func (o *observer) exceptionForRecovery(lost float64) Exception {
 		return ColdStarts
 	}
 	const rightfulAfter = 3 // seconds for which only some nodes could serve
+	const shortOutage = 5   // seconds for which the manual lets requests wait
 	mostlyCrowded := 2*o.recovery.lostAtCrowdedNode > lost
 	someWereReplaced := len(o.nodes) > len(o.listed)
-	movedRightly := o.recovery.partlyDown >= rightfulAfter || someWereReplaced || o.logouts == 0
+	couldNotWait := o.recovery.allDown > shortOutage || (o.recovery.allDown > 0 && (o.Scene.Tries == 1 || o.Scene.Fallback != ""))
+	movedRightly := o.recovery.partlyDown >= rightfulAfter || couldNotWait || someWereReplaced || o.logouts == 0
 	return exceptIf(mostlyCrowded && movedRightly, SessionsStay)
 }
 

@@ -15,14 +15,15 @@ const unnoticedGap = 1
 
 // history is what an observer has seen of a node.
 type history struct {
-	silentFor  float64 // without a response to checks, while another node was reachable
-	silentAt   float64
-	unwellFrom float64 // start of its latest failure of any kind, including relapses
-	unwellAt   float64
-	passedAt   float64 // when it would last have passed a check
-	queuedAt   float64 // when its queue last made it several times slower
-	answeredAt float64
-	abandoned  bool // a client has given up on it since
+	silentFor     float64 // without a response to checks, while another node was reachable
+	silentAt      float64
+	unwellFrom    float64 // start of its latest failure of any kind, including relapses
+	unwellAt      float64
+	passedAt      float64 // when it would last have passed a check
+	queuedAt      float64 // when its queue last made it several times slower
+	answeredAt    float64
+	abandoned     bool    // a client has given up on it since
+	abandonedPart float64 // of about the last ten tries
 
 	// The last time at which the manual let it lose its sessions or rooms, or 0.
 	forfeitedAt float64
@@ -48,14 +49,19 @@ func (h *history) update(w *world, n *node) {
 		h.silentAt = w.now
 	}
 	staysSilent := n.silent > 0 || w.check(n) == checkHangs || (h.silentFor > 0 && w.now-h.silentAt < unnoticedGap)
-	h.silentFor = lengthened(h.silentFor, staysSilent && hasOther)
+	if !staysSilent {
+		h.silentFor = 0
+	} else if hasOther {
+		h.silentFor += sampleEvery
+	}
 	if w.check(n) == checkPasses {
 		h.passedAt = w.now
 	}
 	if n.listens() && len(n.process.waiting) > 2*w.Scene.Workers {
 		h.queuedAt = w.now
 	}
-	answersNobody := h.abandoned && w.now-h.answeredAt > harmlessSilence
+	const nearlyAll = 0.8 // one of several balancers may then get no answer at all
+	answersNobody := (h.abandoned && w.now-h.answeredAt > harmlessSilence) || h.abandonedPart > nearlyAll
 	if n.isSound() && w.check(n) == checkPasses && !n.leaving && !answersNobody {
 		return
 	}
@@ -77,11 +83,8 @@ func (h *history) noteTry(t *try) {
 		h.answeredAt = t.endedAt
 	}
 	h.abandoned = t.status == statusLeft
-}
-
-func lengthened(seconds float64, goesOn bool) float64 {
-	if goesOn {
-		return seconds + sampleEvery
+	h.abandonedPart *= 0.9
+	if h.abandoned {
+		h.abandonedPart += 0.1
 	}
-	return 0
 }

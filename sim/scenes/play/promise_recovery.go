@@ -24,6 +24,7 @@ const (
 
 type recoveryCheck struct {
 	partlyDown        float64           // seconds for which some nodes were well, and others not
+	allDown           float64           // seconds for which no node listened
 	lostAtCrowdedNode float64           // calls whose busy node had more than its share of the sessions
 	fullAt            map[*node]float64 // when all its workers were last busy
 	saturatedAt       float64
@@ -66,6 +67,9 @@ func (o *observer) sampleWorkers() {
 	faultLasts := o.now <= o.faultsEnd() || slices.ContainsFunc(o.listed, hasBacklog)
 	if well > 0 && well < len(o.listed) && faultLasts {
 		r.partlyDown += sampleEvery
+	}
+	if !slices.ContainsFunc(o.listed, (*node).listens) {
+		r.allDown += sampleEvery
 	}
 	workers := float64(len(o.listed) * o.Scene.Workers)
 	if float64(running) >= saturated*workers || o.demand() > workers {
