@@ -176,7 +176,7 @@ func New(o Options) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for gossip: %w", err)
 	}
-	advertise, err := advertised(&o, streams.Addr())
+	advertise, err := advertised(&o, streams.Addr(), c.log)
 	if err != nil {
 		packets.Close()
 		streams.Close()
@@ -196,7 +196,7 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-func advertised(o *Options, bound net.Addr) (netip.AddrPort, error) {
+func advertised(o *Options, bound net.Addr, log *slog.Logger) (netip.AddrPort, error) {
 	option := o.Advertise
 	at, err := netip.ParseAddrPort(bound.String())
 	if err != nil {
@@ -207,6 +207,9 @@ func advertised(o *Options, bound net.Addr) (netip.AddrPort, error) {
 		if ip.IsUnspecified() {
 			if ip, err = ownAddress(o.reachableFrom(), sendsFrom, net.InterfaceAddrs); err != nil {
 				return at, err
+			}
+			if o.Self.Roles&core.Balancer != 0 { // an agent's address is also that of its nodes
+				ip = avoidFloating(ip, log)
 			}
 		}
 		return netip.AddrPortFrom(ip.Unmap(), at.Port()), nil

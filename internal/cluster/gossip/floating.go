@@ -1,0 +1,48 @@
+package gossip
+
+import (
+	"log/slog"
+	"net/netip"
+	"slices"
+)
+
+// A program such as keepalived may add a floating address to a balancer's interface. The system then sends from it with
+// IPv6, and in any case to the floating address itself. Peers that were given that address would lose this balancer at the next failover.
+
+// interfaceAddress is an address of this machine.
+type interfaceAddress struct {
+	prefix  netip.Prefix
+	link    uint32 // the index of its interface
+	addedAt uint32 // in hundredths of a second since the boot
+	usable  bool   // neither temporary, deprecated nor tentative
+}
+
+// avoidFloating returns the address to advertise, given the one from which the system sends.
+func avoidFloating(source netip.Addr, log *slog.Logger) netip.Addr {
+	ip, isGuess := steadyAddress(source, interfaceAddresses())
+	if isGuess {
+		log.Warn("this machine has several addresses, and one may be floating; advertising the oldest. Set gossip.advertise to the one that never moves", "address", ip)
+	}
+	return ip
+}
+
+// steadyAddress returns the oldest address in the subnet and on the interface of ip, because a floating one is added
+// later. isGuess is set if there are several, and the system's own choice does not confirm it.
+func steadyAddress(ip netip.Addr, all []interfaceAddress) (_ netip.Addr, isGuess bool) {
+	i := slices.IndexFunc(all, func(a interfaceAddress) bool { return a.prefix.Addr() == ip })
+	if i < 0 {
+		return ip, false
+	}
+	oldest := all[i]
+	for _, a := range all {
+		if a == all[i] || !a.usable || a.link != all[i].link || !a.prefix.Contains(ip) {
+			continue
+		}
+		isGuess = true
+		if a.addedAt < oldest.addedAt {
+			oldest = a
+		}
+	}
+	isPrimary := ip.Is4() && oldest == all[i]
+	return oldest.prefix.Addr(), isGuess && !isPrimary
+}
