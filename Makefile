@@ -110,8 +110,8 @@ qualify: ## trial releases for all platforms, the renamed module, all earlier re
 	$(MAKE) scenes BASE=release SCENES=0:2000 ARGS='-most 40'
 
 .PHONY: sim
-sim: ## 10,000 simulated histories each of clusters, replacements, short lives, outages of nodes and stores, and devices: over 30 minutes on two cores; SEEDS=n sets the number
-	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups|Replacements|ShortLives|Outages|StoreOutages)$$' ./sim -args -seeds $(SEEDS)
+sim: ## 10,000 simulated histories each of clusters, pairs, replacements, short lives, outages of nodes and stores, and devices: over 30 minutes on two cores; SEEDS=n sets the number
+	$(GO) test -count=1 -timeout 0 -run '^Test(Seeds|Groups|Replacements|ShortLives|Outages|StoreOutages|Pairs)$$' ./sim -args -seeds $(SEEDS)
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
 
 .PHONY: scenes

@@ -84,10 +84,11 @@ type disk struct {
 	edits     *core.Edits
 	histories []moves.History
 	seat      control.Seat
+	peers     []control.SavedPeer // only in a pair
 }
 
 func (d *disk) copy() disk {
-	return disk{d.manifest, maps.Clone(d.tables), d.edits, d.histories, d.seat}
+	return disk{d.manifest, maps.Clone(d.tables), d.edits, d.histories, d.seat, d.peers}
 }
 
 // nodeKey names a node in a pool.
@@ -146,6 +147,7 @@ func (b *balancer) boot() {
 	for _, id := range slices.Sorted(maps.Keys(b.disk.tables)) {
 		o.Tables = append(o.Tables, b.disk.tables[id])
 	}
+	o.SavedPeers = b.disk.peers
 	if b.store != nil {
 		o.Store = b.store.id
 	}

@@ -36,6 +36,9 @@
 // balancer, and restarts balancers meanwhile. All balancers must have the same listed node for each key. No session, room or
 // tenant may leave its own node while that is listed, not even when the store returns.
 //
+// TestPairs has two balancers, of which one has all clients. In turn they crash, stop, are unplugged or split, and return late
+// or empty. The survivor's changes of nodes must take effect, and no tenant may leave its node.
+//
 // testdata/faults holds deliberate bugs, each of which the default or the replayed seeds must find. Add a seed that
 // finds a real bug to its test's file of seeds in testdata. It reproduces the same run until the
 // simulator's use of random numbers changes.

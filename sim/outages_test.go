@@ -239,19 +239,6 @@ func (o *outages) cutLinks(balancers []*balancer, nodes []*node) (heal func()) {
 	return o.block(pairs)
 }
 
-func (o *outages) cutAllLinks(balancers []*balancer) (heal func()) {
-	var pairs [][2]int
-	for _, b := range balancers {
-		o.logf("%s loses all its links", b.id)
-		for site := range o.cut {
-			if site != b.site {
-				pairs = append(pairs, [2]int{b.site, site}, [2]int{site, b.site})
-			}
-		}
-	}
-	return o.block(pairs)
-}
-
 func (o *outages) describe(format string, args ...any) {
 	o.logf(format, args...)
 	o.fault += fmt.Sprintf(format, args...)

@@ -88,6 +88,7 @@ func TestSameSeedIsDeterministic(t *testing.T) {
 	testDigests(t, RunReplacements)
 	testDigests(t, RunOutages)
 	testDigests(t, RunStoreOutages)
+	testDigests(t, RunPairs)
 }
 
 func testDigests(t *testing.T, run history) {
@@ -108,6 +109,7 @@ func testDigests(t *testing.T, run history) {
 func TestSeedsThatOnceFailed(t *testing.T) {
 	replay(t, "testdata/seeds", Run)
 	replay(t, "testdata/group-seeds", RunGroups)
+	replay(t, "testdata/pair-seeds", RunPairs)
 	replay(t, "testdata/outage-seeds", RunOutages)
 	replay(t, "testdata/store-outage-seeds", RunStoreOutages)
 }

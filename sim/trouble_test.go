@@ -89,6 +89,19 @@ func (sim *simulation) block(pairs [][2]int) func() {
 	}
 }
 
+func (sim *simulation) cutAllLinks(balancers []*balancer) (heal func()) {
+	var pairs [][2]int
+	for _, b := range balancers {
+		sim.logf("%s loses all its links", b.id)
+		for site := range sim.cut {
+			if site != b.site {
+				pairs = append(pairs, [2]int{b.site, site}, [2]int{site, b.site})
+			}
+		}
+	}
+	return sim.block(pairs)
+}
+
 // split partitions the sites into two sides. Nodes and stores may stay reachable from both.
 func (sim *simulation) split() func() {
 	side := make([]int, len(sim.cut))

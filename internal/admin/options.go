@@ -23,6 +23,9 @@ type Options struct {
 
 	Status func() core.Status
 	Ready  func() error // returns why the balancer is not ready; if nil, it is always ready
+	// Connected returns an error if the balancer is cut off from its nodes. It may be nil.
+	Connected func(context.Context) error
+
 	Config func() api.Config
 	// Variables returns the values that Config hides.
 	Variables func() api.Variables

@@ -11,7 +11,7 @@ func (r *router) pageRoutes() {
 	r.get("index", "/", "List the pages", page{kind: textPlain, operation: operation{page: true}}, r.index)
 	r.get("ui", "/ui", "The live view as a web page; the page itself contains no data", page{kind: textHTML, operation: operation{page: true, tokenRule: tokenFree}}, uiHandler())
 	r.get("healthz", "/healthz", "200 while the process is running", page{kind: textPlain, operation: operation{page: true, tokenRule: tokenFree}}, r.healthz)
-	r.get("readyz", "/readyz", "200 when ready for traffic, else 503 with the reason; ?verbose adds details and needs the token",
+	r.get("readyz", "/readyz", "200 when ready for traffic, else 503 with the reason; ?connected also fails while cut off from all nodes; ?verbose adds details; both need the token",
 		page{kind: textPlain, others: []int{http.StatusServiceUnavailable}, operation: operation{page: true, tokenRule: freeWithoutQuery}}, r.readyz)
 	r.get("metrics", "/metrics", "Prometheus metrics; with admin.open_metrics no token is needed", page{kind: textPlain,
 		others: []int{http.StatusServiceUnavailable}, problems: []int{http.StatusNotImplemented},
@@ -31,6 +31,7 @@ func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 /ui                   the live view, for a browser; 'roost web' prints a link
 /healthz              200 while the process is running
 /readyz               200 when ready, else 503 with the reason; ?verbose adds details
+/readyz?connected     also 503 while this balancer is cut off from all nodes
 /metrics              for Prometheus
 /api/v1/status        listeners, pools and nodes as JSON
 /api/v1/openapi.json  the whole API
@@ -42,10 +43,13 @@ func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 	io.WriteString(w, "ok\n")
 }
 
-func (s *Server) writeReady(w http.ResponseWriter) {
+func (s *Server) writeReady(w http.ResponseWriter, r *http.Request) {
 	var err error
 	if s.options.Ready != nil {
 		err = s.options.Ready()
+	}
+	if err == nil && s.options.Connected != nil && r.URL.Query().Has("connected") {
+		err = s.options.Connected(r.Context())
 	}
 	if err != nil {
 		text(w, http.StatusServiceUnavailable)
@@ -57,7 +61,7 @@ func (s *Server) writeReady(w http.ResponseWriter) {
 }
 
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	s.writeReady(w)
+	s.writeReady(w, r)
 	if !r.URL.Query().Has("verbose") || s.options.Status == nil {
 		return
 	}

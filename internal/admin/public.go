@@ -10,7 +10,7 @@ import (
 func (s *Server) publicHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", s.healthz)
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { s.writeReady(w) })
+	mux.HandleFunc("GET /readyz", s.writeReady)
 	mux.HandleFunc("GET /metrics", s.metricsHandler())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout))

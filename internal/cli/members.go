@@ -101,6 +101,9 @@ func memberState(s *core.MembersStatus, m *core.MemberStatus) string {
 	if m.ID == s.Leader {
 		words = append(words, "leader")
 	}
+	if m.BreaksTie {
+		words = append(words, "breaks ties")
+	}
 	if m.Roles != "" && m.Roles != core.Balancer.String() {
 		words = append(words, m.Roles)
 	}

@@ -47,6 +47,8 @@ type MemberStatus struct {
 	Config  string    `json:"config,omitempty"` // short digest of its routes and pools
 	Edits   string    `json:"edits,omitempty"`  // version of its operators' changes: a short digest, or a shared store's revision
 
+	// BreaksTie is set if this voter's side has the majority when the voters split evenly.
+	BreaksTie bool `json:"breaks_tie,omitempty"`
 	// OtherStore is set if the member does not share this balancer's store. Its data is then
 	// ignored.
 	OtherStore bool `json:"other_store,omitempty"`

@@ -57,6 +57,7 @@ type PoolStatus struct {
 	Sources []SourceStatus `json:"sources,omitempty"` // the pool's node sources
 
 	Moves    *MovesStatus `json:"moves,omitempty"`    // set if connections follow their key's owner
+	Strict   bool         `json:"strict,omitempty"`   // ownership is strict
 	Minority bool         `json:"minority,omitempty"` // ownership is strict, and this side of a partition refuses keys
 
 	ListedHomes int `json:"listed_homes,omitempty"` // configured number of homes, if an edit overrides it

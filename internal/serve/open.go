@@ -197,7 +197,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
 		Activity: b.activity, Counters: b.metrics, Lookups: b.engine.FailingLookups, Refusals: b.engine.rates.Refusals, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, RenewCertificate: b.certs.Renew, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
-		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Variables: b.variables, Node: config.NodeWithPorts, Change: b.Change,
+		Events: b.events, Status: b.Status, Ready: b.ready, Connected: b.connected, Config: b.Config, Variables: b.variables, Node: config.NodeWithPorts, Change: b.Change,
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
 		Services: b.services.List, ControlService: b.services.Control, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
 	if !b.peers.Alone() {

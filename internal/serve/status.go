@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"context"
 	"errors"
 	"os"
 	"slices"
@@ -133,6 +134,15 @@ func (b *Balancer) ready() error {
 		return errors.New("lacks the tables of the other balancers, or the addresses of their nodes")
 	}
 	return nil
+}
+
+// connected returns an error if clients would probably do better at another balancer.
+func (b *Balancer) connected(ctx context.Context) error {
+	cutOff, err := b.control.IsCutOff(ctx)
+	if cutOff {
+		return errors.New("cut off from all nodes")
+	}
+	return err
 }
 
 var errNoTable = errors.New("no table yet")

@@ -85,6 +85,7 @@ func (f *finder) cluster() {
 	if s.Leader == "" {
 		f.warnf("no_leader", self, "The cluster has no leader, so tables cannot change").fix("Run 'roost members', and check the network and the store.")
 	}
+	f.pair()
 	if !s.Majority && s.Decides == "gossip" {
 		f.warnf("no_majority", self, "This balancer does not reach a majority of the cluster, so voters cannot be added or removed").
 			fix("Restore the network or the other balancers. 'roost members forget' removes one that is gone for good.")
@@ -106,6 +107,30 @@ func (f *finder) cluster() {
 	}
 	for _, id := range otherConfig {
 		f.warnf("config_differs", member(id), "Member %s has different routes or pools", id).fix("Give all balancers the same configuration, and reload them.")
+	}
+}
+
+// pair reports the risks of a cluster with two voters.
+func (f *finder) pair() {
+	s := &f.status.Members
+	voters := slices.DeleteFunc(slices.Clone(s.Members), func(m core.MemberStatus) bool { return !m.Voter })
+	if len(voters) != 2 {
+		return
+	}
+	self := core.Subject{Kind: KindBalancer}
+	isOtherBalancer := func(m core.MemberStatus) bool {
+		return m.Heard && m.ID != s.Self && strings.Contains(m.Roles, core.Balancer.String())
+	}
+	strict := slices.IndexFunc(f.status.Pools, func(p core.PoolStatus) bool { return p.Strict })
+	for _, m := range voters {
+		if !m.Heard && !slices.ContainsFunc(s.Members, isOtherBalancer) {
+			f.warnf("pair_alone", self, "This balancer runs without %s, so no other can take over", m.ID).since(m.Since).
+				fix("Give %s the current configuration, and start it. A third balancer would keep a spare meanwhile.", m.ID)
+		}
+		if m.BreaksTie && strict >= 0 {
+			f.warnf("strict_pair", self, "Pool %s has owner: strict and there are only two voters, so its clients are refused if %s fails", f.status.Pools[strict].ID, m.ID).
+				fix("Add a third balancer, which needs no clients. Or remove owner: strict.")
+		}
 	}
 }
 

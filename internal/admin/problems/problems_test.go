@@ -357,3 +357,30 @@ func TestPoolWhoseFallbackServesIsOnlyAWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestRisksOfAPair(t *testing.T) {
+	voter := func(id core.MemberID, heard bool) core.MemberStatus {
+		return core.MemberStatus{ID: id, Roles: core.Balancer.String(), Voter: true, Heard: heard, BreaksTie: id == "lb1"}
+	}
+	for _, c := range []struct {
+		others []core.MemberStatus
+		strict bool
+		want   []string
+	}{
+		{[]core.MemberStatus{voter("lb2", true)}, false, nil},
+		{[]core.MemberStatus{voter("lb2", false)}, false, []string{"member_unreachable", "pair_alone"}},
+		{[]core.MemberStatus{voter("lb2", true)}, true, []string{"strict_pair"}},
+		{[]core.MemberStatus{voter("lb2", true), voter("lb3", false)}, true, []string{"member_unreachable"}},
+	} {
+		s := healthy()
+		s.Pools[0].Strict = c.strict
+		s.Members = core.MembersStatus{Self: "lb1", Leader: "lb1", Decides: "gossip", Majority: true, Members: append(c.others, voter("lb1", true))}
+		var got []string
+		for _, p := range problems.Find(s, &problems.Traffic{}, testTime()) {
+			got = append(got, p.Code)
+		}
+		if slices.Sort(got); !slices.Equal(got, c.want) {
+			t.Errorf("problems with the peers %+v and strict %v = %v, want %v", c.others, c.strict, got, c.want)
+		}
+	}
+}

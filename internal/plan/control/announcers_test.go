@@ -43,7 +43,7 @@ func TestAnnouncementExpiry(t *testing.T) {
 					step(Tick{})
 				}
 			case string:
-				w, counts = NewWorld(Origin{Self: self, SavedPeers: w.peersToSave()}), false
+				w, counts = NewWorld(Origin{Self: self, SavedPeers: w.SavedPeers()}), false
 				step(Edited{})
 			case bool:
 				if counts != s {

@@ -224,7 +224,7 @@ func (c *clusterState) knowsPool(p *peer, pool core.PoolID) bool {
 // is the case if this balancer lacks a majority and has lost more than 30% of the nodes, because it
 // is then probably cut off itself.
 func (w *World) frozen(now mono.Time, p *pool, n *node) bool {
-	if p.conf.Intent.Policy.Owner == core.Shared || now.Sub(n.health.Since) >= freezeTimeout || w.cluster.hasMajority() {
+	if p.conf.Intent.Policy.Owner == core.Shared || now.Sub(n.health.Since) >= freezeTimeout || w.cluster.decides() {
 		return false
 	}
 	lost, listed := 0, 0

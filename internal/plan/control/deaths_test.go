@@ -88,11 +88,12 @@ func TestMinorityThatLosesManyOwnersWaitsAMinuteBeforeItMovesKeys(t *testing.T) 
 		cfg          *core.Config
 		voters, want string
 	}{
-		"one of three":    {cacheConfig("abc", withOwners), "p me", "[]"},
-		"one of four":     {cacheConfig("abcd", withOwners), "p me", "[a]"},
-		"one of two":      {cacheConfig("ab", withOwners), "p me", "[a]"},
+		"one of three":    {cacheConfig("abc", withOwners), "p q me", "[]"},
+		"one of four":     {cacheConfig("abcd", withOwners), "p q me", "[a]"},
+		"one of two":      {cacheConfig("ab", withOwners), "p q me", "[a]"},
 		"with a majority": {cacheConfig("abc", withOwners), "me p", "[a]"},
-		"a cache":         {cacheConfig("abc"), "p me", "[a]"},
+		"half of a pair":  {cacheConfig("abc", withOwners), "p me", "[a]"},
+		"a cache":         {cacheConfig("abc"), "p q me", "[a]"},
 	} {
 		s := joined(t, savedBy("me", c.voters), c.cfg, "")
 		s.silence("a", freezeTimeout/2)

@@ -105,7 +105,7 @@ func (c *clusterState) addPeerLists(cfg *core.Config, listings []core.Listing) (
 		if id == c.self.ID || p.lists == nil {
 			continue
 		}
-		lists := p.lists
+		lists := p.validLists()
 		if p.listsSaved {
 			lists = c.stillListed(lists)
 		}
@@ -171,10 +171,11 @@ type SavedPeer struct {
 	Announced []core.Announcement `json:"Announced,omitempty"`
 }
 
-func (w *World) peersToSave() (all []SavedPeer) {
+// SavedPeers returns the other members' current lists, to be saved for the next process.
+func (w *World) SavedPeers() (all []SavedPeer) {
 	for _, id := range w.cluster.knownMembers() {
-		if p := w.cluster.peers[id]; id != w.cluster.self.ID && (p.lists != nil || len(p.announced) > 0) {
-			all = append(all, SavedPeer{p.member, p.state.Leaving, *cmp.Or(p.lists, &Lists{}), p.announced})
+		if p := w.cluster.peers[id]; id != w.cluster.self.ID && (p.validLists() != nil || len(p.announced) > 0) {
+			all = append(all, SavedPeer{p.member, p.state.Leaving, *cmp.Or(p.validLists(), &Lists{}), p.announced})
 		}
 	}
 	return all

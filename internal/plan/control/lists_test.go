@@ -45,7 +45,7 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 			me.moved, c.balancers[other].moved = 0, 0
 			o := me.disk.origin(50)
 			me.Member.Incarnation = core.Incarnation{50}
-			o.Self, o.SavedPeers = me.Member, me.w.peersToSave()
+			o.Self, o.SavedPeers = me.Member, me.w.SavedPeers()
 			me.w = NewWorld(o)
 			c.configure(nodes)
 			if n := me.snap.Pools[0].Nodes; !slices.ContainsFunc(n, func(n core.NodeView) bool { return n.ID == "n2" && n.Addr == "n2:80" }) {
@@ -99,7 +99,7 @@ func TestOldSavedPeerListsMoveNoKeys(t *testing.T) {
 		announceWeight(core.WeightOne)
 		id := c.agreed().Voters[0]
 		me := c.balancers[id]
-		saved := me.w.peersToSave()
+		saved := me.w.SavedPeers()
 		announceWeight(4 * core.WeightOne) // the saved list is now out of date
 		prev := c.agreed()
 
@@ -130,7 +130,7 @@ func TestAgentThatLeftDuringRestartIsNotAwaited(t *testing.T) {
 	me := c.balancers["a"]
 	o := me.disk.origin(50)
 	me.Member.Incarnation = core.Incarnation{50}
-	o.Self, o.SavedPeers = me.Member, me.w.peersToSave()
+	o.Self, o.SavedPeers = me.Member, me.w.SavedPeers()
 	me.w = NewWorld(o)
 	c.configure(nodes)
 	c.gossip()

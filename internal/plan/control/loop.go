@@ -197,7 +197,7 @@ func (l *Loop) ClusterConfig(ctx context.Context) (*core.Config, []core.Listing,
 
 // SavedPeers returns the other members' current lists, to be saved for the next process.
 func (l *Loop) SavedPeers(ctx context.Context) ([]SavedPeer, error) {
-	return read(ctx, l, (*World).peersToSave)
+	return read(ctx, l, (*World).SavedPeers)
 }
 
 // CheckPeers returns a *core.ChangeError if another balancer could not read a change.

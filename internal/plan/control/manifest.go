@@ -96,21 +96,24 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 		newTerm = m.Epoch.Term != c.leaseTerm
 	case c.self.ID == "": // a standalone balancer has no voters
 		m.Voters, m.Unreachable = nil, nil
+	case c.staysPair() && !c.wantsStrict:
+		m.Voters, m.Unreachable = c.nextOfPair(now, prev)
 	case c.majorityConfirmed():
 		m.Voters, m.Unreachable = c.nextVoters(now, prev)
 		newTerm = newTerm || !slices.Equal(m.Voters, prev.Voters) || slices.ContainsFunc(m.Unreachable, func(id core.MemberID) bool { return !slices.Contains(prev.Unreachable, id) })
 	}
 	same := maps.Equal(m.Tables, prev.Tables) && slices.Equal(m.Voters, prev.Voters) && slices.Equal(m.Unreachable, prev.Unreachable)
 	refillsStore := c.storeBehind() && !c.interim
-	if same && !newTerm && !refillsStore {
+	if same && !newTerm && !refillsStore && !c.credit.isDue() {
 		return nil
 	}
 	if newTerm {
 		m.Epoch.Term, m.Epoch.Seq = c.maxTerm+1, 0
 		if c.manifest == nil {
 			// Start at a higher term with more voters, so that a balancer that started alone gives
-			// way to a group that started together.
-			m.Epoch.Term = c.maxTerm + uint64(max(1, len(m.Voters)))
+			// way to a group that started together. A term that it has only heard of belongs to tables that
+			// must prevail over these.
+			m.Epoch.Term = uint64(max(1, len(m.Voters)))
 		}
 		if c.leaseTerm != 0 {
 			m.Epoch.Term = c.leaseTerm
@@ -119,7 +122,7 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 	if u := c.unconfirmed; u != nil && u.manifest.Epoch.Term == m.Epoch.Term {
 		m.Epoch.Seq = max(m.Epoch.Seq, u.manifest.Epoch.Seq) // that epoch may still take effect
 	}
-	m.Epoch.Seq += c.stride(m)
+	m.Epoch.Seq += c.stride(m) + c.credit.take()
 	m.Epoch.Leader = c.self.Incarnation
 	return m
 }

@@ -72,6 +72,8 @@ type clusterState struct {
 	agentNodes  AgentNodes            // see Lists.AgentNodes
 	savedPeers  []SavedPeer           // restored in the first step
 
+	credit credit // see pair.go
+
 	seat      Seat
 	savedSeat Seat // last Seat passed to SeatChanged
 	stopping  bool // seat is final
@@ -90,6 +92,7 @@ type peer struct {
 	state      State
 	lists      *Lists // nil if none were received
 	listsSaved bool   // lists were restored from disk, not received by this process
+	ceded      ceded
 	reports    map[nodeKey]NodeReport
 	lost       core.Incarnation // the incarnation that last became unreachable
 	voted      core.Incarnation // the last incarnation that was a voter
@@ -198,7 +201,9 @@ func (w *World) updatePeer(now mono.Time, e PeerMessage) {
 	case State:
 		w.updateState(now, p, body)
 	case Lists:
-		p.lists, p.listsSaved = &body, false
+		p.lists = &body
+		p.listsSaved = false
+		p.ceded = ceded{}
 		w.rebuildWithSameInputs(now)
 	case Announcements:
 		p.announced, p.announcedBy = body.Services, e.From.Incarnation

@@ -159,7 +159,7 @@ func (w *World) followRebalance(now mono.Time, p *pool) {
 
 // isAuthoritative reports whether the decisions of this side of a partition will prevail.
 func (w *World) isAuthoritative() bool {
-	return w.cluster.self.ID == "" || w.cluster.hasStore() && !w.cluster.interim || w.cluster.hasMajority()
+	return w.cluster.self.ID == "" || (w.cluster.hasStore() && !w.cluster.interim) || w.cluster.decides()
 }
 
 // operatorRevs is added to Rebalance.Rev for an operator's request, so that the request wins over

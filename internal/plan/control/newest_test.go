@@ -88,7 +88,7 @@ func TestRestartedBalancerKeepsNoPodsForStoppedPeers(t *testing.T) {
 	o := b.disk.origin(50)
 	b.Member.Incarnation = core.Incarnation{50}
 	o.Self = b.Member
-	o.SavedPeers = b.w.peersToSave()
+	o.SavedPeers = b.w.SavedPeers()
 	b.w = NewWorld(o)
 	c.step("a", Listed{podListing("prod", 2, 200, "p3")})
 	c.configure(nil)

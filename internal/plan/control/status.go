@@ -44,7 +44,7 @@ func (w *World) updateFacts() {
 		f.status.Revision = w.edits.Rev
 	}
 	f.status.Members, f.yields = w.cluster.status(w.cfg.ClusterDigest.String(), f.status.Revision, w.offset), w.cluster.yields(w.cluster.self.ID)
-	f.reachesAll = !w.cluster.missesVoter()
+	f.reachesAll = !w.cluster.awaitsVoter()
 	f.outOfSync = w.outOfSync()
 	for i := range f.status.Members.Members {
 		m := &f.status.Members.Members[i]
@@ -67,6 +67,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	f := &poolFacts{live: p.live, status: core.PoolStatus{ID: p.conf.ID, Epoch: t.Epoch.String(), Digest: t.Digest.String(),
 		Slots: t.Slots(), Homes: int(t.Policy.Homes), Pins: p.pins, Notes: p.notes, Panic: p.inPanic,
 		ListedHomes: int(overridden.Homes), BeatenPins: overridden.Pins}}
+	f.status.Strict = p.table.Policy.Owner == core.Strict
 	f.status.Minority = p.view.Minority
 	f.status.Keeps = p.conf.Settings.Keeps.String()
 	f.status.KeepsGuessed = p.conf.GuessedCache
@@ -165,6 +166,7 @@ func (c *clusterState) status(config string, rev uint64, offset mono.Offset) cor
 		}
 		m := core.MemberStatus{ID: id, NameTaken: p.member.NameTaken, Address: p.member.Addr, Roles: p.member.Roles.String(), Version: p.member.Version, Heard: p.reachable,
 			Since: offset.UTC(p.since), Voter: c.isVoter(id)}
+		m.BreaksTie = m.Voter && !shared && len(c.manifest.Voters)%2 == 0 && c.manifest.Voters[0] == id
 		if id == c.self.ID {
 			m.Epoch, m.Config = c.epoch().String(), config
 			m.Edits = c.editsVersion(&State{Store: c.store, Rev: rev, Edits: c.editsDigest})

@@ -194,6 +194,9 @@ func (b *tableBase) keepUnconfirmed(nodes []core.Node) []core.Node {
 func (c *clusterState) allVotersListed() bool {
 	return !slices.ContainsFunc(votersAndRetired(c.manifest), func(id core.MemberID) bool {
 		p := c.peers[id]
+		if p != nil && c.isAbsentPartner(id) { // it may stay away for weeks, so saved lists must do
+			return p.lists == nil && !p.ceded.all
+		}
 		return id != c.self.ID && (p == nil || p.lists == nil || p.listsSaved)
 	})
 }

@@ -42,8 +42,8 @@ func TestDrainOfRoomsIsInForceWhileTheyMove(t *testing.T) {
 }
 
 func TestNodesThatAnAbsentVoterMayListStayUnlessThePoolIsAnnounced(t *testing.T) {
-	o := withTable(t, savedBy("me", "me p"), cacheConfig("abc"))
-	o.SavedPeers = []SavedPeer{{Member: member("p")}}
+	o := withTable(t, savedBy("me", "me p q"), cacheConfig("abc"))
+	o.SavedPeers = []SavedPeer{{Member: member("p")}, {Member: member("q")}}
 	for want, change := range map[string]poolChange{"a b c": nil, "a": asAnnounced} {
 		s := joined(t, o, cacheConfig("a", change), "")
 		s.want("table", s.tableNodes(), want)

@@ -97,11 +97,11 @@ func TestVoterListFollowsAPeersSeatAtOnce(t *testing.T) {
 }
 
 func TestVoterThatNeverAppearsIsRemovedAfterTenMinutes(t *testing.T) {
-	s := joined(t, savedBy("me", "me p"), noPools(), "")
+	s := joined(t, savedBy("me", "me p q"), noPools(), "q")
 	s.run(voterSilence - time.Second)
 	s.want("ReachesAllBalancers", s.ReachesAllBalancers(), false)
 	s.run(2 * time.Second)
-	s.want("members", s.members(), "[me]")
+	s.want("members", s.members(), "[me q]")
 	s.want("ReachesAllBalancers after ten minutes", s.ReachesAllBalancers(), true)
 }
 

@@ -180,6 +180,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.dropQuietPools()
 	}
 	w.installHeld(now)
+	w.earnCredit(now)
 	w.advanceTransfers(now)
 	w.resetSeat(now)
 	w.keepManifest()

@@ -1,0 +1,42 @@
+package control
+
+import (
+	"context"
+	"slices"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
+
+// IsCutOff reports whether another balancer would probably serve better: no node's machine responds here, not even through
+// a relay, and no reachable balancer finds the same. Fallback pools do not count, because they often run on this machine.
+func (w *World) IsCutOff(now mono.Time) bool {
+	fallbacks := map[core.PoolID]bool{}
+	for _, p := range w.pools {
+		if id := p.conf.Settings.Fallback; id != "" {
+			fallbacks[id] = true
+		}
+	}
+	c := &w.cluster
+	cutOff := false
+	for _, p := range w.pools {
+		for _, n := range p.nodes {
+			if !n.listed || fallbacks[p.conf.ID] {
+				continue
+			}
+			if n.health.State != core.Unhealthy || !n.isUnreachable(now) {
+				return false
+			}
+			reachesNode := func(id core.MemberID) bool {
+				return c.peers[id].reports[nodeKey{p.conf.ID, n.conf.ID}].Reach == Reached
+			}
+			cutOff = cutOff || len(c.balancers) == 1 || slices.ContainsFunc(c.balancers, reachesNode)
+		}
+	}
+	return cutOff
+}
+
+// IsCutOff calls [World.IsCutOff] on the loop's goroutine.
+func (l *Loop) IsCutOff(ctx context.Context) (bool, error) {
+	return read(ctx, l, func(w *World) bool { return w.IsCutOff(l.opts.Clock.Now()) })
+}

@@ -1,0 +1,108 @@
+package control
+
+import (
+	"slices"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
+
+// Two voters cannot tell a crash from a split, and a majority would make one of them indispensable. So a pair
+// without a shared store has rules of its own; ADR 38 has the reasons.
+//
+//  1. Both keep their votes until one leaves or is forgotten, or a third balancer joins. One that lends its vote at a
+//     shutdown becomes the second voter, so that the other breaks ties from then on.
+//  2. Neither raises the term, and each decides by itself while they are apart.
+//  3. Meanwhile, each adds its time of service to the sequence number. The tables that clients have used for longer
+//     therefore prevail when the two meet, whoever has restarted in between.
+//
+// With strict owners, only the first rule applies: the voter that breaks ties serves those keys, so its tables must prevail.
+// pair_lists.go has the rule for the nodes of an absent partner.
+
+const (
+	// servedSecond is the credit for a second in which clients got data from a node. Any other second counts as 1, which
+	// decides if no traffic passes through Roost.
+	servedSecond = 1000
+	// The credit goes into a manifest whenever it has grown by one part in creditParts.
+	creditParts = 4
+)
+
+// credit is what a balancer has earned under rule 3 since it lost its partner.
+type credit struct {
+	countedAt        mono.Time
+	earned, recorded uint64
+}
+
+func (c *credit) isDue() bool { return c.earned-c.recorded > c.recorded/creditParts }
+
+// take returns the part that no manifest has yet.
+func (c *credit) take() uint64 {
+	part := c.earned - c.recorded
+	c.recorded = c.earned
+	return part
+}
+
+// hasTwoVoters reports whether there are two voters, of which neither is gone for good or has a new name.
+func (c *clusterState) hasTwoVoters() bool {
+	isGone := func(id core.MemberID) bool { return c.willNotReturn(id) || c.currentName(id) != id }
+	return c.self.ID != "" && c.manifest != nil && len(c.manifest.Voters) == 2 && !slices.ContainsFunc(c.manifest.Voters, isGone)
+}
+
+// staysPair reports whether rule 1 applies to the next manifest.
+func (c *clusterState) staysPair() bool {
+	return c.hasTwoVoters() && !c.hasStore() && !c.hasApplicants()
+}
+
+// isHalfOfPair reports whether this balancer decides by itself under rule 2.
+func (c *clusterState) isHalfOfPair() bool {
+	return c.hasTwoVoters() && !c.hasStore() && !c.wantsStrict && c.missesVoter()
+}
+
+// decides reports whether this side of a partition may act for a cluster without a shared store.
+func (c *clusterState) decides() bool { return c.hasMajority() || c.isHalfOfPair() }
+
+// nextOfPair is like nextVoters, under rule 1.
+func (c *clusterState) nextOfPair(now mono.Time, prev *core.Manifest) (voters, unreachable []core.MemberID) {
+	voters = prev.Voters
+	if c.seatOf(voters[0]).Delegate == voters[1] && c.seatOf(voters[1]).Delegate == "" {
+		voters = []core.MemberID{voters[1], voters[0]}
+	}
+	awaited := slices.DeleteFunc(votersAndRetired(prev), func(id core.MemberID) bool {
+		if c.isVoter(id) {
+			return !c.wantsStrict // so that a later pool with strict owners raises the term
+		}
+		return !c.isReachable(id) && c.hasExpired(now, id)
+	})
+	return voters, c.unreachableOf(awaited, voters)
+}
+
+// earnCredit applies rule 3.
+func (w *World) earnCredit(now mono.Time) {
+	c := &w.cluster
+	switch {
+	case w.cfg == nil || !c.isHalfOfPair() || c.isRejoining(now):
+		c.credit = credit{}
+		return
+	case c.credit.countedAt == 0:
+		c.credit.countedAt = now
+	}
+	seconds := now.Sub(c.credit.countedAt) / time.Second
+	if seconds == 0 {
+		return
+	}
+	c.credit.earned += uint64(seconds)
+	if w.hasServedSince(c.credit.countedAt) {
+		c.credit.earned += servedSecond - 1
+	}
+	c.credit.countedAt = now
+	if c.credit.isDue() && c.leads(now) {
+		w.rebuildWithSameInputs(now)
+	}
+}
+
+func (w *World) hasServedSince(t mono.Time) bool {
+	return slices.ContainsFunc(w.pools, func(p *pool) bool {
+		return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.live.LastData.Load() >= t })
+	})
+}

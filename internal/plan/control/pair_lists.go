@@ -1,0 +1,96 @@
+package control
+
+import (
+	"slices"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
+
+// A node stays in a table while any voter lists it. In a pair, an absent balancer's file would then overrule the only one
+// that an operator can still edit. So the absent one cedes the nodes that this balancer lists too. Those that only it
+// lists stay for voterSilence, as in any cluster.
+
+// ceded is the part of a peer's lists that no longer counts.
+type ceded struct {
+	nodes map[nodeKey]bool
+	all   bool
+}
+
+// isAbsentPartner reports whether a balancer is one of two voters, and unreachable.
+func (c *clusterState) isAbsentPartner(id core.MemberID) bool {
+	return c.hasTwoVoters() && c.isVoter(id) && !c.isReachable(id)
+}
+
+// updateCeded must be called before the configuration or the listings change.
+func (w *World) updateCeded(now mono.Time) {
+	c := &w.cluster
+	for _, id := range votersAndRetired(c.manifest) {
+		p := c.peers[id]
+		switch {
+		case p == nil || w.cfg == nil:
+		case c.isAbsentPartner(id):
+			p.ceded.add(w.cfg, w.listings)
+			p.ceded.all = p.ceded.all || c.hasExpired(now, id)
+		case !p.reachable || p.ceded.nodes == nil:
+		case now.Sub(p.since) < syncTimeout: // it may be about to send new lists
+			c.setTimer(p.since.Add(syncTimeout))
+		default:
+			p.ceded = ceded{}
+		}
+	}
+}
+
+func (d *ceded) add(cfg *core.Config, listings []core.Listing) {
+	if d.nodes == nil {
+		d.nodes = map[nodeKey]bool{}
+	}
+	for i := range cfg.Pools {
+		d.addNodes(cfg.Pools[i].ID, cfg.Pools[i].Intent.Nodes)
+	}
+	for i := range listings {
+		d.addNodes(listings[i].Pool, listings[i].Nodes)
+	}
+}
+
+func (d *ceded) addNodes(pool core.PoolID, nodes []core.Node) {
+	if d.all { // the set would grow with every new node, for weeks
+		return
+	}
+	for i := range nodes {
+		d.nodes[nodeKey{pool, nodes[i].ID}] = true
+	}
+}
+
+// validLists returns the lists of a peer without the ceded part, or nil if they are unknown.
+func (p *peer) validLists() *Lists {
+	switch {
+	case p.ceded.all: // nor does its release restrict this one any longer
+		return &Lists{KnowsPorts: true, KnowsScopes: true, KnowsInterim: true}
+	case p.lists == nil || p.ceded.nodes == nil:
+		return p.lists
+	}
+	rest := func(pool core.PoolID, nodes []core.Node) []core.Node {
+		return slices.DeleteFunc(slices.Clone(nodes), func(n core.Node) bool { return p.ceded.nodes[nodeKey{pool, n.ID}] })
+	}
+	valid := *p.lists
+	valid.Pools = slices.Clone(valid.Pools)
+	for i, pool := range valid.Pools {
+		valid.Pools[i].Intent.Nodes = rest(pool.ID, pool.Intent.Nodes)
+	}
+	valid.Listings = slices.Clone(valid.Listings)
+	for i, l := range valid.Listings {
+		if l.Scope == "" { // within a scope, only the newest listing counts, and it must be complete
+			valid.Listings[i].Nodes = rest(l.Pool, l.Nodes)
+		}
+	}
+	return &valid
+}
+
+// awaitsVoter is like missesVoter, but gives a partner up when a larger cluster would have removed it.
+func (c *clusterState) awaitsVoter() bool {
+	isGivenUp := func(id core.MemberID) bool {
+		return c.isAbsentPartner(id) && c.peers[id] != nil && c.peers[id].ceded.all
+	}
+	return c.missesVoter() && !slices.ContainsFunc(c.manifest.Voters, isGivenUp)
+}

@@ -1,0 +1,87 @@
+package control
+
+import (
+	"testing"
+	"time"
+
+	"roost/internal/core"
+)
+
+func TestAbsentPartnerKeepsOnlyItsOwnNodesAndOnlyForAWhile(t *testing.T) {
+	for _, voters := range []string{"me p", "p me"} {
+		s := joined(t, savedBy("me", voters), cacheConfig("ab"), "p")
+		s.from("p", listsWith("abc"))
+		s.reach("")
+		s.do(Configured{cacheConfig("a")})
+		s.want("table after the reload", s.tableNodes(), "a c")
+		s.want("ReachesAllBalancers", s.ReachesAllBalancers(), false)
+
+		s.run(voterSilence + time.Second)
+		s.want("table after ten minutes", s.tableNodes(), "a")
+		s.want("ReachesAllBalancers after ten minutes", s.ReachesAllBalancers(), true)
+		s.want("members", s.members(), "[me p]")
+		s.want("term", s.disk.manifest.Epoch.Term, savedTerm)
+
+		s.reach("p")
+		s.run(syncTimeout + time.Second)
+		s.want("table after the same process has returned", s.tableNodes(), "a b c")
+	}
+}
+
+func TestFirstOfTwoVotersHandsOverTheTieAtItsShutdown(t *testing.T) {
+	s := joined(t, savedBy("me", "p me"), cacheConfig("a", withStrictOwners), "p")
+	s.report("p", "draining lends-to=me")
+	s.reach("")
+	s.run(voterSilence + time.Second)
+	s.want("voters", s.disk.manifest.Voters, "[me p]")
+	s.want("Minority", s.pool().Minority, false)
+	s.want("BreaksTie", s.Status().Members.Members[0].BreaksTie, true)
+}
+
+func TestStrictOwnersLetOnlyTheFirstOfTwoVotersPrevail(t *testing.T) {
+	for voters, isFirst := range map[string]bool{"me p": true, "p me": false} {
+		s := joined(t, savedBy("me", voters), cacheConfig("a"), "")
+		s.run(time.Minute)
+		s.do(Configured{cacheConfig("a", withStrictOwners)})
+		s.want(voters+": Minority", s.pool().Minority, !isFirst)
+		s.want(voters+": the term has risen", s.disk.manifest.Epoch.Term > savedTerm, isFirst)
+	}
+}
+
+func TestTimeOfServiceTakesFewManifests(t *testing.T) {
+	s := joined(t, savedBy("me", "p me"), cacheConfig("a"), "")
+	const seconds = 3600
+	epochs := map[core.Epoch]bool{}
+	for range seconds {
+		s.node("a").Live.NoteData(s.now)
+		s.run(time.Second)
+		epochs[s.disk.manifest.Epoch] = true
+	}
+	if got := s.disk.manifest.Epoch.Seq / servedSecond; got < seconds*3/4 || got > seconds || len(epochs) > 40 {
+		t.Errorf("%d manifests record %d s of service, want at most 40, and nearly %d s", len(epochs), got, seconds)
+	}
+}
+
+func TestIsCutOff(t *testing.T) {
+	for name, c := range map[string]struct {
+		silent string
+		peer   Reach // of node a; Unknown if there is no peer
+		want   bool
+	}{
+		"no node and no peer":      {"ab", Unknown, true},
+		"one node responds":        {"a", Unknown, false},
+		"the peer finds the same":  {"ab", Silent, false},
+		"only the peer has a node": {"ab", Reached, true},
+	} {
+		s := joined(t, savedBy("me", "me p"), cacheConfig("ab", func(p *core.Pool) { p.Settings.Relay = core.RelayOff }), "p")
+		s.from("p", listsWith("ab"))
+		s.from("p", reportOnA(c.peer))
+		if c.peer == Unknown {
+			s.reach("")
+		}
+		s.silence(c.silent, 10*time.Second)
+		s.want(name, s.World().IsCutOff(s.now), c.want)
+		s.check("b", core.ProbeResult{Refused: true, Reason: "refused"})
+		s.want(name+", and then a node refuses", s.World().IsCutOff(s.now), false)
+	}
+}
