@@ -19,7 +19,7 @@ var (
 	}
 
 	// qualifyTests build releases and packages, or wait for a real failover. Only make qualify runs them.
-	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni"}
+	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni", "TestPairExampleWithKeepalived"}
 
 	// aloneTests need both cores, or limit the time of a request. They run one at a time, after the others.
 	aloneTests = []string{
