@@ -14,12 +14,19 @@ import (
 
 // pairUsers are the sessions and tenants of examples/pair, with the nodes that have their data.
 type pairUsers struct {
-	t      *testing.T
+	t      testing.TB
 	client *http.Client
 	homes  map[pairUser]string
 }
 
 type pairUser struct{ path, header, value string }
+
+func newPairUsers(t testing.TB, s *site, timeout time.Duration) *pairUsers {
+	h := s.addHost("client")
+	s.run("ip", "-n", h.ns, "addr", "add", "10.0.0.50/24", "dev", "eth0")
+	transport := &http.Transport{DialContext: h.dial, DisableKeepAlives: true}
+	return &pairUsers{t: t, client: &http.Client{Transport: transport, Timeout: timeout}, homes: map[pairUser]string{}}
+}
 
 // visit returns the headers of a good response, or nil.
 func (u *pairUsers) visit(user pairUser) http.Header {
@@ -61,7 +68,7 @@ func (u *pairUsers) awaitServiceBy(m *pairMachine) {
 	waittest.For(u.t, m.name+" serves the floating address", func() bool { return m.hasAddress() && u.visit(newTenant()) != nil })
 }
 
-func startPairNodes(t *testing.T, s *site) {
+func startPairNodes(t testing.TB, s *site) {
 	h := s.addHost("nodes")
 	for i, name := range []string{"a", "b", "c", "d"} {
 		ip := fmt.Sprint("10.0.0.", 11+i)
@@ -78,10 +85,8 @@ func startPairNodes(t *testing.T, s *site) {
 
 func TestPairExampleWithKeepalived(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, "client")
-	s.run("ip", "-n", s.hosts["client"].ns, "addr", "add", "10.0.0.50/24", "dev", "eth0")
-	transport := &http.Transport{DialContext: s.hosts["client"].dial, DisableKeepAlives: true}
-	users := &pairUsers{t: t, client: &http.Client{Transport: transport, Timeout: 5 * time.Second}, homes: map[pairUser]string{}}
+	s := newSite(t)
+	users := newPairUsers(t, s, 5*time.Second)
 	startPairNodes(t, s)
 	old := releasedBinary(t, "0.8.0")
 	key := gossipKey(t)

@@ -17,12 +17,12 @@ const floatingIP = "10.0.0.100"
 // pairMachine is a host with a balancer and keepalived.
 type pairMachine struct {
 	*host
-	t    *testing.T
+	t    testing.TB
 	site *site
 	dir  string // holds the binary, the files and the state
 }
 
-func newPairMachine(t *testing.T, s *site, name, address, binary, key string) *pairMachine {
+func newPairMachine(t testing.TB, s *site, name, address, binary, key string) *pairMachine {
 	m := &pairMachine{host: s.addHost(name), t: t, site: s, dir: shortDir(t)}
 	m.addAddress(address)
 	install(t, binary, m.path("roost"))
@@ -46,6 +46,10 @@ func (m *pairMachine) startRoost() *child {
 
 func (m *pairMachine) boot() {
 	m.startRoost()
+	m.startKeepalived()
+}
+
+func (m *pairMachine) startKeepalived() {
 	dir := files(m.t.TempDir())
 	conf := dir.write(m.t, "keepalived.conf", []byte(readText(m.t, "../examples/pair/keepalived.conf")))
 	start(m.t, m.command(program(m.t, "keepalived"), "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "--use-file", conf,
