@@ -62,9 +62,13 @@ func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time)
 	s.countAtNode(&a, c)
 	r.session = s.followsSlot && c.why != core.WhyHot && s.keyStays()
 	r.binds = false
-	r.own = elsewhere
-	if c.ownNode {
+	switch {
+	case c.ownNode:
 		r.own = atOwnNode
+	case s.isNewSession:
+		r.own = hasNoNode
+	default:
+		r.own = elsewhere
 	}
 	if remembers {
 		conv.record(&s, &a, c.why)

@@ -64,5 +64,5 @@ func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Ti
 		return false
 	}
 	// The request may have avoided the node for a refusal, of which only the backoff is left by now.
-	return !s.node(known.Node).InBackoff(now) || r.onlySilence
+	return !s.node(known.Node).InBackoff(now) || r.onlySilence || r.own == hasNoNode
 }

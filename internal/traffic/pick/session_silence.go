@@ -17,6 +17,7 @@ type ownNode uint8
 
 const (
 	elsewhere    ownNode = iota // it has made no attempt, or the last one at another node
+	hasNoNode                   // the session had no node when the last attempt began
 	atOwnNode                   // its last attempt went to that node
 	foundSilent                 // that attempt has met silence; it must wait at least once, since a relay has no backoff
 	awaitsSilent                // it has waited since

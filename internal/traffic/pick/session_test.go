@@ -261,3 +261,18 @@ func TestRelayedSessionMovesOnlyIfItsNodeHasFailed(t *testing.T) {
 		}
 	}
 }
+
+// After an outage of the network, the first requests of a session may be under way to different nodes.
+func TestNewSessionStaysOnTheNodeThatRespondedFirst(t *testing.T) {
+	p, m := sessionPool(t, core.NewKeysAuto, equal(2)...)
+	k := chosenKey("job")
+	var r pick.Request
+	a, _ := pick.Begin(p, k, &r, 0, now)
+	first := 1 - a.Node
+	pick.Bind(p, a.Key, first, now)
+	p.Nodes[first].Live.BackoffUntil.Store(mono.Time(now).Add(pick.Backoff))
+	pick.Accepted(p, &a, &r, now)
+	if got := m.Get(a.Key, now).Node; got != first {
+		t.Errorf("the session is on node %d, want %d", got, first)
+	}
+}
