@@ -200,27 +200,6 @@ func TestOverloadRecallsAnEjectedNodeOnlyWithoutAHardLimit(t *testing.T) {
 	}
 }
 
-func TestSessionsLeaveANodeThatAnswersNobody(t *testing.T) {
-	for burst, leave := range map[int]bool{5: true, 0: false} {
-		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes, func(p *core.Pool) {
-			p.Health.Burst = burst
-			p.Health.Eject = 10 * time.Second
-		}))
-		play := func(seconds int) {
-			for i := range seconds {
-				s.node("a").Live.Samples.Add(core.Sample{Key: keyload.Tag(i + 1), Result: core.Abandoned, Took: 2 * time.Second})
-				s.node("b").Live.Requests.Add(1)
-				s.node("b").Live.Samples.Add(core.Sample{Key: 99, Took: time.Millisecond})
-				s.run(time.Second)
-			}
-		}
-		play(28)
-		s.want("KeepsSessions after 28 s", s.node("a").KeepsSessions, true)
-		play(5)
-		s.want(fmt.Sprint("KeepsSessions after 33 s, with burst ", burst), s.node("a").KeepsSessions, !leave)
-	}
-}
-
 func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
 	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
 		p.Health.Kind = core.HealthNone

@@ -141,11 +141,6 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 	return n.changed(cfg, now)
 }
 
-// Eject ejects the node as a burst of errors would.
-func (n *Node) Eject(cfg *core.HealthSettings, now mono.Time, reason string) {
-	n.eject(cfg, now, false, reason)
-}
-
 func reason(p Passive, what string) string { return strings.TrimSuffix(what+": "+p.LastReason, ": ") }
 
 // eject takes a node out of service for a time that doubles with each repeated ejection. If probed

@@ -106,12 +106,6 @@ func (r *Record) NoteRequests(o Observation) {
 	}
 }
 
-// NoteAbandoned records that the node's clients have waited in vain for the whole grace of their sessions.
-func (r *Record) NoteAbandoned(now mono.Time) {
-	r.failures = run{now.Add(-sessionGrace), now}
-	r.paused = 0
-}
-
 func (r *Record) fail(o Observation) {
 	isStale := !o.Unhealthy && o.At.Sub(r.failures.last) > sessionGrace
 	if isStale && !r.silence.counts {

@@ -32,9 +32,8 @@ type observed struct {
 
 	served     recentKeys
 	errorRun   errorRun
-	abandoned  *abandonedRun // nil if there is none
-	failedKeys core.KeySet   // since the last good response
-	sources    core.KeySet   // those keys, or their clients if they have never succeeded: a client can invent keys
+	failedKeys core.KeySet // since the last good response
+	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
 	sentAt     *[core.SentSlots]mono.Time
 }
 
@@ -107,7 +106,6 @@ func (p *Pool) observePending(n *Node, live *core.Live, now mono.Time) {
 }
 
 func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
-	p.observeAbandoned(n, s, now)
 	key := p.keys.get(s.Key)
 	switch {
 	case s.Result == core.Failed:

@@ -72,7 +72,6 @@ type Pool struct {
 	nodesSeen uint
 	typical   float32    // the level below which most keys of most nodes respond
 	noise     [2]float64 // by kind
-	answering answering
 	steppedAt mono.Time
 	budget    budget
 	crowding  crowding

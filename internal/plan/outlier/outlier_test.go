@@ -488,47 +488,6 @@ func TestFewFailingSessionsAreNamedAndDoNotConvictTheirNode(t *testing.T) {
 	}
 }
 
-func TestAnswersNobody(t *testing.T) {
-	const hang, poll = 2 * time.Second, 25 * time.Second
-	somePoll := func(node, key int) bool { return node == 0 || key%5 == 0 }
-	for _, c := range []struct {
-		name          string
-		keys          int
-		before, after behavior
-		want          int // seconds from the change, or 0 for never
-	}{
-		{"one node hangs", 200, healthy, when(first, core.Abandoned, hang), 30},
-		{"its clients are patient", 200, healthy, when(first, core.Abandoned, poll), 35},
-		{"impatient clients elsewhere", 200, healthy, when(somePoll, core.Abandoned, hang), 30},
-		{"it returns last from a common hang", 200, when(everywhere, core.Abandoned, hang), when(first, core.Abandoned, hang), 30},
-		{"all nodes hang", 200, healthy, when(everywhere, core.Abandoned, hang), 0},
-		{"cancelled long polls at all nodes", 200, healthy, when(somePoll, core.Abandoned, poll), 0},
-		{"its only session hangs", nodes, healthy, when(first, core.Abandoned, hang), 0},
-	} {
-		f := newFarm(1, c.keys)
-		f.KeysStay = true
-		// play keeps each session on its node, and returns the second of the verdict.
-		play := func(respond behavior) int {
-			for tick := range 1000 {
-				for node := range nodes {
-					key := (tick*nodes + node) % c.keys
-					s := respond(node, key)
-					s.Key = f.tags[key]
-					f.live[node].Samples.Add(s)
-				}
-				if f.tick(); f.AnswersNobody(f.nodes[0], f.now) {
-					return tick / 10
-				}
-			}
-			return 0
-		}
-		play(c.before)
-		if got := play(c.after); got != c.want {
-			t.Errorf("%s: the verdict came after %d s, want %d (0 is never)", c.name, got, c.want)
-		}
-	}
-}
-
 func TestColdStartsAfterAnOutageAreNoSlowness(t *testing.T) {
 	for wasOut, suspected := range map[bool]bool{true: false, false: true} {
 		f := newFarm(1, 600)
