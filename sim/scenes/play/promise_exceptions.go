@@ -18,6 +18,10 @@ const (
 	// balancer sees other requests, so only checks and failed connections can give a room another owner.
 	RoomsFollowChecks Exception = "rooms follow checks"
 
+	// LikeOverload: a session's node hangs but passes its checks, and its clients give up before Roost's timeout. An
+	// overloaded node looks the same. Its users would be logged out, and take the overload to the next node.
+	LikeOverload Exception = "like an overload"
+
 	// MostNodesFail: over half of the nodes fail requests, but pass their checks. Only some are ejected for that, or a broken
 	// key could empty the pool.
 	MostNodesFail Exception = "most nodes fail"
@@ -29,8 +33,7 @@ const (
 	// PlacedTwice: a session has just lost its node, and its first requests go to two others. It has no state there yet.
 	PlacedTwice Exception = "placed twice"
 
-	// LikeLongPolls: clients give up at a node that still answers others. Cancelled long polls look the same. Then
-	// status stays calm, and sessions do not leave another node at which their clients only give up.
+	// LikeLongPolls: clients give up at a node that still answers others. Cancelled long polls look the same.
 	LikeLongPolls Exception = "like long polls"
 
 	// ColdStarts: nodes have restarted empty, and cold starts take the slots of limits.in_flight. Keys then also start
@@ -83,16 +86,15 @@ func (o *observer) exceptionForKey(at *node) Exception {
 		return RoomsFollowChecks
 	case 2*failing > len(o.listed):
 		return MostNodesFail
-	case o.Scene.HasSessions() && hangsUnnoticed && o.now-o.stranded.gaveUpAt < longestFailover:
-		return LikeLongPolls
+	case o.Scene.HasSessions() && hangsUnnoticed:
+		return LikeOverload
 	}
 	hadLapse := passesChecks(at) && o.now-o.historyOf(at).silentAt < relapseWithin
 	return exceptIf(hadLapse && slices.ContainsFunc(o.Scene.Events, isBrief), BriefLapses)
 }
 
 func (o *observer) exceptionForRecovery(lost float64) Exception {
-	hasRestarted := func(n *node) bool { return n.process.began > scene.CountsFrom }
-	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && slices.ContainsFunc(o.listed, hasRestarted) {
+	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && o.hasEmptyNode() {
 		return ColdStarts
 	}
 	const rightfulAfter = 3 // seconds for which only some nodes could serve

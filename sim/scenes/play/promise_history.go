@@ -15,15 +15,14 @@ const unnoticedGap = 1
 
 // history is what an observer has seen of a node.
 type history struct {
-	silentFor     float64 // without a response to checks, while another node was reachable
-	silentAt      float64
-	unwellFrom    float64 // start of its latest failure of any kind, including relapses
-	unwellAt      float64
-	passedAt      float64 // when it would last have passed a check
-	queuedAt      float64 // when its queue last made it several times slower
-	answeredAt    float64
-	abandoned     bool    // a client has given up on it since
-	abandonedPart float64 // of about the last ten tries
+	silentFor  float64 // without a response to checks, while another node was reachable
+	silentAt   float64
+	unwellFrom float64 // start of its latest failure of any kind, including relapses
+	unwellAt   float64
+	passedAt   float64 // when it would last have passed a check
+	queuedAt   float64 // when its queue last made it several times slower
+	answeredAt float64
+	abandoned  bool // a client has given up on it since
 
 	// The last time at which the manual let it lose its sessions or rooms, or 0.
 	forfeitedAt float64
@@ -60,8 +59,7 @@ func (h *history) update(w *world, n *node) {
 	if n.listens() && len(n.process.waiting) > 2*w.Scene.Workers {
 		h.queuedAt = w.now
 	}
-	const nearlyAll = 0.8 // one of several balancers may then get no answer at all
-	answersNobody := (h.abandoned && w.now-h.answeredAt > harmlessSilence) || h.abandonedPart > nearlyAll
+	answersNobody := h.abandoned && w.now-h.answeredAt > harmlessSilence
 	if n.isSound() && w.check(n) == checkPasses && !n.leaving && !answersNobody {
 		return
 	}
@@ -83,8 +81,4 @@ func (h *history) noteTry(t *try) {
 		h.answeredAt = t.endedAt
 	}
 	h.abandoned = t.status == statusLeft
-	h.abandonedPart *= 0.9
-	if h.abandoned {
-		h.abandonedPart += 0.1
-	}
 }

@@ -12,19 +12,20 @@ import (
 // without the fault. Calls do not count if no balancer could have saved them:
 //
 //   - Nearly all workers were busy, as with a backlog inside the nodes, or the clients' retries would have kept them so.
-//   - All workers were busy at the node of the call's state, which had no more than its share of the keys.
+//   - All workers were busy at the node of the call's state, which had no more keys than usual.
 //   - Most slots of limits.in_flight were taken by the cold starts of keys that no node had.
-//   - The client would not wait for a cold start.
+//   - The client would not wait for a cold start, and some node has started empty.
 
 const (
 	recoveryTime = 30
 	saturated    = 0.9  // share of the workers
-	crowded      = 1.25 // times the mean number of sessions
+	crowded      = 1.25 // times the usual number of sessions
 )
 
 type recoveryCheck struct {
 	partlyDown        float64           // seconds for which some nodes were well, and others not
 	allDown           float64           // seconds for which no node listened
+	firstParts        map[*node]float64 // of the sessions, before the faults
 	lostAtCrowdedNode float64           // calls whose busy node had more than its share of the sessions
 	fullAt            map[*node]float64 // when all its workers were last busy
 	saturatedAt       float64
@@ -123,23 +124,30 @@ func (o *observer) noteLoss(t *try) {
 	}
 }
 
-// isCrowded reports whether a node has clearly more than its share of the sessions.
+// isCrowded reports whether a node has clearly more sessions than its share, and than before the faults.
 func (o *observer) isCrowded(n *node) bool {
-	var all, own float64
+	usual := max(1/float64(len(o.listed)), o.recovery.firstParts[n])
+	return o.Scene.Kind != scene.Tenants && o.partsOfSessions()[n] > crowded*usual
+}
+
+func (o *observer) partsOfSessions() map[*node]float64 {
+	parts := map[*node]float64{}
+	var all float64
 	for key := range o.Scene.Keys {
 		if u := o.users[userAt(&o.Scene, key, o.now)]; u != nil && u.process != nil {
 			all++
-			if u.process.node == n {
-				own++
-			}
+			parts[u.process.node]++
 		}
 	}
-	return o.Scene.Kind != scene.Tenants && own > crowded*all/float64(len(o.listed))
+	for n := range parts {
+		parts[n] /= all
+	}
+	return parts
 }
 
 func (o *observer) checkRecovery() error {
 	from := o.faultsEnd() + recoveryTime
-	lost, calls := o.lostFrom(from)
+	lost, calls := o.lostFrom(from, o.hasEmptyNode())
 	if !exceedsChance(lost, 0, calls) {
 		return nil
 	}
@@ -149,10 +157,15 @@ func (o *observer) checkRecovery() error {
 	if err := twin.play(); err != nil {
 		return err
 	}
-	if usual, _ := twin.lostFrom(from); exceedsChance(lost, usual, calls) {
+	if usual, _ := twin.lostFrom(from, o.hasEmptyNode()); exceedsChance(lost, usual, calls) {
 		o.violate(Recovery, o.exceptionForRecovery(lost), "%.0f of %.0f calls since %.0f s are lost, and %.0f without the faults", lost, calls, from, usual)
 	}
 	return nil
+}
+
+// hasEmptyNode reports whether a process has started during the faults.
+func (o *observer) hasEmptyNode() bool {
+	return slices.ContainsFunc(o.listed, func(n *node) bool { return n.process != nil && n.process.began > scene.CountsFrom })
 }
 
 // exceedsChance reports whether a run has lost noticeably more calls than another: two points, and three standard deviations.
@@ -160,11 +173,11 @@ func exceedsChance(lost, usual, calls float64) bool {
 	return lost-usual > max(0.02*calls, 3*math.Sqrt(lost+usual))
 }
 
-func (w *world) lostFrom(from float64) (lost, calls float64) {
+func (w *world) lostFrom(from float64, hasEmptyNode bool) (lost, calls float64) {
 	for i := range w.calls {
 		c := &w.calls[i]
 		waitsForColdStart := c.patience > c.work*(1+w.Scene.ColdWork)+w.Scene.ColdWait
-		if c.counts() && c.at >= from && waitsForColdStart {
+		if c.counts() && c.at >= from && (waitsForColdStart || !hasEmptyNode) {
 			calls++
 			if !c.succeeded && !c.lackedCapacity {
 				lost++

@@ -14,14 +14,11 @@ const (
 	longestFailover = 45
 	// leastFailures keeps a few unlucky calls from counting as a key that fails.
 	leastFailures = 5
-	// shortestPoll is the least time for which a long poll waits.
-	shortestPoll = 5
 )
 
 type strandedCheck struct {
 	servableFrom float64 // since when some node has been sound
 	healthyFrom  float64 // likewise, and has passed its checks
-	gaveUpAt     float64 // when a client last waited long and in vain at a sound node
 	runs         map[int]*failureRun
 }
 
@@ -55,10 +52,8 @@ func (o *observer) checkKey(t *try) {
 	at := t.node()
 	flaps := at != nil && at.flapping > 0 && !o.Scene.HasOwners() // rooms wait anew each time
 	isDelayed := o.now-t.sentAt > t.work+1
-	waitsByChoice := o.Scene.Kind == scene.Tenants && slices.ContainsFunc(o.listed, func(n *node) bool { return !n.isSound() })
-	if t.status == statusLeft && t.patience >= shortestPoll && t.reached != nil && t.reached.isSound() {
-		o.stranded.gaveUpAt = o.now
-	}
+	isFailing := func(n *node) bool { return !n.isSound() }
+	waitsByChoice := o.Scene.Kind == scene.Tenants && slices.ContainsFunc(o.listed, isFailing)
 	switch {
 	case waitsByChoice, at != nil && at.isSound(), t.succeeded && !flaps:
 		delete(o.stranded.runs, t.key)
@@ -74,12 +69,23 @@ func (o *observer) checkKey(t *try) {
 		o.stranded.runs[t.key] = run
 	}
 	run.tries++
-	if t.sentAt-run.from > longestFailover {
+	if t.sentAt-run.from > o.longestWait(at) {
 		run.late++
 	}
 	if run.late >= leastFailures {
 		o.violate(NoStranding, o.exceptionForKey(at), "key %d has had %d failed or delayed tries since %.0f s, the last with %s", t.key, run.tries, run.from, statusName(t.status))
 	}
+}
+
+// longestWait returns how long the keys of a node, which may be nil, may fail. A room may get a next owner that has failed later, and
+// then waits for its grace too. No request shows that, because none arrives.
+func (o *observer) longestWait(at *node) float64 {
+	const grace = 30
+	hasFailedLater := func(n *node) bool { return !n.isReachable() && o.historyOf(n).unwellFrom > o.historyOf(at).unwellFrom }
+	if o.Scene.HasOwners() && at != nil && slices.ContainsFunc(o.listed, hasFailedLater) {
+		return longestFailover + grace
+	}
+	return longestFailover
 }
 
 // couldLeaveFrom returns since when the keys of a node, which may be nil, have had a better one. By the manual, a node
@@ -98,6 +104,9 @@ func (o *observer) couldLeaveFrom(n *node) float64 {
 
 // soundNodesAreFull reports whether a request may have waited for a slot at a sound node.
 func (o *observer) soundNodesAreFull() bool {
-	hasRoom := func(n *node) bool { return n.isSound() && n.process.calls < o.Scene.InFlight }
+	const queueTimeout = 5
+	hasRoom := func(n *node) bool {
+		return n.isSound() && o.now-o.historyOf(n).queuedAt > queueTimeout && n.process.calls < o.Scene.InFlight
+	}
 	return o.Scene.InFlight > 0 && !slices.ContainsFunc(o.listed, hasRoom)
 }

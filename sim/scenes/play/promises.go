@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"roost/sim/scenes/scene"
 )
 
 // A Promise must hold in every scene. Its check observes the clients, the nodes and the status, and knows no rule of Roost
@@ -46,6 +48,7 @@ func Check(r Run, timeline io.Writer) ([]Violation, error) {
 	o.recovery.fullAt = map[*node]float64{}
 	o.stranded.runs = map[int]*failureRun{}
 	w.observer = o
+	w.after(scene.CountsFrom, func() { o.recovery.firstParts = o.partsOfSessions() })
 	w.every(sampleEvery, sampleEvery, o.sample)
 	w.every(statusEvery, statusEvery, o.checkStatus)
 	if err := w.play(); err != nil {
