@@ -20,6 +20,10 @@ func TestPromisesHold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// These have found faults: a long ejection in an empty pool, and a dead machine that seemed to serve.
+	for _, id := range []uint64{2031508, 2030804} {
+		scenes = append(scenes, scene.Generate(id))
+	}
 	check := func(s scene.Scene) ([]play.Violation, error) {
 		return play.Check(play.Run{Scene: s, Program: play.Roost, Seed: 1}, nil)
 	}

@@ -89,7 +89,8 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 	}
 	// A recovering node passes probes for a while before it counts as healthy again.
 	responds, lastData := n.outage.RejectsChecks() || n.outage.PassedAt() > n.health.Since, n.live.LastData.Load()
-	return responds || lastData > cmp.Or(n.outage.MissesChecksSince(), n.health.Since) && now.Sub(lastData) < servingFor
+	failedAt := cmp.Or(n.outage.MissesChecksSince(), max(n.health.Since, n.outage.SilentSince()))
+	return responds || (lastData > failedAt && now.Sub(lastData) < servingFor)
 }
 
 // keepsGroups reports whether a node that has failed for all balancers remains the owner of its groups.

@@ -213,3 +213,20 @@ func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
 		s.want("TakesKeys after 11 s", s.node("a").TakesKeys, true)
 	}
 }
+
+func TestLongEjectionEndsWhenNoNodeIsLeft(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
+		p.Health.Kind = core.HealthNone
+		p.Health.Burst = 5
+		p.Health.Eject = 10 * time.Second
+	}))
+	for range 2 {
+		s.respond("b", core.Succeeded)
+		s.respond("a", core.Failed)
+		s.run(12 * time.Second)
+	}
+	s.want("health after 12 s of a second ejection", s.node("a").Health, core.Unhealthy)
+	s.refuseRequest("b")
+	s.run(time.Second)
+	s.want("TakesKeys once the other node has failed", s.node("a").TakesKeys, true)
+}

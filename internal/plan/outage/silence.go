@@ -137,6 +137,9 @@ func (r *Record) NoteRelayed(now mono.Time) {
 // SilenceCounts reports whether the node's machine is silent by its own fault. Some other node then accepts connections.
 func (r *Record) SilenceCounts() bool { return r.symptom == Silence && r.silence.counts }
 
+// SilentSince returns since when no check or request has had a response, or 0.
+func (r *Record) SilentSince() mono.Time { return r.silence.first }
+
 // InDoubt reports whether the only evidence against the node is silence that has not counted.
 func (r *Record) InDoubt() bool { return r.doubt == inDoubt }
 

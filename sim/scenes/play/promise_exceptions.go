@@ -33,6 +33,10 @@ const (
 	// PlacedTwice: a session has just lost its node, and its first requests go to two others. It has no state there yet.
 	PlacedTwice Exception = "placed twice"
 
+	// NewGroup: the first request of a room or tenant arrives just as its empty slot moves. The leader learns of it a second
+	// too late. Only a round trip to the leader before each first request could prevent that.
+	NewGroup Exception = "new group"
+
 	// LikeLongPolls: clients give up at a node that still answers others. Cancelled long polls look the same.
 	LikeLongPolls Exception = "like long polls"
 
@@ -55,6 +59,10 @@ func exceptIf(condition bool, e Exception) Exception {
 
 func (o *observer) exceptionForMove(u *user) Exception {
 	const placing = 5 // seconds
+	const censusLag = 1.5
+	if o.Scene.HasOwners() && u.movedAt > scene.CountsFrom && u.servedAt-u.movedAt < censusLag {
+		return NewGroup
+	}
 	if o.isStillEjected(u.process.node) {
 		return Probation
 	}
