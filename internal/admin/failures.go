@@ -22,19 +22,33 @@ const (
 	minPatience = 500 * time.Millisecond
 	// A long response shows what is usual for longestFor, and then for twice its own length.
 	longestFor = 30 * time.Second
-	// answeredStep is the precision of recentAnswers.latestStarts. It spares most requests a write to a shared cache line.
+	// answeredStep is the precision of latestStarts. It spares most requests a write to a shared cache line.
 	answeredStep = 100 * time.Millisecond
 )
 
 // recentAnswers describes the good responses of a pool. Of two concurrent updates, either may win.
 type recentAnswers struct {
-	latestStarts [61]mono.Atomic // by a hash of the node's ID
-	longest      atomic.Int64    // nanoseconds until the head
+	longest      atomic.Int64 // nanoseconds until the head
 	longestUntil mono.Atomic
 }
 
+// latestStarts holds the start of the latest request that each node of any pool has answered, by a hash of their names. Nodes that
+// share an entry excuse each other.
+type latestStarts [2039]mono.Atomic
+
+// of returns the entry for the node of a request.
+func (s *latestStarts) of(r *core.Record) *mono.Atomic {
+	var sum uint
+	for _, name := range [...]string{string(r.Pool), string(r.Node)} {
+		for i := range len(name) {
+			sum = 31*sum + uint(name[i])
+		}
+	}
+	return &s[sum%uint(len(s))]
+}
+
 // judge reports whether a request has failed, and learns from one that has not.
-func (a *recentAnswers) judge(r *core.Record) (failed bool) {
+func (a *recentAnswers) judge(r *core.Record, starts *latestStarts) (failed bool) {
 	end := r.Start.Add(time.Duration(r.Nanos))
 	switch {
 	case r.Status/100 == 5, r.CallFailed:
@@ -45,24 +59,24 @@ func (a *recentAnswers) judge(r *core.Record) (failed bool) {
 	case r.GaveUp == core.GaveUpBeforeNode:
 		return r.Nanos >= int64(minPatience)
 	case r.GaveUp == core.GaveUpAtNode:
-		return r.NodeNanos+r.Queued >= int64(minPatience) && !a.mayBeLongPoll(r, end)
+		return r.NodeNanos+r.Queued >= int64(minPatience) && !a.mayBeLongPoll(r, end, starts)
 	case r.Upgraded || r.Reason != "":
 		return false
 	case r.Aborted && r.Fault.CausedByNode():
 		return !r.Moved
 	}
-	a.add(r, end)
+	a.add(r, end, starts)
 	return false
 }
 
-func (a *recentAnswers) mayBeLongPoll(r *core.Record, end mono.Time) bool {
-	wasOvertaken := a.latestStartAt(r.Node).Load() > r.Start
+func (a *recentAnswers) mayBeLongPoll(r *core.Record, end mono.Time, starts *latestStarts) bool {
+	wasOvertaken := starts.of(r).Load() > r.Start
 	isUsual := end < a.longestUntil.Load() && r.NodeNanos+r.Queued < a.longest.Load()
 	return wasOvertaken || isUsual
 }
 
-func (a *recentAnswers) add(r *core.Record, end mono.Time) {
-	if latest := a.latestStartAt(r.Node); r.Start.Sub(latest.Load()) >= answeredStep {
+func (a *recentAnswers) add(r *core.Record, end mono.Time, starts *latestStarts) {
+	if latest := starts.of(r); r.Start.Sub(latest.Load()) >= answeredStep {
 		latest.Store(r.Start)
 	}
 	took := time.Duration(r.NodeNanos)
@@ -74,13 +88,4 @@ func (a *recentAnswers) add(r *core.Record, end mono.Time) {
 		a.longest.Store(r.NodeNanos)
 		a.longestUntil.Store(until)
 	}
-}
-
-// latestStartAt returns the start of the latest request that a node has answered. Nodes that share an entry excuse each other.
-func (a *recentAnswers) latestStartAt(node core.NodeID) *mono.Atomic {
-	var sum uint
-	for i := range len(node) {
-		sum = 31*sum + uint(node[i])
-	}
-	return &a.latestStarts[sum%uint(len(a.latestStarts))]
 }

@@ -45,8 +45,9 @@ func TestDefinitionOfAFailedRequest(t *testing.T) {
 		{"the last long response is old", request("b", 0, 6*time.Second), hung, true},
 	} {
 		var answers recentAnswers
-		answers.judge(&c.earlier)
-		if got := answers.judge(&c.record); got != c.want {
+		var starts latestStarts
+		answers.judge(&c.earlier, &starts)
+		if got := answers.judge(&c.record, &starts); got != c.want {
 			t.Errorf("%s: failed = %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -59,6 +59,8 @@ type Metrics struct {
 
 	mu      sync.Mutex // guards reloads and serializes Configure
 	reloads map[reload]uint64
+
+	starts latestStarts
 }
 
 // reload holds the labels of a reload counter.
@@ -207,7 +209,7 @@ func (m *Metrics) Observe(r *core.Record) {
 	if strings.HasPrefix(r.Reason, "auth_") { // the failure of a service counts for its own pool
 		pool = cmp.Or(t.pools[string(r.Pool)], pool)
 	}
-	if pool.add(r) {
+	if pool.add(r, &m.starts) {
 		w.failed.Add(1)
 	}
 	if r.Via != "" {

@@ -57,7 +57,7 @@ type poolCounts struct {
 }
 
 // add counts a request, and reports whether it has failed.
-func (p *poolCounts) add(r *core.Record) (failed bool) {
+func (p *poolCounts) add(r *core.Record, starts *latestStarts) (failed bool) {
 	switch {
 	case r.NodeNanos > 0:
 		if r.Upgraded || r.Proto == core.ProtoTCP {
@@ -67,7 +67,7 @@ func (p *poolCounts) add(r *core.Record) (failed bool) {
 	case r.Reason != "":
 		p.refused.Add(1)
 	}
-	failed = p.answers.judge(r)
+	failed = p.answers.judge(r, starts)
 	if failed {
 		p.failed.Add(1)
 	}
