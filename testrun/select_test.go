@@ -72,7 +72,8 @@ func TestSuitesCoverEachEndToEndTestWithEachRelease(t *testing.T) {
 	for _, test := range all {
 		for _, number := range releasetest.All() {
 			want := 1
-			if slices.Contains(released, test) && releasetest.Ends.Has(number) {
+			isInCI := releasetest.Ends.Has(number) && !slices.Contains(qualifyTests, test)
+			if slices.Contains(released, test) && isInCI {
 				want = 2 // make qualify covers all releases, also those that CI has covered
 			}
 			if n := runs[[2]string{test, number}]; n != want {
