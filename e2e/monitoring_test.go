@@ -47,7 +47,7 @@ listeners: { web: { address: "127.0.0.1:0" }, secure: { address: "127.0.0.1:0", 
 admin: { listen: ADMIN, metrics_listen: %q }
 gossip: { listen: %q, key: %q }
 routes: [ { match: { path: /lost }, pool: down }, { pool: app } ]
-pools: { app: { nodes: [ "a=%s", "b=%s" ] }, down: { nodes: [ %q ] } }
+pools: { app: { nodes: [ "a=%s", "b=%s" ], fallback: down }, down: { nodes: [ %q ] } }
 services: { shop: { command: "false", port: 3000 } }
 `, cert, key, metrics, porttest.Free(t), dir.write(t, "gossip.key", []byte(mustRun(t, "", roostBinary(t), "keygen"))), newNode(t, node), newNode(t, node), porttest.Free(t)))
 	t.Cleanup(func() { b.term(t) }) // also ends the supervisor

@@ -275,8 +275,13 @@ func misconfigureAgents(t *testing.T) *balancer {
 	return m.balancer
 }
 
-func loseMajority(t *testing.T) *balancer {
-	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
+func loseMajority(t *testing.T) *balancer { return loseOtherVoters(t, 3) }
+
+func losePartner(t *testing.T) *balancer { return loseOtherVoters(t, 2) }
+
+// loseOtherVoters returns the only survivor of a cluster with strict owners.
+func loseOtherVoters(t *testing.T, voters int) *balancer {
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))[:voters]
 	for _, m := range ms {
 		m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", "owner: strict", 1)
 	}
@@ -290,8 +295,9 @@ func loseMajority(t *testing.T) *balancer {
 		}
 		return ""
 	})
-	ms[1].kill()
-	ms[2].kill()
+	for _, m := range ms[1:] {
+		m.kill()
+	}
 	return ms[0].balancer
 }
 

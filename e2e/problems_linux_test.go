@@ -127,6 +127,10 @@ func problemScenarios() map[string]problemScenario {
 			{"no_majority", "warn", "balancer", "This balancer does not reach a majority of the cluster, so voters cannot be added or removed."},
 			{"member_unreachable", "warn", "member lb2", "Member lb2 is unreachable."},
 		}},
+		"pair": {losePartner, []wantedProblem{
+			{"pair_alone", "warn", "balancer", "This balancer runs without lb2, so no other can take over."},
+			{"strict_pair", "warn", "balancer", "Pool default has owner: strict and there are only two voters, so its clients are refused if ... fails."},
+		}},
 		"clock": {rejectEdits, []wantedProblem{
 			{"state_differs", "warn", "member lb1", "Member lb1 has different changes by operators."},
 			{"state_differs", "warn", "balancer changes", "This balancer lacks the changes of lb1: ...ahead of this machine's clock...."},
