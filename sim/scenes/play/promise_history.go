@@ -47,7 +47,7 @@ func (h *history) update(w *world, n *node) {
 	if n.silent > 0 {
 		h.silentAt = w.now
 	}
-	staysSilent := n.silent > 0 || w.check(n) == checkHangs || (h.silentFor > 0 && w.now-h.silentAt < unnoticedGap)
+	staysSilent := n.silent > 0 || w.check(n) == checkHangs || (h.silentFor > 0 && w.now-h.silentAt <= unnoticedGap)
 	if !staysSilent {
 		h.silentFor = 0
 	} else if hasOther {
