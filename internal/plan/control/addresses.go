@@ -58,6 +58,7 @@ func (w *World) installHeld(now mono.Time) {
 		w.log(slog.LevelWarn, "using tables with nodes whose addresses have not arrived", slog.String("nodes", fmt.Sprint(unknown)))
 	}
 	c.held = nil
+	w.yieldToPartner()
 	w.install(h.manifest, h.tables)
 	c.noteAuthor(now)
 	w.rebuildWithSameInputs(now)

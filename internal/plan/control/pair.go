@@ -101,6 +101,20 @@ func (w *World) earnCredit(now mono.Time) {
 	}
 }
 
+// yieldToPartner precedes the partner's manifest. If that replaces this balancer's own, its plans must go too. Otherwise
+// it would move slots back by them when it next leads.
+func (w *World) yieldToPartner() {
+	c := &w.cluster
+	if !c.hasTwoVoters() || c.hasStore() || c.epoch().Leader != c.self.Incarnation {
+		return
+	}
+	for _, p := range w.pools {
+		if p.mover != nil {
+			p.mover.ForgetLoans()
+		}
+	}
+}
+
 func (w *World) hasServedSince(t mono.Time) bool {
 	return slices.ContainsFunc(w.pools, func(p *pool) bool {
 		return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.live.LastData.Load() >= t })

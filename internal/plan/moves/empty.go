@@ -60,6 +60,15 @@ func (p *Planner) moveEmptySlots() {
 	}
 }
 
+// ForgetLoans ends rule 2 for all slots, because the table in which they were lent has been replaced.
+func (p *Planner) ForgetLoans() {
+	for _, u := range p.slots {
+		if u != nil {
+			u.lender = nil
+		}
+	}
+}
+
 func (p *Planner) justFailed(n *node) bool { return p.now.Sub(n.failedAt) < censusLag }
 
 func (p *Planner) lenderHasRecovered(u *unit) bool {
