@@ -177,7 +177,7 @@ type NodeView struct {
 	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
 	InGrace         bool // unhealthy, but its sessions or rooms should still try it
 	Paced           bool // may still fail everything, and so pauses after each request; see Live.PacedUntil
-	StaysDown       bool // has lost its sessions or rooms, and is not worth a try even while no node is healthy
+	StaysDown       bool // has lost its keys, and is the worst choice even while no node is healthy
 	Avoids          AvoidedKeys
 	Dismissed       *KeyList // sessions that leave, because they have long had only errors here
 	Live            *Live

@@ -45,11 +45,14 @@ func (p *pool) inGrace(now mono.Time, n *node) bool {
 }
 
 // staysDown returns core.NodeView.StaysDown for n.
-func (p *pool) staysDown(n *node) bool {
-	if p.hasOwners() {
+func (p *pool) staysDown(now mono.Time, n *node) bool {
+	switch {
+	case p.hasOwners():
 		return n.dead && n.outage.AgreedFitness() == outage.Down
+	case p.holdsState():
+		return n.outage.SilenceCounts()
 	}
-	return p.holdsState() && n.outage.SilenceCounts()
+	return n.health.State == core.Unhealthy && n.isUnreachable(now) // nothing is lost by a move, so it needs no witness
 }
 
 // dismissedKeys returns core.NodeView.Dismissed for n. A node stays in service if only a few sessions get errors, because

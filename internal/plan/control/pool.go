@@ -461,7 +461,7 @@ func (p *pool) checkView(now mono.Time, n *node) {
 	p.urgent = p.urgent || (weight == 0) != (v.EffectiveWeight == 0) || n.via != v.Via || p.inGrace(now, n) != v.InGrace
 	p.urgent = p.urgent || n.outlier.Avoids() != v.Avoids || n.outlier.Paced() != v.Paced
 	p.urgent = p.urgent || p.isBarred(n) != v.Barred || p.isCut(n) != v.Cut
-	p.urgent = p.urgent || p.staysDown(n) != v.StaysDown || p.dismissedKeys(now, n) != v.Dismissed
+	p.urgent = p.urgent || p.staysDown(now, n) != v.StaysDown || p.dismissedKeys(now, n) != v.Dismissed
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
 	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || p.isDead(n) != p.view.Liveness.IsDead(n.ref)
@@ -492,7 +492,7 @@ func (p *pool) buildView(now mono.Time) {
 		x.Cut = p.isCut(n)
 		unchecked = unchecked || n.listed && x.Barred && x.Health == core.Checking
 		x.InGrace = p.inGrace(now, n)
-		x.StaysDown = p.staysDown(n)
+		x.StaysDown = p.staysDown(now, n)
 		x.Dismissed = p.dismissedKeys(now, n)
 		x.Avoids = n.outlier.Avoids()
 		x.Paced = n.outlier.Paced()

@@ -12,7 +12,7 @@ import (
 //     it can wait for the backoff to end.
 //  4. If no node takes keys, the health checks may be wrong about all of them (Envoy calls this panic mode). Unless
 //     the pool forbids it, the nodes are tried in the key's order, except for those that are draining or down.
-//     Only a generation respects their backoff. Sessions skip a machine that is known to be dead.
+//     Only a generation respects their backoff. A machine that is known to be dead comes last, and sessions skip it.
 
 func (s *search) lastResort() choice {
 	if s.passed.full {
@@ -55,6 +55,7 @@ func (s *search) chooseInBackoff() choice {
 
 func (s *search) chooseUnhealthy() choice {
 	refusal := core.RefusedEmpty
+	firstDead := core.NoNode
 	w := s.pool.Table.Walk(s.hash)
 	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
 		switch n, tried := s.node(ref), s.request.History.Tried(ref); {
@@ -66,9 +67,14 @@ func (s *search) chooseUnhealthy() choice {
 			}
 		case s.full(ref):
 			refusal = core.RefusedFull
-		default:
+		case !n.StaysDown:
 			return choice{node: ref, why: core.WhyPanic}
+		case firstDead == core.NoNode:
+			firstDead = ref
 		}
+	}
+	if firstDead != core.NoNode && refusal != core.RefusedFull {
+		return choice{node: firstDead, why: core.WhyPanic}
 	}
 	return refuse(refusal)
 }

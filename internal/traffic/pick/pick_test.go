@@ -404,6 +404,17 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 	}
 }
 
+func TestPanicModeTriesADeadMachineLast(t *testing.T) {
+	p, k := pool(t, shared, equal(3)...), key("k")
+	o := order(p, k)
+	kill(p, o...)
+	p.Nodes[o[0]].StaysDown = true
+	var tried pick.Request
+	for _, want := range []core.NodeRef{o[1], o[2], o[0]} {
+		begin(t, p, k, &tried, want, core.WhyPanic)
+	}
+}
+
 func TestHardLimitHoldsInPanicMode(t *testing.T) {
 	p, k := pool(t, shared, equal(2)...), key("k")
 	p.Settings.MaxInFlight = 1
