@@ -40,7 +40,7 @@ const (
 	// LikeLongPolls: clients give up at a node that still answers others. Cancelled long polls look the same.
 	LikeLongPolls Exception = "like long polls"
 
-	// ColdStarts: nodes have restarted empty, and cold starts take the slots of limits.in_flight. Keys then also start
+	// ColdStarts: nodes have restarted empty or have missed keys, and cold starts take the slots of limits.in_flight. Keys then also start
 	// on other nodes than their homes, which prolongs that. Waiting for the homes would leave slots idle.
 	ColdStarts Exception = "cold starts"
 
@@ -75,34 +75,48 @@ func (o *observer) isStillEjected(n *node) bool {
 	return hadFailed && o.Scene.Balancers > 1 && slices.Contains(o.alarms(), "node_unhealthy")
 }
 
-// exceptionForKey judges a key that fails at a node, which may be nil.
-func (o *observer) exceptionForKey(at *node) Exception {
-	const lately, connectTimeout = 5, 2 // seconds
-	passesChecks := func(n *node) bool { return n != nil && o.now-o.historyOf(n).passedAt < lately }
-	isBrief := func(e scene.Event) bool {
-		return e.Action == scene.Flap && (e.Size < connectTimeout || o.Scene.NoCheck)
-	}
-	hangsUnnoticed := passesChecks(at) && at.listens() && at.process.hung > 0
+// passesChecks reports whether a node, which may be nil, has lately passed a check.
+func (o *observer) passesChecks(n *node) bool {
+	const lately = 5 // seconds
+	return n != nil && o.now-o.historyOf(n).passedAt < lately
+}
+
+// mostNodesFail reports whether over half of the nodes fail requests, but pass their checks.
+func (o *observer) mostNodesFail() bool {
 	failing := 0
 	for _, n := range o.listed {
-		if !n.isSound() && n.flapping == 0 && passesChecks(n) {
+		if !n.isSound() && n.flapping == 0 && o.passesChecks(n) {
 			failing++
 		}
 	}
+	return 2*failing > len(o.listed)
+}
+
+// exceptionForKey judges a key that fails at a node, which may be nil.
+func (o *observer) exceptionForKey(at *node) Exception {
+	const connectTimeout = 2 // seconds
+	isBrief := func(e scene.Event) bool {
+		return e.Action == scene.Flap && (e.Size < connectTimeout || o.Scene.NoCheck)
+	}
+	hangsUnnoticed := o.passesChecks(at) && at.listens() && at.process.hung > 0
+	mostHaveFailed := o.stranded.mostFailedAt > 0 && o.now-o.stranded.mostFailedAt < longestFailover
 	switch {
-	case o.Scene.Kind == scene.Rooms && passesChecks(at):
+	case o.Scene.Kind == scene.Rooms && o.passesChecks(at):
 		return RoomsFollowChecks
-	case 2*failing > len(o.listed):
+	case mostHaveFailed:
 		return MostNodesFail
 	case o.Scene.HasSessions() && hangsUnnoticed:
 		return LikeOverload
 	}
-	hadLapse := passesChecks(at) && o.now-o.historyOf(at).silentAt < relapseWithin
+	hadLapse := o.passesChecks(at) && o.now-o.historyOf(at).silentAt < relapseWithin
 	return exceptIf(hadLapse && slices.ContainsFunc(o.Scene.Events, isBrief), BriefLapses)
 }
 
 func (o *observer) exceptionForRecovery(lost float64) Exception {
-	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && o.hasEmptyNode() {
+	const missesKeysAfter = 30 // seconds
+	isLong := func(e scene.Event) bool { return e.For >= missesKeysAfter && e.Action != scene.Slow }
+	hasColdNode := o.hasEmptyNode() || slices.ContainsFunc(o.Scene.Events, isLong)
+	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && hasColdNode {
 		return ColdStarts
 	}
 	const rightfulAfter = 3 // seconds for which only some nodes could serve

@@ -28,8 +28,9 @@ type recoveryCheck struct {
 	firstParts        map[*node]float64 // of the sessions, before the faults
 	lostAtCrowdedNode float64           // calls whose busy node had more than its share of the sessions
 	fullAt            map[*node]float64 // when all its workers were last busy
-	saturatedAt       float64
-	unavoidable       int // cold starts under way
+	allBusyAt         float64           // when nearly all workers of the pool were last busy
+	saturatedAt       float64           // likewise, or when retries or cold starts would have kept them so
+	unavoidable       int               // cold starts under way
 }
 
 // faultsEnd returns when the last event has ended.
@@ -73,7 +74,10 @@ func (o *observer) sampleWorkers() {
 		r.allDown += sampleEvery
 	}
 	workers := float64(len(o.listed) * o.Scene.Workers)
-	if float64(running) >= saturated*workers || o.demand() > workers {
+	if float64(running) >= saturated*workers {
+		r.allBusyAt = o.now
+	}
+	if r.allBusyAt == o.now || o.demand() > workers {
 		r.saturatedAt = o.now
 	}
 }
@@ -117,6 +121,8 @@ func (o *observer) noteLoss(t *try) {
 		return
 	}
 	switch isFull := r.fullAt[at] >= min(t.began, o.now-1); {
+	case r.allBusyAt >= min(t.began, o.now-1):
+		t.lackedCapacity = true
 	case isFull && o.isCrowded(at):
 		r.lostAtCrowdedNode++
 	case isFull:

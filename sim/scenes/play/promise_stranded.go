@@ -19,6 +19,7 @@ const (
 type strandedCheck struct {
 	servableFrom float64 // since when some node has been sound
 	healthyFrom  float64 // likewise, and has passed its checks
+	mostFailedAt float64 // see mostNodesFail
 	runs         map[int]*failureRun
 }
 
@@ -40,6 +41,9 @@ func (o *observer) checkLinks() {
 	}
 	if !slices.ContainsFunc(o.listed, func(n *node) bool { return n.isSound() && o.check(n) == checkPasses }) {
 		o.stranded.healthyFrom = o.now
+	}
+	if o.mostNodesFail() {
+		o.stranded.mostFailedAt = o.now
 	}
 	for _, l := range o.links {
 		if p := l.process; p != nil && !p.alive() && o.now-max(p.ended, o.stranded.servableFrom) > longestFailover {
