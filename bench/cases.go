@@ -68,6 +68,8 @@ type Case struct {
 	Realistic bool `json:"realistic,omitempty"`
 	// NoRing runs the proxies under a seccomp filter that refuses io_uring, as in a container.
 	NoRing bool `json:"no_io_uring,omitempty"`
+	// MemoryMiB is the memory that Roost finds on the machine, or 0 for the real amount.
+	MemoryMiB int `json:"memory_mib,omitempty"`
 	// AddedLatency also sends the load directly to a node in each round, and shows the difference.
 	AddedLatency bool `json:"added_latency,omitempty"`
 	// Longer multiplies the length of a run, so that a low rate yields enough requests.

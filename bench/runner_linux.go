@@ -100,6 +100,12 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 	if path == "" { // the program runs without Roost
 		path, args = args[0], args[1:]
 	}
+	if s.c.MemoryMiB > 0 && f.bin == "roost" { // the peers do not adapt to a limit
+		var err error
+		if path, args, err = withMemory(s.dir, s.c.MemoryMiB, path, args); err != nil {
+			return nil, err
+		}
+	}
 	if s.c.NoRing {
 		path, args = withoutRing(s.self, path, args)
 	}

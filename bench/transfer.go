@@ -3,6 +3,7 @@ package main
 // Paths of the nodes in a Transfer case.
 const (
 	pathEndless = "/endless" // sends more than any client reads
+	pathFile    = "/file"    // sends fileSize bytes, which a client reads only in part
 	pathDeaf    = "/deaf"    // never reads the request body
 )
 
@@ -13,6 +14,8 @@ const (
 	slowRate = 200_000
 	// endlessSize is the declared length of the bodies.
 	endlessSize = 1 << 30
+	// fileSize fits into the large buffer with which Roost frees a node.
+	fileSize = 3_000_000
 )
 
 // transferCases returns the cases that measure the memory of slow transfers.
@@ -31,5 +34,12 @@ func transferCases() []Case {
 		c.Kind, c.Threads, c.Conns, c.Tuned = Transfer, 2, transferConns, true
 		c.Goal = Goal{AllMemory, 1, 0.5}
 	}
-	return all
+	// Roost spends memory on these downloads if it has enough, so only the limited case has a goal.
+	file := Case{Name: "transfer-file", About: "downloads of 3 MB at 200 KB/s", Path: pathFile, Kind: Transfer, Threads: 2, Conns: transferConns, Tuned: true}
+	limited := file
+	limited.Name = "transfer-file-128m"
+	limited.About += ", while Roost has 128 MiB"
+	limited.MemoryMiB = 128
+	limited.Goal = Goal{AllMemory, 1, 0.5}
+	return append(all, file, limited)
 }

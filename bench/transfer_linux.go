@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -79,10 +81,19 @@ func (h *harness) sampleTransfers(ctx context.Context, c Case, f found) (s Sampl
 	case err != nil:
 	case s.Errors > 0 || s.Requests != int64(c.Conns):
 		err = fmt.Errorf("%d transfers have reached the node, and %d have ended", s.Requests, s.Errors)
-	case c.Path == pathEndless && float64(received.Load()) < 0.8*slowRate*transferSeconds*conns:
+	case c.Path != pathDeaf && float64(received.Load()) < 0.8*slowRate*transferSeconds*conns:
 		err = fmt.Errorf("the clients have received only %d bytes", received.Load())
 	}
 	return s, err
+}
+
+// withMemory returns a command line for a program that finds only mib MiB in /proc/meminfo. Unlike a cgroup, that needs
+// no root, and does not limit the program's sockets before it does so itself.
+func withMemory(dir string, mib int, path string, args []string) (string, []string, error) {
+	meminfo := filepath.Join(dir, "meminfo")
+	err := os.WriteFile(meminfo, fmt.Appendf(nil, "MemTotal: %d kB\n", mib<<10), 0o644)
+	wrapper := []string{"--map-root-user", "--mount", "sh", "-ec", `mount --bind "$0" /proc/meminfo; exec "$@"`, meminfo, path}
+	return "unshare", append(wrapper, args...), err
 }
 
 // limitSendBuffer keeps the sockets of the bench from using up the kernel's memory for TCP, which would shrink
@@ -150,7 +161,7 @@ func (zeros) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// transferNode serves pathEndless and pathDeaf.
+// transferNode serves the paths of the Transfer cases.
 type transferNode struct {
 	done  <-chan struct{}
 	begun atomic.Int64
@@ -164,6 +175,9 @@ func (n *transferNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == pathDeaf:
 		<-n.done
+	case r.URL.Path == pathFile:
+		w.Header().Set("Content-Length", strconv.Itoa(fileSize))
+		io.CopyN(w, zeros{}, fileSize)
 	case r.Header.Get("Upgrade") == "":
 		w.Header().Set("Content-Length", strconv.Itoa(endlessSize))
 		io.CopyN(w, zeros{}, endlessSize)

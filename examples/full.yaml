@@ -38,7 +38,7 @@ listeners:
       head_timeout: 10s
       idle_timeout: 620s
       body_timeout: 30s
-      send_timeout: 30s
+      send_timeout: 60s
       min_body_rate: 240 # bytes per second; 0: any rate
     tcp_keepalive: auto # a duration, or off
     trusted_proxies: [ 10.0.0.0/8, 192.0.2.7 ]
@@ -167,6 +167,7 @@ pools:
     relay: auto # reach a node through another balancer if necessary; always, off
     protocol: auto # auto, http1, h2c, h2
     send_proxy: off # v1, v2
+    buffer_body: off # or a size, such as 1MiB
     tls: # `true` uses the defaults; without tls, nodes get clear text
       verify: true
       server_name: app.internal # instead of the host of each address

@@ -45,7 +45,7 @@ func TestConstantsInTheManualMatchTheCode(t *testing.T) {
 // parseFigure returns the value of a text such as "1/7", "75 %" or "3 s". Times are in nanoseconds.
 func parseFigure(t *testing.T, text string) float64 {
 	t.Helper()
-	units := map[string]float64{"": 1, "%": 0.01, "KiB": 1 << 10, "s": 1e9, "min": 60e9, "h": 3600e9, "days": 86400e9}
+	units := map[string]float64{"": 1, "%": 0.01, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1e9, "min": 60e9, "h": 3600e9, "days": 86400e9}
 	number, unit, _ := strings.Cut(text, " ")
 	exact, ok := new(big.Rat).SetString(number)
 	if !ok || units[unit] == 0 {

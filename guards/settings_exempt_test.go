@@ -126,6 +126,7 @@ func notInExplain() []exemption {
 			"MaxBody BodyTimeout SendTimeout MinBodyRate Forwarded Via Upgrades DebugHeader") + " " + under("Pools.Settings",
 			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout
 			MaxTries ReplayBody RetryOn503 RetryOnTimeout QueueLen QueueTimeout Moves.*`)},
+		{reason: "only delays the choice of a node", paths: "Pools.Settings.BufferBody"},
 		{reason: "applies only to nodes under load", paths: "Pools.Settings.Concurrency"},
 		{reason: "shapes the redirect after the node is chosen", paths: "Routes.Redirect Pools.Intent.Nodes.Public " +
 			under("Routes.Redirect", "Text CallbackURL Timeout Balancer")},

@@ -45,7 +45,7 @@ func TestMinimalFileGetsAllDefaults(t *testing.T) {
 		Cluster: "roost",
 		Listeners: []core.Listener{{Name: "web", Address: ":8080", Routes: []*core.Route{rt}, Settings: core.ListenerSettings{
 			MaxStreams: 128, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: 620 * time.Second,
-			BodyTimeout: 30 * time.Second, SendTimeout: 30 * time.Second, MinBodyRate: 240, HTTP2: true, Upgrades: []string{"websocket"}}}},
+			BodyTimeout: 30 * time.Second, SendTimeout: time.Minute, MinBodyRate: 240, HTTP2: true, Upgrades: []string{"websocket"}}}},
 		Routes: []*core.Route{rt},
 		Pools: []core.Pool{{ID: "fn", RoutedPorts: []string{""},
 			Intent: core.Intent{

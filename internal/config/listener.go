@@ -182,20 +182,22 @@ func (d *decoder) readLimits(v value, s *core.ListenerSettings, maxBody *int64, 
 	head, record := int64(s.MaxHead), int64(0)
 	var idleValue value
 	idle := d.durationOrOff("idle_timeout", "620s", time.Millisecond, day, &s.IdleTimeout, "How long a connection may be idle between two requests. The default is longer than balancers in front keep their connections (AWS 60 s, Google 600 s): if both sides close at the same moment, a request is lost. An idle connection is very cheap for Roost. With `protocol: tcp`, how long no data may pass in either direction; only there can it be `off`, which is the default.")
+	sendTimeout := "60s"
 	if s.Protocol == core.ServesTCP {
 		idle.def = off
+		sendTimeout = "10m"
 	}
 	d.section(v,
 		orWords(d.count("connections", auto, 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each needs a file descriptor, and so does its connection to a node. So `auto` is half of the process's descriptors, capped at one connection per 16 KiB of the memory limit, and at least 10,000. The log warns at 80 %, and `roost status` reports refusals."), nil, auto),
 		http(d.count("streams", "128", 1, 10000, &s.MaxStreams, "The number of requests at once on one HTTP/2 connection, as in nginx. Clients hold further ones back until one ends, so raise it for gRPC channels with many long calls. `roost status` shows how often it was reached.")),
 		http(d.size("head", "32KiB", 1<<10, 1<<20, false, &head, "The size of a request head. Browsers' cookies and tokens fit into 8 KiB to 16 KiB, and nodes rarely accept more.")),
 		http(d.count("fields", "100", 8, 1000, &s.MaxFields, "The number of header fields in a request. Browsers send 20 to 30, and each takes time.")),
-		http(d.size("body", unlimited, 1, 1<<40, true, maxBody, "The size of a request body. Larger ones get a 413. Unlimited by default, because bodies are streamed and never held as a whole.")),
+		http(d.size("body", unlimited, 1, 1<<40, true, maxBody, "The size of a request body. Larger ones get a 413. Unlimited by default, because large bodies are streamed.")),
 		d.size("tls_record", "16KiB", 512, 16<<10, false, &record, "The maximum payload of a TLS record sent to the client. Lower it for devices with small buffers, and leave 100 bytes for the record's overhead. It does not apply to the handshake, so the certificate chain must fit too."),
 		d.duration("head_timeout", "10s", time.Millisecond, time.Hour, &s.HeadTimeout, "The time for a whole request head, from its first byte to its last. A new connection that sends nothing is closed after the same time. With `protocol: tcp`, the time for the bytes that the key is made of. A head fits into one or two packets: a client that needs longer is attacking, or has lost its network."),
 		idle.storeIn(&idleValue),
 		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then resume.")),
-		d.duration("send_timeout", "30s", time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. This is `body_timeout` for the other direction. For TCP and WebSockets, it also applies to writes to the node."),
+		d.duration("send_timeout", sendTimeout, time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. For TCP and WebSockets, it also applies to writes to the node. With `protocol: tcp` the default is 10m. Both defaults are those of nginx; see [Slow clients](guide/operating.md#slow-clients-pauses-and-early-responses)."),
 		http(d.count("min_body_rate", "240", 0, 1<<20, &s.MinBodyRate, "The lowest rate, in bytes per second, at which a client must send a request body and read a response. Only time in which Roost waits for the client counts, so event streams may be silent. A client may fall behind by `body_timeout` or `send_timeout` in total. Without a lowest rate, one byte within each timeout would hold a connection forever. IIS also requires 240, and every modem is faster. `0` allows any rate.")),
 	)
 	if s.Protocol == core.ServesHTTP && s.IdleTimeout == 0 && idleValue.isExplicit() && !d.hasErrorIn(v) {

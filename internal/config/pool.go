@@ -36,9 +36,11 @@ type poolDraft struct {
 type poolReader struct {
 	poolDraft
 	homes        int
+	idleConns    int
 	spreads      bool
 	protocolName string
 	replayBody   int64
+	bufferBody   int64
 	probe        probeValues
 
 	protocol, proxy, hold, healthPort, idleTimeout value
@@ -136,6 +138,8 @@ func (p *poolReader) settings(d *decoder) []setting {
 			"Begin connections to nodes with a PROXY header, which names the client. `v2` also has the host that the client asked for, ALPN, the name in its certificate, and the extra fields (TLVs) of an inbound PROXY header. Each HTTP connection then belongs to one client and is not reused. Health checks send their own addresses. Off by default, because servers that do not expect the header refuse the connection.").storeIn(&p.proxy),
 		setting{name: "source", kind: "IP addresses", read: func(v value) { p.readLocalAddresses(d, v) },
 			doc: "Addresses of this machine to connect to nodes from, at most 256. Linux allows about 28,000 connections from one address to one port of one node. By default the system chooses one."},
+		orWords(d.size("buffer_body", off, 1<<10, 1<<30, false, &p.bufferBody,
+			"Read request bodies of up to this size into memory before choosing a node, so that a slow upload occupies none of its workers. Use it for servers such as gunicorn. Larger bodies and gRPC calls are streamed. Off by default, because it takes memory, and a node cannot respond while the client still sends; see [Slow clients](guide/operating.md#slow-clients-pauses-and-early-responses)."), nil, off),
 		setting{name: "health", kind: "a block of settings, as in { probe: /healthz }", nested: true, read: func(v value) { p.readHealth(d, v) },
 			doc: "How Roost decides whether a node is healthy. Requests count in any case: failed connections and bursts of 5xx eject a node at once."},
 		setting{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { p.readLimits(d, v) },
@@ -156,6 +160,8 @@ func (p *poolReader) read(d *decoder, v value) {
 	d.section(v, d.declareOnce(p, "pool", p.settings)...)
 	s.NoSpread = !p.spreads
 	s.ReplayBody = int32(p.replayBody)
+	s.IdleConns = int32(p.idleConns)
+	s.BufferBody = int32(p.bufferBody)
 	p.block = v
 	p.written = writtenKeepsDefaults(v)
 	p.conf.SlowStartWritten = v.contains("health.slow_start")
@@ -248,7 +254,7 @@ func (p *poolReader) limitSettings(d *decoder, idleTimeout string) []setting {
 		d.duration("connect_timeout", "2s", time.Millisecond, time.Minute, &s.ConnectTimeout, "The time for connecting to a node. A lost packet is sent again after 1 s (RFC 6298), so the default allows for one."),
 		d.duration("head_timeout", "60s", time.Millisecond, day, &s.HeadTimeout, "The time from the end of the request to the head of the response. Reports, and functions that start cold, take tens of seconds; most proxies allow 60 s. With `keeps: conversations` the default is 10m."),
 		d.duration("body_timeout", "60s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a response body, or in the node's reading of a request body; before the response, a longer `head_timeout` applies to that. Event streams send a heartbeat every 15 s to 30 s. With `keeps: conversations` the default is 5m."),
-		d.count("idle_connections", "128", 0, 1024, &s.IdleConns, "The number of idle connections to one node that are kept for later requests, by all event loops together. The default is as many as are commonly busy at once. `0` keeps none. While the balancer has more than 1,024 in all, besides one for each event loop and node, it closes those that have been unused for a few seconds."),
+		d.count("idle_connections", "128", 0, 1024, &p.idleConns, "The number of idle connections to one node that are kept for later requests, by all event loops together. The default is as many as are commonly busy at once. `0` keeps none. While the balancer has more than 1,024 in all, besides one for each event loop and node, it closes those that have been unused for a few seconds."),
 		d.duration("idle_timeout", idleTimeout, time.Millisecond, day, &s.IdleTimeout, "How long an idle connection to a node is kept. Many servers close theirs after 60 s, and Roost should close first. Set it below the idle timeout of your own nodes (Node.js: 5 s). In a pool with `service` it is at most 500ms: closing the connection later would wake a frozen program. With `keeps: conversations`, a POST always gets a new connection.").storeIn(&p.idleTimeout),
 	}
 }

@@ -337,10 +337,11 @@ type PoolSettings struct {
 	MaxInFlight    int           `setting:"limits.in_flight"`    // hard limit for a node of weight 1; 0 for no limit
 	QueueLen       int           `setting:"queue.length"`        // maximum number of queued requests in the whole pool
 	QueueTimeout   time.Duration `setting:"queue.timeout"`
-	IdleConns      int           `setting:"limits.idle_connections"` // idle connections kept per node
 	IdleTimeout    time.Duration `setting:"limits.idle_timeout"`
-	ReplayBody     int32         `setting:"retry.body"`           // bytes of a request body buffered for a retry
-	Concurrency    int32         `setting:"concurrency,zero=off"` // requests that a node of weight 1 serves at once without slowing down; 0 if not stated
+	IdleConns      int32         `setting:"limits.idle_connections"` // idle connections kept per node
+	ReplayBody     int32         `setting:"retry.body"`              // bytes of a request body buffered for a retry
+	BufferBody     int32         `setting:"buffer_body,zero=off"`    // size up to which a request body is read before a node is chosen
+	Concurrency    int32         `setting:"concurrency,zero=off"`    // requests that a node of weight 1 serves at once without slowing down; 0 if not stated
 
 	// Small fields are kept together, because each exchange holds a copy of the settings.
 

@@ -441,6 +441,10 @@ func (h *haproxy) backend(i int) {
 	if cookie != nil {
 		h.insertCookie(p, cookie)
 	}
+	if p.Settings.BufferBody > 0 {
+		h.line("\thttp-request wait-for-body time 2m unless { req.hdr(content-type) -m beg application/grpc }")
+		h.note("\t", "pool %s: HAProxy waits only for the part of buffer_body that fits into tune.bufsize, 16 KiB by default", p.ID)
+	}
 	h.line("\tretries %d", max(p.Settings.MaxTries-1, 0))
 	h.line("\ttimeout connect %s", duration(p.Settings.ConnectTimeout))
 	h.line("\ttimeout server %s", duration(max(p.Settings.HeadTimeout, p.Settings.BodyTimeout)))

@@ -337,3 +337,15 @@ pools:
 		accepts(t, program, write(cfg).Text)
 	}
 }
+
+func TestBufferBodyIsRendered(t *testing.T) {
+	cfg := load(t, t.TempDir(), "minimal")
+	cfg.Pools[0].Settings.BufferBody = 1 << 20
+	for program, want := range map[string]string{"nginx": "client_body_buffer_size 1048576;", "haproxy": "http-request wait-for-body"} {
+		text := programs[program](cfg).Text
+		if !bytes.Contains(text, []byte(want)) {
+			t.Errorf("the file for %s lacks %q:\n%s", program, want, text)
+		}
+		t.Run(program, func(t *testing.T) { accepts(t, program, text) })
+	}
+}

@@ -66,7 +66,7 @@ func (socketOptions) LockReceiveBuffer(fd int32, evenForGood bool) (time.Duratio
 
 func (socketOptions) UnlockReceiveBuffer(fd int32) { setBufferLock(fd, 0) }
 
-func (socketOptions) GrowReceiveBuffer(fd int32, size int) {
+func (o socketOptions) GrowReceiveBuffer(fd int32, size int) {
 	before := receiveBuffer(fd)
 	if before >= size {
 		return
@@ -76,6 +76,13 @@ func (socketOptions) GrowReceiveBuffer(fd int32, size int) {
 		setsockopt(int(fd), unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, int32(size))
 		return
 	}
+	o.RaiseReceiveBuffer(fd, size)
+	if receiveBuffer(fd) > before { // otherwise the kernel's tuning is the only way to grow
+		setBufferLock(fd, lockReceive)
+	}
+}
+
+func (socketOptions) RaiseReceiveBuffer(fd int32, size int) {
 	// SO_RCVBUF is subject to net.core.rmem_max, which is far below the limit of the kernel's own tuning. But TCP also
 	// grows an unlocked buffer and its window to fit SO_RCVLOWAT, by a factor from 1 to 2 that depends on the kernel.
 	setsockopt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, int32(size/2))
@@ -83,9 +90,6 @@ func (socketOptions) GrowReceiveBuffer(fd int32, size int) {
 		setsockopt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, int32(size))
 	}
 	setsockopt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, 1)
-	if receiveBuffer(fd) > before { // otherwise the kernel's tuning is the only way to grow
-		setBufferLock(fd, lockReceive)
-	}
 }
 
 func (socketOptions) ShrinkReceiveBuffer(fd int32, size int) bool {

@@ -66,6 +66,8 @@ type Buffers interface {
 	// ShrinkReceiveBuffer returns false unless the buffer is nearly full. The kernel would otherwise drop data
 	// for which it has already offered a window.
 	ShrinkReceiveBuffer(fd int32, size int) bool
+	// RaiseReceiveBuffer grows a buffer that the kernel tunes, and leaves that tuning on.
+	RaiseReceiveBuffer(fd int32, size int)
 	// SocketMemory returns the bytes that are charged for both buffers.
 	SocketMemory(fd int32) int
 	// Delivered returns the bytes that the peer has acknowledged in all, and how long ago data last flowed to it.

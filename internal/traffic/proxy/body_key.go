@@ -7,15 +7,18 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// BodyPeek tracks the search for a key in a request body. If Accept has set KeyInBody, the engine
-// calls StartBodyPeek, and then FindBodyKey until that no longer returns NeedMore. The engine keeps
-// the bytes, and later passes them through ReqBody as usual. If the body also selects the route, the
-// search lasts until the end of the body; see body_route.go.
+// BodyPeek tracks the part of a request body that is read before a node is chosen. If Next returns NeedBody, the engine
+// calls StartBodyPeek, and then PeekBody until that no longer returns NeedMore. The engine keeps
+// the bytes, and later passes them through ReqBody as usual. The peek lasts until the key is found. It lasts
+// until the end of the body if that selects the route (body_route.go), or if the pool buffers it (body_buffer.go).
 type BodyPeek struct {
 	body    Flow // parses the framing ahead of Exchange.ReqBody
 	scan    route.BodyScan
 	open    int // scan.Open() when the route's keys were last evaluated
 	framing int // bytes read that were not payload
+
+	hasTrailers bool
+	outOfMemory bool // see Stop
 }
 
 // maxBodyFraming limits the chunk framing in the searched part of a body, which is buffered too.
@@ -30,54 +33,79 @@ func (x *Exchange) needsBody(now mono.Time) bool {
 // StartBodyPeek resets p for this exchange. If the client waits for permission to send the body, it
 // appends a 100 response to out.
 func (x *Exchange) StartBodyPeek(p *BodyPeek, out []byte) []byte {
-	if x.RouteInBody() {
-		p.scan.ResetForMatch(x.listener, &x.Request, x.mustRedirect())
-	} else {
-		p.scan.Reset(x.Record.Route)
+	p.body = Flow{Body: x.ReqBody.Body, Limit: x.ReqBody.Limit}
+	p.framing = 0
+	p.hasTrailers = false
+	p.outOfMemory = false
+	if x.KeyInBody {
+		x.startScan(p)
 	}
-	p.body, p.open, p.framing = Flow{Body: x.ReqBody.Body, Limit: x.ReqBody.Limit}, p.scan.Open(), 0
-	x.Request.Body = &p.scan
 	if x.flags.expect {
 		out, x.flags.continued = append(out, "HTTP/1.1 100 Continue\r\n\r\n"...), true
 	}
 	return out
 }
 
-// Stop makes the next call to FindBodyKey decide with the parts that were found so far. A request
-// that has no route yet is refused.
-func (p *BodyPeek) Stop() { p.scan.Stop() }
+func (x *Exchange) startScan(p *BodyPeek) {
+	if x.RouteInBody() {
+		p.scan.ResetForMatch(x.listener, &x.Request, x.mustRedirect())
+	} else {
+		p.scan.Reset(x.Record.Route)
+	}
+	p.open = p.scan.Open()
+	x.Request.Body = &p.scan
+}
 
-// FindBodyKey searches in, the client's next bytes. The first used of them belong to the body; the
+// Stop makes the next call to PeekBody decide with the parts that were found so far, because the engine can hold no more.
+// A request that has no route yet is refused.
+func (p *BodyPeek) Stop() {
+	p.outOfMemory = true
+	p.scan.Stop()
+}
+
+// PeekBody reads in, the client's next bytes. The first used of them belong to the body; the
 // caller must pass the others again. end reports whether the client has closed its side. s is the
 // snapshot that Accept got, so a reload does not change the routes of a request that has begun.
 //
 // An error in the framing after the key is left to ReqBody, because those bytes could just as well
 // have arrived later.
-func (x *Exchange) FindBodyKey(s *core.Snapshot, p *BodyPeek, in []byte, end bool, now mono.Time) (used int, _ PeekResult, _ LocalReply) {
-	used, err := p.read(in)
+func (x *Exchange) PeekBody(s *core.Snapshot, p *BodyPeek, in []byte, end bool, now mono.Time) (used int, _ PeekResult, _ LocalReply) {
+	used, err := p.read(in, x.KeyInBody)
 	if err == nil && end && !p.body.Body.Done() {
 		err = h1.ErrTruncated
 	}
-	if x.RouteInBody() {
-		result, reply := x.findBodyRoute(s, p, err, now)
-		return used, result, reply
+	result, reply := Ready, LocalReply{}
+	switch {
+	case !x.KeyInBody:
+	case x.RouteInBody():
+		result, reply = x.findBodyRoute(s, p, err, now)
+	default:
+		result, reply = x.findBodyKey(p, err, now)
 	}
+	if result == Ready {
+		result, reply = x.bufferBody(p, err)
+	}
+	return used, result, reply
+}
+
+// findBodyKey finds the key once enough of the body is scanned. err is the error in the body's framing, if any.
+func (x *Exchange) findBodyKey(p *BodyPeek, err error, now mono.Time) (PeekResult, LocalReply) {
 	if p.body.Body.Done() || p.framing > maxBodyFraming {
-		p.Stop()
+		p.scan.Stop()
 	}
 	// Evaluating the keys may verify a JWT, so it is not repeated for every piece.
 	unchanged := p.scan.Open() == p.open
 	p.open = p.scan.Open()
 	if unchanged || route.NeedsMoreBody(x.Record.Route, &x.Request, &p.scan, x.scratch, x.unixSeconds(now)) {
 		if err != nil {
-			return used, Reject, framingReply(err)
+			return Reject, framingReply(err)
 		}
-		return used, NeedMore, LocalReply{}
+		return NeedMore, LocalReply{}
 	}
 	if reply, ok := x.findKey(now); !ok {
-		return used, Reject, reply
+		return Reject, reply
 	}
-	return used, Ready, LocalReply{}
+	return Ready, LocalReply{}
 }
 
 func framingReply(err error) LocalReply {
@@ -85,9 +113,9 @@ func framingReply(err error) LocalReply {
 	return badBodyReply(reason)
 }
 
-// read passes the payload in in to the scan, without copying it. After an error, all of in counts as
-// used.
-func (p *BodyPeek) read(in []byte) (used int, _ error) {
+// read parses in. If scans is true, it passes the payload to the scan, without copying it. After an error, all of in
+// counts as used.
+func (p *BodyPeek) read(in []byte, scans bool) (used int, _ error) {
 	for !p.body.Body.Done() {
 		ev, n, payload, err := p.body.Body.Next(in[used:])
 		p.body.Bytes += int64(len(payload))
@@ -97,7 +125,12 @@ func (p *BodyPeek) read(in []byte) (used int, _ error) {
 		if err != nil {
 			return len(in), err
 		}
-		p.scan.Write(payload)
+		if scans {
+			p.scan.Write(payload)
+		}
+		if ev == h1.TrailerField {
+			p.hasTrailers = true
+		}
 		p.framing += n - len(payload)
 		used += n
 		if ev == h1.NeedMore {

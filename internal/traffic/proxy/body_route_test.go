@@ -29,7 +29,7 @@ func (w *world) post(target, body string, fields ...string) LocalReply {
 	if w.x.KeyInBody {
 		var p BodyPeek
 		w.x.StartBodyPeek(&p, nil)
-		_, _, reply = w.x.FindBodyKey(w.snap, &p, []byte(body), false, noon)
+		_, _, reply = w.x.PeekBody(w.snap, &p, []byte(body), false, noon)
 	}
 	return reply
 }

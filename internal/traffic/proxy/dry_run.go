@@ -56,6 +56,8 @@ func (x *DryRun) HTTP(s *core.Snapshot, p Peer, text string, now mono.Time) {
 		case need == NeedNode, need == NeedReply:
 			x.Reply = reply
 			return
+		case need == NeedBody && !x.KeyInBody:
+			x.flags.buffered = true
 		case need == NeedBody && x.RouteInBody() && x.Fault != route.NoBodyFault:
 			reply = bodyFaultReply(x.Fault)
 		case need == NeedBody && x.RouteInBody():

@@ -102,6 +102,7 @@ type Env struct {
 type flags struct {
 	trusted        bool // the peer's forwarding fields are trusted
 	earlyData      bool
+	buffered       bool // the wait for the whole body is over; see body_buffer.go
 	continued      bool // 100 (Continue) was forwarded
 	expect         bool // Expect: 100-continue is forwarded to the node
 	busy           bool // the node sent 503 with Retry-After, so it did not start on the request
@@ -437,6 +438,12 @@ func (x *Exchange) Choose(rnd uint64, now mono.Time) core.Refusal {
 	}
 	return refused
 }
+
+// HeadAt returns when the head of the current attempt's response arrived, or 0.
+func (x *Exchange) HeadAt() mono.Time { return x.headAt }
+
+// AwaitsContinue reports whether the client has asked for permission to send its body, and has not got it.
+func (x *Exchange) AwaitsContinue() bool { return x.flags.expect && !x.flags.continued }
 
 // Settings returns the current attempt's copy of the pool settings. The engine may modify it.
 func (x *Exchange) Settings() *core.PoolSettings { return &x.pool.Settings }

@@ -97,9 +97,9 @@ func TestKeyInMessageIsCountedOnce(t *testing.T) {
 		w.accept(lines("POST / HTTP/1.1", "Host: h", "Content-Length: 11"))
 		var p BodyPeek
 		w.x.StartBodyPeek(&p, nil)
-		_, first, _ := w.x.FindBodyKey(nil, &p, []byte(`{"or`), false, noon)
-		if _, got, _ := w.x.FindBodyKey(nil, &p, []byte(`g":"a"}`), false, noon); first != NeedMore || got != want {
-			t.Errorf("request %d: FindBodyKey on the two pieces = %v, %v; want %v, %v", i, first, got, NeedMore, want)
+		_, first, _ := w.x.PeekBody(nil, &p, []byte(`{"or`), false, noon)
+		if _, got, _ := w.x.PeekBody(nil, &p, []byte(`g":"a"}`), false, noon); first != NeedMore || got != want {
+			t.Errorf("request %d: PeekBody on the two pieces = %v, %v; want %v, %v", i, first, got, NeedMore, want)
 		}
 	}
 }

@@ -153,7 +153,7 @@ func (x *Exchange) appendControl(dst []byte) []byte {
 	case h.Length >= 0:
 		dst = appendLength(dst, h.Length)
 	}
-	if x.flags.expect && !x.flags.continued {
+	if x.AwaitsContinue() {
 		dst = append(dst, "Expect: 100-continue\r\n"...)
 	}
 	switch {

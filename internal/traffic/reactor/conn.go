@@ -60,7 +60,7 @@ type conn struct {
 
 	// Node connections only.
 	idleConns *idleConns
-	idleSince coarse
+	idleSince coarse // also when a client began to linger after a response
 	listIndex int32  // position in idleConns, or in the node's list of long connections
 	keepAlive uint16 // the node's advertised idle timeout in seconds; 0 if unknown
 
@@ -401,6 +401,9 @@ func (l *loop) closeWith(c *conn, closeFD func(int32)) {
 func (l *loop) release(c *conn) {
 	if c.accounting != notWatched {
 		l.transfers.changed += int64(flow.Slow.Buffer())
+	}
+	if c.sizing == largeBuffer {
+		l.engine.largeBuffers.Add(-1)
 	}
 	l.unlink(c)
 	l.freeInput(c)

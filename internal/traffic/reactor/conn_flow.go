@@ -23,6 +23,7 @@ const (
 	// onProbation keeps the buffer of a distant peer at its first size, because many transfers compete for memory. The
 	// kernel takes over once the transfer is fast, or once the buffer limits it after probationTime.
 	onProbation
+	largeBuffer // see http_large_buffer.go
 )
 
 // probationTime is long enough to fill the buffers on the way to a slow reader.
@@ -155,9 +156,6 @@ func (l *loop) limitUnsent(c *conn) {
 	limit := c.outflow.Level.Piece()
 	if c.state == multiplexing && !c.toNode {
 		limit = min(limit, maxSessionUnsent)
-	}
-	if c.holdsResponse() {
-		limit = grownBuffer
 	}
 	l.kernel.LimitUnsent(c.fd, limit)
 }

@@ -72,8 +72,8 @@ type Options struct {
 	// StreamMemory limits the bytes that the streams of HTTP/2 clients may hold (h2_memory.go).
 	// Zero means no limit.
 	StreamMemory int64
-	// BodyMemory limits the bytes of request bodies that are held while their keys are searched
-	// for, and until they are sent (key_body.go). Zero means no limit.
+	// BodyMemory limits the bytes of request bodies that are held before they have a node,
+	// and until they are sent (key_body.go). Zero means no limit.
 	BodyMemory int64
 }
 
@@ -96,8 +96,9 @@ type Engine struct {
 	draining  bool
 	counts    map[core.ListenerID]*listenerCounts // includes retired listeners
 
-	descriptors descriptorBudget
-	heldBodies  atomic.Int64 // bytes that count against Options.BodyMemory
+	descriptors  descriptorBudget
+	heldBodies   atomic.Int64 // bytes that count against Options.BodyMemory
+	largeBuffers atomic.Int64 // sockets; see http_large_buffer.go
 
 	transfersTight, transfersFull atomic.Bool // see transfer_memory.go
 

@@ -244,8 +244,7 @@ func (l *loop) flushSession(s *session) {
 		l.armSession(s) // continues in flushed
 	default:
 		l.endSession(s, errAborted)
-		c.idleSince = l.coarseNow() // see discardInput
-		l.startLinger(c)
+		l.lingerAfterResponse(c)
 	}
 }
 

@@ -108,7 +108,7 @@ func benchmarkExchange(b *testing.B, clients int32) {
 		response: []byte("HTTP/1.1 200 OK\r\nDate: Tue, 14 Nov 2023 22:13:20 GMT\r\nServer: node\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhello")}
 	var set enginetest.Setup
 	set.Listener, set.Pool = enginetest.Settings()
-	set.Pool.IdleConns = int(2 * clients)
+	set.Pool.IdleConns = int32(2 * clients)
 	var snap atomic.Pointer[core.Snapshot]
 	snap.Store(enginetest.Snapshot(&set, "192.0.2.11:80", "192.0.2.12:80", "192.0.2.13:80", "192.0.2.14:80"))
 	served := 0

@@ -20,16 +20,15 @@ import (
 //	discardInput    discard the client's input while lingering
 
 const (
-	// lingerFor and lingerBytes limit for how long, and how much of, an unread request is
-	// discarded. Closing immediately would make the kernel reset the connection, and the client
-	// could lose the response (RFC 9112, 9.6). Many clients read only after they have sent the whole body.
-	lingerFor   = 2 * time.Second
-	lingerBytes = 16 << 20
-	// tightLingerBytes applies while memory is tight, because the budget of transfers does not count lingering sockets.
-	tightLingerBytes = 256 << 10
-	// maxSessionLinger is the linger limit for an HTTP/2 client, which keeps sending window updates
-	// while it reads the data still queued in the kernel.
-	maxSessionLinger = 30 * time.Second
+	// lingerFor is how long a lingering client may be silent. Closing immediately would make the kernel reset the
+	// connection, and the client could lose the response (RFC 9112, 9.6).
+	lingerFor = 2 * time.Second
+	// maxLinger is how long a client may keep sending after its last response. Many read only after they have sent
+	// the whole body. An HTTP/2 client sends window updates while it reads the data that is still queued in the kernel.
+	maxLinger = 30 * time.Second
+	// lingerBytes limits the input that is discarded while memory is tight, because the budget of transfers does not
+	// count lingering sockets. It also applies to a client that has no response to read.
+	lingerBytes = 256 << 10
 )
 
 func (l *loop) awaitRequest(c *conn, settings *core.ListenerSettings) {
@@ -147,7 +146,7 @@ func (l *loop) nextRequest(c *conn, keepAlive, linger bool) {
 		l.shutdownWrite(c)
 		l.close(c)
 	case !keepAlive && linger:
-		l.startLinger(c)
+		l.lingerAfterResponse(c)
 	case !keepAlive && c.writeBlocked():
 		c.state, c.closeAfterFlush = lingering, true
 	case !keepAlive:
@@ -158,6 +157,12 @@ func (l *loop) nextRequest(c *conn, keepAlive, linger bool) {
 			l.requeue(c) // one pipelined request per turn, so that other connections are not starved
 		}
 	}
+}
+
+// lingerAfterResponse is like startLinger, but lasts while the client keeps sending, up to maxLinger.
+func (l *loop) lingerAfterResponse(c *conn) {
+	c.idleSince = max(l.coarseNow(), 1)
+	l.startLinger(c)
 }
 
 // startLinger begins a lingering close: it discards the client's input for a while before closing
@@ -192,10 +197,7 @@ func (l *loop) discardInput(c *conn) {
 	if c.closeAfterFlush {
 		return
 	}
-	limit := int32(lingerBytes)
-	if l.engine.transfersTight.Load() {
-		limit = tightLingerBytes
-	}
+	hasResponse := c.idleSince != 0
 	for range readBudget {
 		n, errno := l.kernel.Recv(c.fd, l.readBuf)
 		switch {
@@ -205,8 +207,10 @@ func (l *loop) discardInput(c *conn) {
 		case errno == syscall.EINTR:
 			continue
 		}
-		c.discarded += int32(n)
-		if errno != 0 || n == 0 || c.discarded > limit {
+		if !hasResponse || l.engine.transfersTight.Load() {
+			c.discarded += int32(n)
+		}
+		if errno != 0 || n == 0 || c.discarded > lingerBytes {
 			if c.writeBlocked() && errno == 0 {
 				c.closeAfterFlush = true // a client may half-close before it has read the response
 				return
@@ -214,8 +218,7 @@ func (l *loop) discardInput(c *conn) {
 			l.close(c)
 			return
 		}
-		// The client's HTTP/2 session ended gracefully.
-		if c.idleSince != 0 && l.since(c.idleSince) < maxSessionLinger {
+		if hasResponse && l.since(c.idleSince) < maxLinger {
 			l.arm(c, lingerFor)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 )
 
 // A node may accept a request first, and read its body afterwards. The exchange ends with the response, so the node
-// gets only the bytes that its socket has taken by then, and conn_flow.go keeps those few. A short response therefore
-// waits briefly, while the upload may fill the kernel's whole send buffer.
+// would get only the start of the body. A short success therefore waits until the upload ends or pauses. An upload of
+// unknown length may never end, so its response waits only for the pool's head timeout.
 //
 // The upload does not simply outlast the response, because many clients stop sending once they have a response.
 
@@ -23,24 +23,36 @@ const (
 	responseResumed
 )
 
-// maxResponseHold is how long a response waits for the upload. It is the node's deadline meanwhile.
-const maxResponseHold = 250 * time.Millisecond
+// maxUploadPause is how long the upload may pause while its response waits. The client may be waiting for the
+// response, or the node may never read. It is the node's deadline meanwhile.
+const maxUploadPause = 2 * time.Second
 
 // holdResponse begins the wait if the parsed response head needs it, and reports whether it did. input begins with that head.
 func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	node, u := ex.node, &ex.upload
-	isLargeUpload := ex.sendingRequest() && ex.ReqBody.Bytes >= minTransfer
-	if !isLargeUpload || u.early != noEarlyResponse || node.isStream() {
-		return false
-	}
-	if !isReceipt(&ex.res, input[ex.res.Size:]) || l.transfersCompete() || l.engine.transfersTight.Load() {
+	isUploading := ex.sendingRequest() && !ex.InSubrequest() && !ex.withholdsBody()
+	if !isUploading || u.early != noEarlyResponse || node.isStream() || !isReceipt(&ex.res, input[ex.res.Size:]) {
 		return false
 	}
 	u.early = responseHeld
 	l.saveInput(node, input)
-	l.limitUnsent(node)
-	l.arm(node, maxResponseHold)
+	ex.headDeadline = never
+	if timeout := ex.Settings().HeadTimeout; timeout > 0 && ex.req.Chunked {
+		ex.headDeadline = l.now.Add(timeout)
+	}
+	l.extendHold(ex)
 	return true
+}
+
+// withholdsBody reports whether the client still waits for a 100 (Continue).
+func (ex *exchange) withholdsBody() bool { return ex.AwaitsContinue() && ex.ReqBody.Bytes == 0 }
+
+// extendHold is called whenever the upload has advanced while its response waits.
+func (l *loop) extendHold(ex *exchange) {
+	if ex.upload.sent || l.now >= ex.headDeadline {
+		l.endHold(ex)
+	}
+	l.arm(ex.node, maxUploadPause)
 }
 
 // maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.
@@ -52,6 +64,8 @@ func isReceipt(h *h1.Head, body []byte) bool {
 	switch {
 	case h.Status < 200 || h.Status >= 400:
 		return false
+	case h.Status == 307 || h.Status == 308: // the client is to send the body elsewhere
+		return false
 	case h.Chunked:
 		return bytes.HasSuffix(body, []byte("0\r\n\r\n"))
 	}
@@ -60,14 +74,15 @@ func isReceipt(h *h1.Head, body []byte) bool {
 
 // endHold lets a held response continue.
 func (l *loop) endHold(ex *exchange) {
-	ex.upload.early = responseDue
+	if ex.upload.early == responseHeld {
+		ex.upload.early = responseDue
+	}
 	l.requeue(ex.node)
 }
 
 // resumeResponse handles the head that has waited, and reports whether the attempt continues.
 func (l *loop) resumeResponse(ex *exchange) bool {
 	ex.upload.early = responseResumed
-	l.limitUnsent(ex.node)
 	return l.readResponseHead(ex, l.input(ex.node), 0)
 }
 

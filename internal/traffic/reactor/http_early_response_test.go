@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/flow"
 )
 
 const earlyBodySize = 300_000
@@ -48,8 +47,8 @@ func (e earlyExchange) makeRoom(n int) {
 func TestEarlyResponseWaitsUntilTheSocketHasTakenTheUpload(t *testing.T) {
 	for _, status := range []int{200, 202, 303} {
 		e := newEarlyLoop(t).respondEarly(status, earlyBodySize)
-		if len(e.client.out) > 0 || e.node.unsentLimit < earlyBodySize {
-			t.Fatalf("status %d: the client received %q, and the socket takes %d unsent bytes; want no response yet, and room for the body", status, e.client.out, e.node.unsentLimit)
+		if len(e.client.out) > 0 {
+			t.Fatalf("status %d: the client received %q, want no response yet", status, e.client.out)
 		}
 		e.makeRoom(earlyBodySize)
 		if n, got := bytes.Count(e.node.out, []byte("~")), replyOn(e.client); n != earlyBodySize || got != (reply{status, "ok", true}) {
@@ -58,26 +57,80 @@ func TestEarlyResponseWaitsUntilTheSocketHasTakenTheUpload(t *testing.T) {
 		if e.client.closed || !e.node.closed || e.node.aborted {
 			t.Errorf("status %d: client closed %v, node closed %v and reset %v; want only a graceful close to the node", status, e.client.closed, e.node.closed, e.node.aborted)
 		}
-		if e.node.unsentLimit > flow.Fast.Piece() {
-			t.Errorf("status %d: after the wait, the socket takes %d unsent bytes; want the usual limit", status, e.node.unsentLimit)
+	}
+}
+
+func TestEarlyResponseWaitsForASlowUpload(t *testing.T) {
+	const piece = earlyBodySize / 100
+	for name, c := range map[string]struct {
+		sent    int
+		advance func(earlyExchange)
+	}{
+		"slow node": {earlyBodySize, func(e earlyExchange) { e.makeRoom(piece) }},
+		"slow client": {0, func(e earlyExchange) {
+			e.makeRoom(piece)
+			e.client.receive(bytes.Repeat([]byte("~"), piece))
+		}},
+	} {
+		s := newEarlyLoop(t)
+		s.loop.engine.opts.TotalMemory = 16 << 20
+		e := s.respondEarly(202, c.sent)
+		for i := 0; i < 100 && len(e.client.out) == 0; i++ {
+			e.pass(maxUploadPause - time.Second/2)
+			c.advance(e)
+			e.settle()
+		}
+		if n, got := bytes.Count(e.node.out, []byte("~")), replyOn(e.client); n != earlyBodySize || got != (reply{202, "ok", true}) {
+			t.Errorf("%s: the node received %d bytes of the body, and the client %+v; want %d and a complete 202", name, n, got, earlyBodySize)
 		}
 	}
 }
 
-func TestEarlyResponseWaitsOnlyBriefly(t *testing.T) {
+func TestEndlessUploadGetsItsResponseAfterTheHeadTimeout(t *testing.T) {
+	const timeout = 10 * time.Second
+	s := newSessionLoop(t, func(s *setup) { s.pool.HeadTimeout = timeout })
+	client := s.send(1<<20, "POST /k HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
+	s.node(0).receive([]byte("HTTP/1.1 204 No Content\r\n\r\n"))
+	s.settle()
+	var waited time.Duration
+	for ; waited < 2*timeout && len(client.out) == 0; waited += time.Second {
+		s.pass(time.Second)
+		client.receive([]byte("1\r\n~\r\n"))
+		s.settle()
+	}
+	if got := replyOn(client); got.status != 204 || waited != timeout {
+		t.Errorf("the client received %+v after %v, want the 204 after %v", got, waited, timeout)
+	}
+}
+
+func TestUploadBelowTheLowestRateGetsItsEarlyResponse(t *testing.T) {
+	s := newSessionLoop(t, func(s *setup) {
+		s.listener.MinBodyRate = 240
+		s.listener.BodyTimeout = 5 * time.Second
+	})
+	e := s.respondEarly(202, 0)
+	for range 7 {
+		e.pass(time.Second)
+		e.client.receive([]byte("~"))
+		e.settle()
+	}
+	if got := replyOn(e.client); got != (reply{202, "ok", true}) {
+		t.Errorf("the client received %+v, want a complete 202", got)
+	}
+}
+
+func TestEarlyResponseDoesNotWaitForAPausedUpload(t *testing.T) {
 	for name, c := range map[string]struct {
 		sent      int
 		meanwhile func(earlyExchange)
 	}{
 		"the node reads nothing":   {earlyBodySize, func(earlyExchange) {}},
-		"the node reads slowly":    {earlyBodySize, func(e earlyExchange) { e.makeRoom(100) }},
 		"the node resets":          {earlyBodySize, func(e earlyExchange) { e.node.receiveReset() }},
 		"the client sends nothing": {50_000, func(earlyExchange) {}},
-		"the client sends slowly":  {50_000, func(e earlyExchange) { e.client.receive([]byte("~")) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newEarlyLoop(t).respondEarly(202, c.sent)
-			for end := e.kernel.now.Add(maxResponseHold + slotTime); e.kernel.now.Before(end) && len(e.records) == 0; {
+			for end := e.kernel.now.Add(maxUploadPause + slotTime); e.kernel.now.Before(end) && len(e.records) == 0; {
 				c.meanwhile(e)
 				e.pass(10 * time.Millisecond)
 			}
@@ -92,20 +145,20 @@ func TestEarlyResponseWaitsOnlyBriefly(t *testing.T) {
 }
 
 func TestEarlyResponseThatNeedsNoUploadDoesNotWait(t *testing.T) {
-	for name, c := range map[string]struct {
-		status, sent int
-		memory       int64
-	}{
-		"a refusal":             {413, earlyBodySize, 0},
-		"an error":              {500, earlyBodySize, 0},
-		"before the body":       {200, 0, 0},
-		"after a small message": {200, 1000, 0},
-		"with little memory":    {200, earlyBodySize, 16 << 20},
-	} {
+	for _, status := range []int{307, 308, 413, 500} {
+		if got := replyOn(newEarlyLoop(t).respondEarly(status, earlyBodySize).client); got != (reply{status, "ok", true}) {
+			t.Errorf("the client received %+v, want a complete %d at once", got, status)
+		}
+	}
+}
+
+func TestEarlyResponseDoesNotWaitForAClientThatExpectsContinue(t *testing.T) {
+	for body, wantWait := range map[string]bool{"": false, "sent without permission": true} {
 		s := newEarlyLoop(t)
-		s.loop.engine.opts.TotalMemory = c.memory
-		if got := replyOn(s.respondEarly(c.status, c.sent).client); got != (reply{c.status, "ok", true}) {
-			t.Errorf("%s: the client received %+v, want a complete %d at once", name, got, c.status)
+		client := s.send(1<<20, "PUT /k HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 300000\r\n\r\n"+body)
+		s.node(0).receive([]byte("HTTP/1.1 204 No Content\r\n\r\n"))
+		if s.settle(); (len(client.out) == 0) != wantWait {
+			t.Errorf("after the body %q, the client received %q at once; want a wait: %v", body, client.out, wantWait)
 		}
 	}
 }

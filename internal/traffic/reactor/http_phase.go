@@ -32,7 +32,7 @@ const (
 	phaseStarting     phase = iota // reading the request head, or between two waits
 	phasePassword                  // a worker is verifying the password (http_auth.go)
 	phaseKeyInMessage              // reading the first WebSocket message (key_message.go)
-	phaseKeyInBody                 // searching the request body for the key (key_body.go)
+	phaseKeyInBody                 // reading the request body for its key, or to buffer it (key_body.go)
 	phaseKeyLookup                 // looking up the key's group (key_lookup.go)
 	phaseRecall                    // asking other balancers for the session (key_recall.go)
 	phaseUnknownNode               // the session's node may be in a table that has yet to arrive (key_recall.go)

@@ -102,7 +102,7 @@ func phaseCases() map[phase]phaseCase {
 		}},
 		phaseResponseHead: {status: 504, reason: "node_timeout", fault: core.FaultTimeout,
 			prepare: func(s waitLoop) { s.pool.Settings.HeadTimeout = shortTimeout }},
-		phaseResponseBody: {request: partialPost, respond: "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n01234", status: 200, fault: core.FaultClientSlow,
+		phaseResponseBody: {request: partialPost, respond: "HTTP/1.1 200 OK\r\nContent-Length: 10000\r\n\r\n01234", status: 200, fault: core.FaultClientSlow,
 			prepare: func(s waitLoop) { s.view.Settings.BodyTimeout = shortTimeout }},
 		phaseFlushing: {respond: "HTTP/1.1 200 OK\r\nContent-Length: 2000\r\n\r\n" + strings.Repeat("a", 2000), status: 200,
 			prepare: func(s waitLoop) { s.view.Settings.SendTimeout = shortTimeout }},

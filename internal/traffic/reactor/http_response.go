@@ -244,7 +244,7 @@ func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
 	ex.Attempt.Live.NoteData(l.now)
 	if ex.client.writeBlocked() {
 		ex.downloadPace.Wait(l.now)
-		l.arm(ex.node, 0) // the client is slow, not the node
+		l.arm(ex.node, l.offerLargeBuffer(ex)) // no timeout: the client is slow, not the node
 		l.arm(ex.client, ex.limits.send)
 		return
 	}
@@ -268,6 +268,9 @@ func (l *loop) reusable(ex *exchange) bool {
 		return false
 	}
 	if u.early != noEarlyResponse { // the node may never read the body, or take it for the next request
+		return false
+	}
+	if node.sizing == largeBuffer { // an idle connection would keep that memory reserved
 		return false
 	}
 	if node.isStream() || !u.complete || u.stopped || node.writeBlocked() || !ex.res.Persistent() || node.hup {

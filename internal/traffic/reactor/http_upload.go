@@ -248,6 +248,10 @@ func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
 	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.now) || ex.phase == phaseResponseBody {
 		return false
 	}
+	if ex.upload.early != noEarlyResponse { // the client gets the response that has waited for it
+		l.endHold(ex)
+		return false
+	}
 	l.failAttempt(ex, core.StageSend, core.FaultClientSlow, proxy.ErrTooSlow)
 	return true
 }

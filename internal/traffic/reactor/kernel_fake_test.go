@@ -266,6 +266,8 @@ func (k *fakeKernel) UnlockReceiveBuffer(fd int32) { k.at(fd).locked = false }
 
 func (k *fakeKernel) GrowReceiveBuffer(fd int32, size int) { k.at(fd).receiveBuffer = size }
 
+func (k *fakeKernel) RaiseReceiveBuffer(fd int32, size int) { k.at(fd).receiveBuffer = size }
+
 func (k *fakeKernel) ShrinkReceiveBuffer(fd int32, size int) bool {
 	k.at(fd).receiveBuffer = size
 	return true

@@ -167,6 +167,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	case ex.node.writeBlocked():
 		l.stopUpload(ex) // the response may go on
 	case ex.client.writeBlocked(): // the client is slow, not the node
+		l.arm(ex.node, l.offerLargeBuffer(ex))
 		if ex.client.deadline == 0 {
 			ex.downloadPace.Wait(l.now)
 			l.arm(ex.client, ex.limits.send)

@@ -105,7 +105,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	ls := core.ListenerSettings{MaxConns: 20, MaxHead: 8 << 10, MaxFields: 100, HeadTimeout: 2 * time.Second, IdleTimeout: 5 * time.Second,
 		BodyTimeout: 2 * time.Second, SendTimeout: 2 * time.Second, MinBodyRate: rnd.IntN(2) * 100, Upgrades: []string{"websocket"}}
 	ps := core.PoolSettings{ConnectTimeout: time.Second, HeadTimeout: 2 * time.Second, BodyTimeout: 2 * time.Second, MaxTries: 1 + rnd.IntN(4),
-		MaxInFlight: rnd.IntN(3) * 4, QueueLen: rnd.IntN(4), QueueTimeout: time.Second, IdleConns: rnd.IntN(4), IdleTimeout: 5 * time.Second,
+		MaxInFlight: rnd.IntN(3) * 4, QueueLen: rnd.IntN(4), QueueTimeout: time.Second, IdleConns: int32(rnd.IntN(4)), IdleTimeout: 5 * time.Second,
 		ReplayBody: int32(rnd.IntN(3)) << 13, RetryOn503: core.BusyRetry(rnd.IntN(3))}
 	if w.noFaults {
 		w.noMoreFaults, k.dialsSucceed = true, true
@@ -227,7 +227,7 @@ func (w *world) turn() { w.engine.loops[w.rnd.IntN(len(w.engine.loops))].turn() 
 func (w *world) reload(s *core.Snapshot) {
 	next := *s
 	ps := s.Pools[0].Settings
-	ps.MaxInFlight, ps.QueueLen, ps.IdleConns = w.rnd.IntN(3)*2, w.rnd.IntN(5), w.rnd.IntN(4)
+	ps.MaxInFlight, ps.QueueLen, ps.IdleConns = w.rnd.IntN(3)*2, w.rnd.IntN(5), int32(w.rnd.IntN(4))
 	order := w.rnd.Perm(len(w.addrs))[:1+w.rnd.IntN(len(w.addrs))]
 	var addrs []string
 	for _, i := range order {

@@ -128,7 +128,7 @@ func (l *loop) putIdle(node *conn, settings *core.PoolSettings) {
 		node.served = true
 		conns.keepAlive.pooled++
 	}
-	if int(conns.live.Idle.Add(1)) > settings.IdleConns && !l.makeIdleRoom(conns, settings.IdleConns) {
+	if most := int(settings.IdleConns); int(conns.live.Idle.Add(1)) > most && !l.makeIdleRoom(conns, most) {
 		conns.live.Idle.Add(-1)
 		l.close(node)
 		return

@@ -35,7 +35,8 @@ const (
 // awaitHead starts, or restarts, the timeout for the response head.
 func (l *loop) awaitHead(ex *exchange) {
 	if ex.node.holdsResponse() {
-		return // the head has arrived, and the deadline ends its wait
+		l.extendHold(ex) // the head has arrived
+		return
 	}
 	ex.headDeadline = never
 	if ex.Settings().HeadTimeout > 0 {

@@ -20,8 +20,9 @@ import (
 //
 //   - Above half of the budget, no level or window grows (conn_flow.go).
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
-//   - Above 9/8 of it, transfers are reset until they fit: stalled ones first, and of those the unusually
-//     large ones, then the newest. One whose data is all on its way first gets a second to deliver it.
+//     Readers that seem dead lose their transfers, however long their send timeout is.
+//   - Above 9/8 of it, transfers are reset until they fit: paused ones first, then stalled ones that are unusually
+//     large, then the newest. One whose data is all on its way first gets a second to deliver it.
 
 // transferMemory is a loop's accounting of transfers.
 type transferMemory struct {
@@ -59,6 +60,9 @@ const (
 
 	// deliveryTime is how long a message may wait for its acknowledgment before its connection can be reset.
 	deliveryTime = time.Second
+	// A reader that takes no data has paused after pausedAfter, and seems dead after deadAfter.
+	pausedAfter = 5 * time.Second
+	deadAfter   = 30 * time.Second
 
 	// A measurement takes about 2 µs for each transfer. The pause keeps that below 1 % of the time.
 	measureEvery     = 100 * time.Millisecond
@@ -134,8 +138,12 @@ func (l *loop) checkTransfers() {
 	if leastBudget := e.opts.TotalMemory / 8; all > leastBudget/2 && e.opts.MemoryInUse != nil {
 		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
-	if all > budget/8*9 {
-		l.shedTransfers(int64(float64(all-budget) / float64(all) * float64(own)))
+	if all > budget {
+		want := int64(float64(all-budget) / float64(all) * float64(own))
+		want = l.shedWhere(want, func(c *conn, _ transfer) bool { return l.pauseOfReader(c) >= deadAfter })
+		if all > budget/8*9 {
+			l.shedTransfers(want)
+		}
 	}
 	e.transfersTight.Store(all > budget/2)
 	e.transfersFull.Store(all > budget)
@@ -182,23 +190,45 @@ func (e *Engine) heldBySockets() int64 {
 func (l *loop) shedTransfers(want int64) {
 	m := &l.transfers
 	mean := m.held.Load() / int64(max(len(m.watched), 1))
-	shed := func(above int64, onlyStalled bool) {
-		for _, t := range slices.Backward(m.watched) {
-			c := l.slab.find(t.client)
-			if c == nil || want <= 0 || t.bytes <= above {
-				continue
-			}
-			mayDeliver := !c.hasBacklog() && l.now.Sub(t.since) < deliveryTime
-			if c.isStalled() || !onlyStalled && !mayDeliver {
-				l.shedTransfer(c)
-				want -= t.bytes
-				m.held.Add(-t.bytes)
-			}
+	want = l.shedWhere(want, func(c *conn, _ transfer) bool { return l.pauseOfReader(c) >= pausedAfter })
+	want = l.shedWhere(want, func(c *conn, t transfer) bool { return c.isStalled() && t.bytes > 4*mean })
+	want = l.shedWhere(want, func(c *conn, _ transfer) bool { return c.isStalled() })
+	l.shedWhere(want, func(c *conn, t transfer) bool { return c.hasBacklog() || l.now.Sub(t.since) >= deliveryTime })
+}
+
+// shedWhere resets matching transfers, newest first, until want bytes are free. It returns the bytes that are still wanted.
+func (l *loop) shedWhere(want int64, matches func(client *conn, t transfer) bool) int64 {
+	m := &l.transfers
+	for _, t := range slices.Backward(m.watched) {
+		if want <= 0 {
+			break
+		}
+		if c := l.slab.find(t.client); c != nil && t.bytes > minTransfer && matches(c, t) {
+			l.shedTransfer(c)
+			want -= t.bytes
+			m.held.Add(-t.bytes)
 		}
 	}
-	shed(4*mean, true)
-	shed(minTransfer, true)
-	shed(minTransfer, false)
+	return want
+}
+
+// pauseOfReader returns for how long a transfer has waited in vain for a reader to which the send timeout applies.
+func (l *loop) pauseOfReader(client *conn) time.Duration {
+	reader := client
+	if t := client.tunnel; t != nil && t.node != nil && !client.writeBlocked() {
+		reader = t.node
+	}
+	switch ex := reader.exchange; {
+	case !reader.writeBlocked():
+		return 0
+	case !reader.isStream():
+		if delivered, ago := l.kernel.Delivered(reader.fd); delivered > 0 {
+			return ago
+		}
+	case ex != nil && ex.Answered && ex.limits.send > 0:
+		return l.now.Sub(ex.lastProgress)
+	}
+	return 0
 }
 
 func (l *loop) shedTransfer(client *conn) {

@@ -199,7 +199,7 @@ func TestClientMayFinishItsUploadAfterAnEarlyResponse(t *testing.T) {
 	for _, tc := range []struct {
 		stalled, mebibytes int
 		wantClosed         bool
-	}{{0, 8, false}, {0, 17, true}, {55, 1, true}} {
+	}{{0, 8, false}, {0, 17, false}, {55, 1, true}} {
 		s := newTestLoop(t, allowStalls, "10.0.0.1:80")
 		s.loop.engine.opts.TotalMemory = 16 << 20
 		for range tc.stalled {

@@ -1,0 +1,40 @@
+package proxy
+
+// With the pool's BufferBody, a request gets its node only once its body has arrived. The engine holds the body as it does
+// for a key (body_key.go). A body that turns out to be too large is forwarded as far as it was read, and then streamed.
+
+// awaitsWholeBody reports whether the request has yet to wait for its body.
+func (x *Exchange) awaitsWholeBody() bool {
+	if x.ReqBody.Body.Done() || x.flags.buffered || x.Pool == nil {
+		return false
+	}
+	limit := int64(x.Pool.Settings.BufferBody)
+	return limit > 0 && x.head.Length <= limit && !x.GRPC()
+}
+
+// bufferBody is the result of a request that has its key. err is the error in the body's framing, if any.
+func (x *Exchange) bufferBody(p *BodyPeek, err error) (PeekResult, LocalReply) {
+	if !x.awaitsWholeBody() {
+		return Ready, LocalReply{}
+	}
+	fits := p.body.Bytes <= int64(x.Pool.Settings.BufferBody) && p.framing <= maxBodyFraming
+	switch {
+	case err != nil:
+		return Reject, framingReply(err)
+	case p.body.Body.Done():
+		x.declareLength(p)
+	case fits && !p.outOfMemory:
+		return NeedMore, LocalReply{}
+	}
+	x.flags.buffered = true
+	return Ready, LocalReply{}
+}
+
+// declareLength gives a complete chunked body a Content-Length, without which applications such as Django read none.
+func (x *Exchange) declareLength(p *BodyPeek) {
+	if x.head.Chunked && !p.hasTrailers {
+		x.head.Chunked = false
+		x.head.Length = p.body.Bytes
+		x.ReqBody.Chunked = false
+	}
+}
