@@ -102,10 +102,11 @@ func (e *exitWatch) missing(ctx context.Context) (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, stopPollTimeout)
 		defer cancel()
 		s, err := e.client.Status(ctx)
+		_, isRejected := errors.AsType[*client.Problem](err) // an exit can break the connection in many ways
 		switch {
 		case ctx.Err() != nil:
 			return exit, nil
-		case err != nil && !errors.Is(err, client.ErrUnreachable):
+		case isRejected:
 			return "", err
 		case err == nil && s.Started.Equal(e.stop.Started): // otherwise another balancer has responded
 			return exit, nil
