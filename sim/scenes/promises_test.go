@@ -20,9 +20,9 @@ func TestPromisesHold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// These have found faults: a long ejection in an empty pool, a dead machine that seemed to serve, and one that
-	// kept its keys beside nodes that were too slow for their checks.
-	for _, id := range []uint64{2031508, 2030804, 2051995} {
+	// These have found faults: a long ejection in an empty pool, a dead machine that seemed to serve, one that
+	// kept its keys beside nodes that were too slow for their checks, and a second rest for old errors.
+	for _, id := range []uint64{2031508, 2030804, 2051995, 2061569} {
 		scenes = append(scenes, scene.Generate(id))
 	}
 	check := func(s scene.Scene) ([]play.Violation, error) {

@@ -212,10 +212,13 @@ func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 	n.errorRun.paced = p.crowding.crowded && (n.Paced() || p.seemsBroken(n))
 	needsRest := n.failing && !p.Needs(n, now)
 	switch {
-	case !maySuspect || n.state == resting && !needsRest:
+	case !maySuspect:
 		if n.state != trusted { // a trial takes keys away too
 			n.setShare(fullShare, now)
 		}
+	case n.state == resting && !needsRest:
+		p.endRest(n, now) // so that another rest takes a new error
+		n.setShare(fullShare, now)
 	case n.state == resting:
 	case needsRest:
 		p.beginRest(n, now)
