@@ -26,9 +26,13 @@ const (
 	// key could empty the pool.
 	MostNodesFail Exception = "most nodes fail"
 
-	// BriefLapses: a node flaps, and has no check or only silences shorter than the connect timeout. Most requests are only late, and
-	// a balancer with few of them cannot tell that from a slow node.
+	// BriefLapses: a node flaps, and has no check, or its silences rarely outlast the connect timeout of a request. Most requests are
+	// only late, and a balancer with few of them cannot tell that from a slow node.
 	BriefLapses Exception = "brief lapses"
+
+	// ChecksQueue: checks wait behind requests, so an overloaded node fails them, and its load goes on to overload another. Ignoring
+	// such checks would keep a hung node in service. limits.in_flight prevents the queue.
+	ChecksQueue Exception = "checks wait in a queue"
 
 	// PlacedTwice: a session has just lost its node, and its first requests go to two others. It has no state there yet.
 	PlacedTwice Exception = "placed twice"
@@ -63,6 +67,9 @@ func (o *observer) exceptionForMove(u *user) Exception {
 	if o.Scene.HasOwners() && u.movedAt > scene.CountsFrom && u.servedAt-u.movedAt < censusLag {
 		return NewGroup
 	}
+	if o.Scene.InFlight == 0 && o.historyOf(u.process.node).tooSlowAt > max(o.now-placing, 0) {
+		return ChecksQueue
+	}
 	if o.isStillEjected(u.process.node) {
 		return Probation
 	}
@@ -92,11 +99,26 @@ func (o *observer) mostNodesFail() bool {
 	return 2*failing > len(o.listed)
 }
 
+// requestRate returns the tries a second that one balancer has lately had for a node.
+func (o *observer) requestRate(n *node) float64 {
+	const seconds = 30
+	var tries float64
+	for _, t := range slices.Backward(o.tries) {
+		if t.sentAt < o.now-seconds {
+			break
+		}
+		if t.node() == n {
+			tries++
+		}
+	}
+	return tries / seconds / float64(o.Scene.Balancers)
+}
+
 // exceptionForKey judges a key that fails at a node, which may be nil.
 func (o *observer) exceptionForKey(at *node) Exception {
 	const connectTimeout = 2 // seconds
 	isBrief := func(e scene.Event) bool {
-		return e.Action == scene.Flap && (e.Size < connectTimeout || o.Scene.NoCheck)
+		return e.Action == scene.Flap && (o.Scene.NoCheck || o.requestRate(at)*(e.Size-connectTimeout) < 1)
 	}
 	hangsUnnoticed := o.passesChecks(at) && at.listens() && at.process.hung > 0
 	mostHaveFailed := o.stranded.mostFailedAt > 0 && o.now-o.stranded.mostFailedAt < longestFailover
@@ -118,6 +140,10 @@ func (o *observer) exceptionForRecovery(lost float64) Exception {
 	hasColdNode := o.hasEmptyNode() || slices.ContainsFunc(o.Scene.Events, isLong)
 	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && hasColdNode {
 		return ColdStarts
+	}
+	isStillTooSlow := func(n *node) bool { return o.historyOf(n).tooSlowAt > o.faultsEnd()+recoveryTime }
+	if o.Scene.InFlight == 0 && !o.Scene.HasSessions() && slices.ContainsFunc(o.listed, isStillTooSlow) {
+		return ChecksQueue
 	}
 	const rightfulAfter = 3 // seconds for which only some nodes could serve
 	const shortOutage = 5   // seconds for which the manual lets requests wait

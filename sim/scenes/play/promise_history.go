@@ -21,6 +21,7 @@ type history struct {
 	unwellAt   float64
 	passedAt   float64 // when it would last have passed a check
 	queuedAt   float64 // when its queue last made it several times slower
+	tooSlowAt  float64 // when its queue last made it miss a check
 	answeredAt float64
 	abandoned  bool // a client has given up on it since
 
@@ -55,6 +56,9 @@ func (h *history) update(w *world, n *node) {
 	}
 	if w.check(n) == checkPasses {
 		h.passedAt = w.now
+	}
+	if n.isSound() && w.check(n) == checkHangs {
+		h.tooSlowAt = w.now
 	}
 	if n.listens() && len(n.process.waiting) > 2*w.Scene.Workers {
 		h.queuedAt = w.now
