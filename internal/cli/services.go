@@ -180,21 +180,21 @@ type serviceAction struct {
 var serviceActions = []serviceAction{
 	{"wake", "Start or thaw a service", "Wake starts or thaws a service before a client connects.", func(before, s *core.ServiceStatus) (string, error) {
 		switch {
-		case s.State != "running":
+		case core.StateOf(s) != core.ServiceRunning:
 			return "", cannotStart(before, s)
-		case before.State == "running":
+		case core.StateOf(before) == core.ServiceRunning:
 			return "is already running", nil
 		}
 		return "is running; waking took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 	}},
 	{"sleep", "Freeze an idle service", "Sleep freezes a service without waiting for its idle time. It keeps its memory and connections, and uses no CPU until\n" +
 		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *core.ServiceStatus) (string, error) {
-		switch s.State {
-		case "frozen":
+		switch core.StateOf(s) {
+		case core.ServiceFrozen:
 			return "is frozen; the next byte wakes it", nil
-		case "stopped":
+		case core.ServiceStopped:
 			return "is stopped; the next connection starts it", nil
-		case "running":
+		case core.ServiceRunning:
 			return "", errors.New("still running: it was not idle for a second, or cannot be frozen; see 'roost events'")
 		}
 		return "", cannotStart(before, s)
@@ -202,7 +202,7 @@ var serviceActions = []serviceAction{
 	{"stop", "Stop a service; the next connection starts it", "Stop stops a service. Open connections may finish for 10 s. The next connection starts it again; to keep clients out,\n" +
 		"remove its listener from the configuration.", func(before, s *core.ServiceStatus) (string, error) {
 		switch {
-		case s.State == "stopped":
+		case core.StateOf(s) == core.ServiceStopped:
 			return "is stopped; the next connection starts it", nil
 		case s.Starts > before.Starts:
 			return "was stopped, and a connection has started it again", nil
@@ -216,7 +216,7 @@ var serviceActions = []serviceAction{
 			return "", nil
 		case s.DeployError != "":
 			return "", deployError(s)
-		case s.State == "running" && s.Starts > before.Starts:
+		case core.StateOf(s) == core.ServiceRunning && s.Starts > before.Starts:
 			return "is running again; starting took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 		}
 		return "", cannotStart(before, s)
@@ -226,7 +226,7 @@ var serviceActions = []serviceAction{
 // cannotStart returns the service's problem as an error if the problem is new since before or the
 // service is paused.
 func cannotStart(before, s *core.ServiceStatus) error {
-	if s.Problem != "" && (s.State == "paused" || s.Problem != before.Problem) {
+	if s.Problem != "" && (core.StateOf(s) == core.ServicePaused || s.Problem != before.Problem) {
 		return errors.New(s.Problem)
 	}
 	return nil

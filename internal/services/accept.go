@@ -36,7 +36,7 @@ func acceptModeOf(s *protocol.Status) acceptMode {
 	switch {
 	case s.Refusing:
 		return refuse
-	case s.Relayed != "" && s.State == "running": // in other states, queued connections wake the service
+	case s.Relayed != "" && s.State == core.ServiceRunning: // in other states, queued connections wake the service
 		return forward
 	}
 	return leaveToProgram
@@ -45,7 +45,7 @@ func acceptModeOf(s *protocol.Status) acceptMode {
 // follow starts or stops accepting for a service according to its new status.
 func (a *acceptors) follow(ctx context.Context, status protocol.Status) {
 	id, mode := status.ID, acceptModeOf(&status)
-	if status.State == "removed" {
+	if status.State == core.ServiceRemoved {
 		mode = leaveToProgram
 	}
 	if old := a.all[id]; old.mode == mode && (mode != forward || old.port == status.Port) {
@@ -119,7 +119,7 @@ func (s *Services) note(status protocol.Status) {
 	}
 	service, _ := serviceOf(status.ID)
 	defer s.shareHang(service)
-	if status.State == "removed" {
+	if status.State == core.ServiceRemoved {
 		delete(s.states, status.ID)
 		return
 	}

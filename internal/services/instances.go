@@ -33,7 +33,7 @@ func (s *Services) commandTargets(id core.ServiceID, what string) []core.Service
 	if what == "restart" {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		stopped := func(one core.ServiceID) bool { return s.states[one].State == "stopped" }
+		stopped := func(one core.ServiceID) bool { return s.states[one].State == core.ServiceStopped }
 		if !slices.ContainsFunc(all, func(one core.ServiceID) bool { return !stopped(one) }) {
 			return all
 		}
@@ -70,7 +70,7 @@ func mergeStatuses(all []core.ServiceStatus) (services []core.ServiceStatus) {
 // excuseFailedStarts clears the DeployError of instances that cannot start while another one serves. The version
 // then works, and they may only have lost the race for a migration's lock. Their Problem stays.
 func excuseFailedStarts(list []core.ServiceStatus) {
-	if !slices.ContainsFunc(list, func(s core.ServiceStatus) bool { return s.State == "running" || s.State == "frozen" }) {
+	if !slices.ContainsFunc(list, func(s core.ServiceStatus) bool { return core.StateOf(&s).Listens() }) {
 		return
 	}
 	for i := range list {
@@ -83,16 +83,16 @@ func excuseFailedStarts(list []core.ServiceStatus) {
 // sum combines the statuses of one service's instances. The state is taken from an instance in
 // transition, or else from the most active instance.
 func sum(list []core.ServiceStatus) core.ServiceStatus {
-	states := []string{"starting", "draining", "ending", "running", "frozen", "paused", "stopped"}
+	states := []core.ServiceState{core.ServiceStarting, core.ServiceDraining, core.ServiceEnding, core.ServiceRunning, core.ServiceFrozen, core.ServicePaused, core.ServiceStopped}
 	address := list[0].Address
 	if more := len(list) - 1; more > 0 { // the other addresses are listed with the pool's nodes
 		address += fmt.Sprintf(" and %d more", more)
 	}
 	slices.SortStableFunc(list, func(a, b core.ServiceStatus) int {
-		return cmp.Or(cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State)), a.Since.Compare(b.Since))
+		return cmp.Or(cmp.Compare(slices.Index(states, core.StateOf(&a)), slices.Index(states, core.StateOf(&b))), a.Since.Compare(b.Since))
 	})
 	all := list[0]
-	if all.State == "stopped" {
+	if core.StateOf(&all) == core.ServiceStopped {
 		all.Since = list[len(list)-1].Since
 	}
 	for _, s := range list[1:] {

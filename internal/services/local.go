@@ -39,11 +39,11 @@ func (s *Services) forgetLocals(cfg *core.Config) {
 }
 
 func isAwake(status *protocol.Status) bool {
-	return status.State == "starting" || status.State == "running"
+	return status.State == core.ServiceStarting || status.State == core.ServiceRunning
 }
 
 func isReady(status *protocol.Status) bool {
-	return status.State == "running" || status.State == "frozen"
+	return status.State.Listens()
 }
 
 // share passes a service's new status to the engine and the control plane. The caller holds s.mu.
@@ -55,7 +55,7 @@ func (s *Services) share(old, status *protocol.Status) {
 	if old.ID == "" || isAwake(old) != isAwake(status) {
 		l.Asleep.Store(!isAwake(status))
 	}
-	if by := s.wokenBy(status); status.Pooled && status.State == "starting" && old.WokenBy == "" && by != "" {
+	if by := s.wokenBy(status); status.Pooled && status.State == core.ServiceStarting && old.WokenBy == "" && by != "" {
 		s.logSupervisorMessage(&protocol.Log{Text: string(status.ID) + ": started by a client at " + by})
 	}
 	var trouble *core.Trouble

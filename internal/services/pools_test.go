@@ -107,7 +107,7 @@ func TestServiceBehindATCPListenerIsMarked(t *testing.T) {
 }
 
 func TestServiceHangsOnlyWhileNoInstanceResponds(t *testing.T) {
-	for other, want := range map[string]bool{"stopped": true, "starting": true, "running": false, "frozen": false} {
+	for other, want := range map[core.ServiceState]bool{"stopped": true, "starting": true, "running": false, "frozen": false} {
 		s := New(&core.Config{}, Options{})
 		s.note(protocol.Status{ID: "shop@2", State: "running", Hangs: true})
 		s.note(protocol.Status{ID: "shop@1", State: other})

@@ -372,7 +372,7 @@ func (s *Services) watch(ctx context.Context) error {
 		for _, w := range s.wanted {
 			status, known := s.states[w.ID]
 			if !known { // the service had stopped cleanly
-				status = protocol.Status{ID: w.ID, State: "stopped", Since: time.Now()}
+				status = protocol.Status{ID: w.ID, State: core.ServiceStopped, Since: time.Now()}
 			}
 			status.Problem = errNoSupervisor.Error()
 			s.states[w.ID] = status

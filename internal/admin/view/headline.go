@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
@@ -82,10 +83,10 @@ func (s *scene) overviewHeadline() api.Headline {
 
 func serviceHeadline(v *api.ViewService) api.Headline {
 	next := ""
-	switch v.State {
-	case "stopped":
+	switch core.ServiceState(v.State) {
+	case core.ServiceStopped:
 		next = "; the next connection starts it"
-	case "frozen":
+	case core.ServiceFrozen:
 		next = "; the next byte wakes it"
 	}
 	return newHeadline(api.LevelInfo, fmt.Sprintf("Service %s is %s", v.ID, v.State), next)

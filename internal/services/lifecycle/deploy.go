@@ -25,11 +25,11 @@ import (
 // An outdated instance keeps its own version, even if it crashes or stops when idle. Like Machine, a
 // Deployment can be saved as JSON.
 type Deployment struct {
-	Service  core.Service // as configured
-	Phase    Phase
-	Doubted  bool  // the last attempt has failed, so even a service that is stopped tries a successor first
-	GiveUpAt int64 // when Advance must be called to stop a successor that is not ready; 0 if there is none
-	InPlace  bool  // one of several instances has stopped first, and has yet to serve with the new version
+	Service   core.Service // as configured
+	Phase     Phase
+	HasFailed bool  `json:"Doubted"` // the last attempt has failed, so even a service that is stopped tries a successor first
+	GiveUpAt  int64 // when Advance must be called to stop a successor that is not ready; 0 if there is none
+	InPlace   bool  // one of several instances has stopped first, and has yet to serve with the new version
 	Setback
 }
 
@@ -225,14 +225,14 @@ func (d *Deployment) begin(all Instances) {
 func (d *Deployment) end(all Instances) {
 	d.enter(all, Deployed)
 	markStale(all, false)
-	d.Doubted = false
+	d.HasFailed = false
 	d.Setback = Setback{}
 }
 
 // fail ends an attempt, and sets the time of the next.
 func (d *Deployment) fail(now int64, all Instances, problem string) {
 	d.enter(all, Failing)
-	d.Doubted = true
+	d.HasFailed = true
 	d.Problem = problem
 	d.RetryAt = now + int64(min(firstRetryPause<<min(d.Attempts, maxDoublings), longestRetryPause))
 	d.Attempts++
@@ -268,7 +268,7 @@ func (d *Deployment) Advance(now int64, all Instances) {
 			d.end(all)
 		case !d.overlaps(first) || !all.CanOverlap():
 			d.stopFirst(all)
-		case successor == nil && !d.Doubted && !slices.ContainsFunc(current, (*Machine).Serves):
+		case successor == nil && !d.HasFailed && !slices.ContainsFunc(current, (*Machine).Serves):
 			d.stopFirst(all)
 		case successor == nil:
 			all.AddSuccessor(d.Service)

@@ -73,7 +73,7 @@ type (
 
 		LastSent    int64 // like LastByte, for data that the program sent
 		LastArrival int64 // when Arrived was last set for any instance at the service's address
-		ClosedFirst bool  // the program has just closed a connection before its client did; needed only while DoubtsResponses
+		ClosedFirst bool  // the program has just closed a connection before its client did; needed only while CountsUnconfirmedVisits
 		CheckQueued bool  // the program has not accepted its latest check
 		Needed      bool  // other instances use its sockets, so it must stay awake
 	}

@@ -60,9 +60,21 @@ const (
 	Removed               // removed from the configuration, with no processes left
 )
 
-func (s State) String() string {
-	return [...]string{"stopped", "starting", "running", "frozen", "draining", "ending", "paused", "removed"}[s]
+// Reported returns the state as status reports it.
+func (s State) Reported() core.ServiceState {
+	return [...]core.ServiceState{
+		Stopped:  core.ServiceStopped,
+		Starting: core.ServiceStarting,
+		Running:  core.ServiceRunning,
+		Frozen:   core.ServiceFrozen,
+		Draining: core.ServiceDraining,
+		Ending:   core.ServiceEnding,
+		Paused:   core.ServicePaused,
+		Removed:  core.ServiceRemoved,
+	}[s]
 }
+
+func (s State) String() string { return string(s.Reported()) }
 
 // Machine is the state machine of a service with at most one instance. Its exported fields hold its
 // entire state, so that it can be saved as JSON when the supervisor is replaced; callers must only

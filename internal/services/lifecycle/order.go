@@ -52,7 +52,7 @@ func (d *Deployment) Follow(all Instances, was, next Member) {
 	}
 	d.enter(all, next.Phase)
 	d.Setback = next.Setback
-	d.Doubted = d.Doubted || next.Phase == RolledBack
+	d.HasFailed = d.HasFailed || next.Phase == RolledBack
 	if d.Final {
 		markStale(all, false)
 	}

@@ -16,7 +16,7 @@ const (
 const stuckCheckInterval = time.Second
 
 // Progress is the part of a Machine that records whether the current program serves its clients. Roost
-// does not see their requests, so this is inferred from the kernel's counts. In doubt, a client counts
+// does not see their requests, so this is inferred from the kernel's counts. If they are unclear, a client counts
 // as served.
 type Progress struct {
 	ClientAt   int64 // when a client last connected, sent or received
@@ -55,8 +55,8 @@ func (u *UnconfirmedVisits) clientsGiveUp() bool {
 	return u.Stuck >= minStuckVisits && float64(u.Stuck) >= minStuckPart*float64(u.All)
 }
 
-// DoubtsResponses reports whether UnconfirmedVisits are counted, because the latest check has had no response.
-func (m *Machine) DoubtsResponses() bool {
+// CountsUnconfirmedVisits reports whether UnconfirmedVisits are counted, because the latest check has had no response.
+func (m *Machine) CountsUnconfirmedVisits() bool {
 	leaveTraces := m.Pooled() && !m.Service.GetsRawTCP
 	return leaveTraces && m.Checks.Count > 0 && m.Checks.Error == ""
 }
@@ -86,7 +86,7 @@ func (m *Machine) noteProgress(e Observed, previous int64) {
 		p.StalledAt = m.now
 	}
 	switch {
-	case !m.DoubtsResponses() || e.LastSent > previous || e.ClosedFirst:
+	case !m.CountsUnconfirmedVisits() || e.LastSent > previous || e.ClosedFirst:
 		p.Unconfirmed = UnconfirmedVisits{}
 	case arrived || e.Stuck > p.Stuck:
 		p.Unconfirmed.add(m.now, e.Stuck > 0)

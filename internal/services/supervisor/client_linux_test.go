@@ -193,7 +193,7 @@ func TestNextSupervisorCleansUpAfterKilledOne(t *testing.T) {
 // nginx, Redis and puma overwrite their environment with the process title.
 func TestOrphansWithoutTheirEnvironmentAreEnded(t *testing.T) {
 	t.Parallel()
-	for _, state := range []string{"running", "frozen"} {
+	for _, state := range []core.ServiceState{"running", "frozen"} {
 		h := newHost(t)
 		self, err := os.Executable()
 		if err != nil {

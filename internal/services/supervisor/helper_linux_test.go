@@ -258,9 +258,9 @@ func (h *host) untilOf(id core.ServiceID, what string, is func(protocol.Status) 
 	return s
 }
 
-func (h *host) untilState(state string) protocol.Status {
+func (h *host) untilState(state core.ServiceState) protocol.Status {
 	h.t.Helper()
-	return h.until(state, func(s protocol.Status) bool { return s.State == state })
+	return h.until(string(state), func(s protocol.Status) bool { return s.State == state })
 }
 
 // untilLogged waits for a log line that contains text.

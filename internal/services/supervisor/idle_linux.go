@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
 	"roost/internal/services/supervisor/protocol"
@@ -117,7 +118,7 @@ func (i *instance) observe() (seen lifecycle.Observed, err error) {
 	}
 	seen.LastArrival = s.lastArrival
 	seen.Stuck = c.Stuck
-	seen.ClosedFirst = i.machine.DoubtsResponses() && sockets.LastClient(i.port()) != ""
+	seen.ClosedFirst = i.machine.CountsUnconfirmedVisits() && sockets.LastClient(i.port()) != ""
 	seen.CheckQueued = p.hasQueuedCheck()
 	if i.shares() && seen.Open == 0 { // every new connection wakes it, even if it may not accept any, so CPU time is no sign of work
 		seen.CPU = 0
@@ -145,7 +146,7 @@ func (i *instance) watch() lifecycle.Event {
 		return lifecycle.Waiting{}
 	} else if i == s.first {
 		files = s.address.files()
-		if s.status.State == lifecycle.Ending.String() && len(s.others) == 0 && i.machine.Relayed == "" { // it has just exited
+		if s.status.State == core.ServiceEnding && len(s.others) == 0 && i.machine.Relayed == "" { // it has just exited
 			s.address.discardAbandoned()
 		}
 	} else if i.program == nil { // only resize restarts an additional instance

@@ -202,7 +202,7 @@ func (s *supervisor) log(warn bool, text string) {
 func (s *supervisor) publishStatus(status protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if status.State == lifecycle.Removed.String() {
+	if status.State == core.ServiceRemoved {
 		delete(s.states, status.ID)
 	} else {
 		s.states[status.ID] = status

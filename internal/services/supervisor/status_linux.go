@@ -3,6 +3,7 @@ package supervisor
 import (
 	"cmp"
 
+	"roost/internal/core"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
 	"roost/internal/services/supervisor/protocol"
@@ -11,7 +12,7 @@ import (
 // publish sends the status to watchers if it has changed.
 func (s *service) publish() {
 	m, w, old := &s.first.machine, s.first.wakes, s.status
-	s.status = protocol.Status{ID: s.id, State: m.State.String(), Since: s.sup.time(m.Since), Starts: m.Instance, Started: s.sup.time(m.Started),
+	s.status = protocol.Status{ID: s.id, State: m.State.Reported(), Since: s.sup.time(m.Since), Starts: m.Instance, Started: s.sup.time(m.Started),
 		Woken: w.last, Wakes: w.count, Took: w.took, WokenBy: w.client, Problem: m.Problem, Refusing: m.Refusing, Retry: s.first.retry,
 		Relayed: m.Relayed, Address: s.address.String(), Port: s.first.relayPort(), Connections: m.Open, Pooled: m.Pooled(), Failing: m.Pooled() && m.Shunned(),
 		Crashes: old.Crashes, Repeats: old.Repeats, Crashed: old.Crashed, Crash: old.Crash}
@@ -21,7 +22,7 @@ func (s *service) publish() {
 		}
 	}
 	if m.AwaitsTurn {
-		s.status.State = lifecycle.Starting.String()
+		s.status.State = core.ServiceStarting
 	}
 	s.status.Hangs = m.Hangs()
 	s.status.Diverted = s.diverted
@@ -43,7 +44,7 @@ func (s *service) publish() {
 		}
 		// Clients are being served, regardless of the first instance's state.
 		if i.machine.State == lifecycle.Running && m.State != lifecycle.Frozen {
-			s.status.State, s.status.Refusing = lifecycle.Running.String(), false
+			s.status.State, s.status.Refusing = core.ServiceRunning, false
 		}
 		if problem := cmp.Or(i.machine.Problem, i.machine.Failing()); s.status.Problem == "" && problem != "" {
 			s.status.Problem = "another instance: " + problem

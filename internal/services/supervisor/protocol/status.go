@@ -9,18 +9,18 @@ import (
 
 // Status is the state of a service as shown to operators.
 type Status struct {
-	ID       core.ServiceID `json:"id"`
-	State    string         `json:"state"`
-	Since    time.Time      `json:"since"` // when State began
-	Starts   int            `json:"starts"`
-	Started  time.Time      `json:"started,omitzero"`   // start of the current instance; zero if never started
-	Woken    time.Time      `json:"woken,omitzero"`     // when it last started or thawed
-	Wakes    int            `json:"wakes"`              // how often it started or thawed
-	Took     time.Duration  `json:"took,omitempty"`     // time from Woken until it was running
-	WokenBy  string         `json:"woken_by,omitempty"` // the client that caused the last wake
-	Problem  string         `json:"problem,omitempty"`
-	Refusing bool           `json:"refusing,omitempty"` // the engine responds with 503 and Retry
-	Retry    time.Duration  `json:"retry,omitempty"`
+	ID       core.ServiceID    `json:"id"`
+	State    core.ServiceState `json:"state"`
+	Since    time.Time         `json:"since"` // when State began
+	Starts   int               `json:"starts"`
+	Started  time.Time         `json:"started,omitzero"`   // start of the current instance; zero if never started
+	Woken    time.Time         `json:"woken,omitzero"`     // when it last started or thawed
+	Wakes    int               `json:"wakes"`              // how often it started or thawed
+	Took     time.Duration     `json:"took,omitempty"`     // time from Woken until it was running
+	WokenBy  string            `json:"woken_by,omitempty"` // the client that caused the last wake
+	Problem  string            `json:"problem,omitempty"`
+	Refusing bool              `json:"refusing,omitempty"` // the engine responds with 503 and Retry
+	Retry    time.Duration     `json:"retry,omitempty"`
 	// Relayed is the reason why the program cannot be given a listener, so that the balancer
 	// forwards its connections. It is empty otherwise.
 	Relayed     string `json:"relayed,omitempty"`
