@@ -122,11 +122,11 @@ func table(w io.Writer, r Result) error {
 	} else if r.Better != "" {
 		than = "x: ratio to " + r.Better + " in the same round"
 	}
-	doubt := ""
+	caveat := ""
 	if worst > maxOthers {
-		doubt = fmt.Sprintf("Others used up to %.0f %% of the machine meanwhile: these figures are rough.\n", worst*100)
+		caveat = fmt.Sprintf("Others used up to %.0f %% of the machine meanwhile: these figures are rough.\n", worst*100)
 	}
-	_, err := fmt.Fprintf(w, "== %s: %s (median of %d; %s)\n%s%s\n", r.Case.Name, about, rounds, than, align(rows), doubt)
+	_, err := fmt.Fprintf(w, "== %s: %s (median of %d; %s)\n%s%s\n", r.Case.Name, about, rounds, than, align(rows), caveat)
 	return err
 }
 

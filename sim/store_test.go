@@ -186,7 +186,7 @@ func (b *balancer) propose(p control.Propose) {
 		b.sim.logf("%s: epoch %s is not written: %v", b.id, p.Manifest.Epoch, err)
 		if !ok || err == errStoreDown {
 			b.writeFailed, b.reportedFault = true, true
-			b.step(control.ProposalInDoubt{Epoch: p.Manifest.Epoch})
+			b.step(control.ProposalUnconfirmed{Epoch: p.Manifest.Epoch})
 			return
 		}
 		b.step(control.ProposalFailed{Epoch: p.Manifest.Epoch})

@@ -156,10 +156,10 @@ const (
 	RefusedFull          // every node is at its hard limit; wait in the queue
 	RefusedTried         // every eligible node has been tried
 	RefusedOwner         // the key's owner is unreachable, and the pool is exclusive
-	// RefusedOwnerInDoubt is like RefusedOwner, but the balancers are still agreeing on the owner's
-	// state, or the majority is in doubt. The caller should wait for at most Policy.HoldFor or
+	// RefusedUndecided is like RefusedOwner, but the balancers are still agreeing on the owner's
+	// state, or this one awaits a majority. The caller should wait for at most Policy.HoldFor or
 	// MajorityWait respectively, and try again. The wait for a silent node has its own limit.
-	RefusedOwnerInDoubt
+	RefusedUndecided
 	// RefusedUnknownKey means that this balancer does not know a session. The caller should ask the
 	// others for it, clear Key.Recall and try again.
 	RefusedUnknownKey

@@ -408,7 +408,7 @@ type HealthSettings struct {
 	Fall       int           `setting:"fall"`
 	SlowStart  time.Duration `setting:"slow_start"` // time to ramp from a tenth to full weight after recovery
 	Burst      int           `setting:"burst"`      // consecutive 5xx responses that eject a node; 0 disables
-	// Eject is how long a passive ejection lasts. After that, health checks decide, or a trial does
+	// Eject is how long a passive ejection lasts. After that, health checks decide, or a probation does
 	// if there are no health checks.
 	Eject time.Duration `setting:"eject"`
 

@@ -133,9 +133,9 @@ type PoolView struct {
 
 	Pace     Pace
 	Minority bool // ownership is Strict, and this side of a partition must not route keys
-	// MajorityInDoubt is set for the first MajorityWait of Minority. Requests wait meanwhile, because
+	// AwaitsMajority is set for the first MajorityWait of Minority. Requests wait meanwhile, because
 	// the cause may be an upgrade.
-	MajorityInDoubt bool
+	AwaitsMajority bool
 	// RecentlyUp is set while the pool has a working node, and for NodeWait afterwards. Requests that
 	// reach no node wait meanwhile, because the nodes may be restarting.
 	RecentlyUp bool
@@ -153,7 +153,7 @@ const NodeWait = 5 * time.Second
 // FullHold is the default and the maximum of Policy.HoldFor.
 const FullHold = 3 * time.Second
 
-// MajorityWait is the longest that a request waits while PoolView.MajorityInDoubt is set.
+// MajorityWait is the longest that a request waits while PoolView.AwaitsMajority is set.
 const MajorityWait = 3 * time.Second
 
 // Spreads reports whether hot keys get extra homes and balancers exchange node loads.

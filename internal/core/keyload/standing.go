@@ -37,8 +37,8 @@ func (c *Counter) Answered(tag Tag) {
 func (c *Counter) Failed(tag Tag) {
 	for {
 		w := c.load()
-		doubted := w.standing() == Unproven || w.standing() == Presumed || w.standing() == Overdue
-		if w.tag() != tag || !doubted || c.replace(w, w.with(Failing)) {
+		isUnsettled := w.standing() == Unproven || w.standing() == Presumed || w.standing() == Overdue
+		if w.tag() != tag || !isUnsettled || c.replace(w, w.with(Failing)) {
 			return
 		}
 	}

@@ -19,7 +19,7 @@ type followedPool struct {
 // connections. On error, moves are paused, because they would follow a stale table.
 func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) error {
 	view.Pace, view.Minority = core.Pace{Rate: p.Rate, Paused: p.Paused}, p.Minority
-	view.MajorityInDoubt = p.InDoubt
+	view.AwaitsMajority = p.AwaitsMajority
 	view.Settings.Moves.Rate, view.Settings.Moves.LimitsNew = p.PoolRate, p.LimitsNew
 	table, err := p.table(view.Table, tables)
 	f.behind = err != nil

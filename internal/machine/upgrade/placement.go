@@ -31,10 +31,10 @@ type Placement struct {
 	Delta  []byte       `json:"delta,omitempty"` // otherwise the changes, if any
 	Nodes  []PlacedNode `json:"nodes,omitempty"` // in the order of the table's roster
 
-	Rate     int  `json:"rate,omitempty"` // the receiver's share of PoolRate
-	Paused   bool `json:"paused,omitempty"`
-	Minority bool `json:"minority,omitempty"`
-	InDoubt  bool `json:"in_doubt,omitempty"` // PoolView.MajorityInDoubt
+	Rate           int  `json:"rate,omitempty"` // the receiver's share of PoolRate
+	Paused         bool `json:"paused,omitempty"`
+	Minority       bool `json:"minority,omitempty"`
+	AwaitsMajority bool `json:"in_doubt,omitempty"` // PoolView.AwaitsMajority
 
 	// PoolRate and LimitsNew are the fields of core.MoveSettings that the engine needs.
 	PoolRate  int  `json:"pool_rate,omitempty"`
@@ -74,7 +74,7 @@ func (p *olderProcess) placements(s *core.Snapshot, open *Open, all []Open, tabl
 			continue
 		}
 		view := s.Pools[i]
-		if view.MajorityInDoubt && p.sent[has.Pool] == nil {
+		if view.AwaitsMajority && p.sent[has.Pool] == nil {
 			continue // we have yet to join gossip, so the older process has the better view
 		}
 		view.Pace.Rate = rateShare(&view, open, all)
@@ -127,7 +127,7 @@ func (s *sentPool) next(view *core.PoolView, has OpenPool, tables Tables, now ti
 }
 
 func samePlacement(a, b *core.PoolView) bool {
-	return a.Table.Digest == b.Table.Digest && a.Pace == b.Pace && a.Minority == b.Minority && a.MajorityInDoubt == b.MajorityInDoubt &&
+	return a.Table.Digest == b.Table.Digest && a.Pace == b.Pace && a.Minority == b.Minority && a.AwaitsMajority == b.AwaitsMajority &&
 		a.Settings.Moves == b.Settings.Moves &&
 		slices.EqualFunc(a.Nodes, b.Nodes, func(a, b core.NodeView) bool {
 			return a.Addr == b.Addr && a.Ports == b.Ports && a.Unannounced == b.Unannounced && a.Via == b.Via
@@ -136,7 +136,7 @@ func samePlacement(a, b *core.PoolView) bool {
 
 func placementOf(view *core.PoolView) Placement {
 	p := Placement{Pool: view.ID, Digest: view.Table.Digest, Nodes: make([]PlacedNode, len(view.Nodes)), Rate: view.Pace.Rate,
-		Paused: view.Pace.Paused, Minority: view.Minority, InDoubt: view.MajorityInDoubt,
+		Paused: view.Pace.Paused, Minority: view.Minority, AwaitsMajority: view.AwaitsMajority,
 		PoolRate: view.Settings.Moves.Rate, LimitsNew: view.Settings.Moves.LimitsNew}
 	for i, n := range view.Nodes {
 		p.Nodes[i] = PlacedNode{Address: n.Addr, Unannounced: n.Unannounced}

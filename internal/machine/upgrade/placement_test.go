@@ -241,9 +241,9 @@ func TestOlderProcessReceivesRelayRouteToNode(t *testing.T) {
 func TestOlderProcessKeepsItsViewUntilTheNewOneHasJoined(t *testing.T) {
 	p := &olderProcess{sent: map[core.PoolID]*sentPool{}}
 	open := Open{Pools: []OpenPool{{Pool: "fleet", Owners: true}}}
-	placements := func(minority, inDoubt bool) []Placement {
+	placements := func(minority, awaits bool) []Placement {
 		s := fleet("ab")
-		s.Pools[0].Minority, s.Pools[0].MajorityInDoubt = minority, inDoubt
+		s.Pools[0].Minority, s.Pools[0].AwaitsMajority = minority, awaits
 		return p.placements(s, &open, nil, letterTables(), time.Now())
 	}
 	if got := placements(true, true); len(got) != 0 {
@@ -252,7 +252,7 @@ func TestOlderProcessKeepsItsViewUntilTheNewOneHasJoined(t *testing.T) {
 	if got := placements(false, false); len(got) != 1 || got[0].Minority {
 		t.Errorf("placements after joining = %+v, want one without Minority", got)
 	}
-	if got := placements(true, true); len(got) != 1 || !got[0].Minority || !got[0].InDoubt {
-		t.Errorf("placements after losing the majority = %+v, want one with Minority and InDoubt", got)
+	if got := placements(true, true); len(got) != 1 || !got[0].Minority || !got[0].AwaitsMajority {
+		t.Errorf("placements after losing the majority = %+v, want one with Minority and AwaitsMajority", got)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/core/sourcekind"
-	"roost/internal/plan/outage"
 )
 
 // A node that fails stays in the file, but a source stops offering it. That must not change what the node keeps. So
@@ -104,16 +103,13 @@ func (n *node) setAwaited(now mono.Time, awaited bool) {
 		n.wait = notAwaited
 	case awaited && n.wait == notAwaited:
 		n.wait = isAwaited
-		n.inDoubt = false
-		n.health.Since = now
+		n.beginWait(now)
 	}
 }
 
 // judgeAwaited takes the place of the balancers' agreement, because the source's report is the same for all.
 func (w *World) judgeAwaited(now mono.Time, p *pool, n *node) {
-	// Its connections do not count as serving, because the rest of their groups cannot join them.
-	n.outage.Agree(now, outage.Findings{Responds: true, Counts: true})
-	n.outage.Compare(now, new(p.othersOf(n)), true)
+	n.agreeWithSource(now, p.othersOf(n))
 	if w.keepsGroups(now, p, n) {
 		return
 	}

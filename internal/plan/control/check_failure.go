@@ -6,13 +6,9 @@ import (
 	"roost/internal/core"
 )
 
-// noteCheckFailure records how the latest probe of n failed, and logs a failure once all nodes have
-// it. before is the node's health before that probe.
-func (w *World) noteCheckFailure(p *pool, n *node, failure core.CheckFailure, before core.Health) {
-	if failure == n.checkFailure && n.health.State == before {
-		return
-	}
-	n.checkFailure = failure
+// noteCheckFailure follows a check that has changed the health of n or its kind of failure. It logs a failure once all
+// nodes have it.
+func (w *World) noteCheckFailure(p *pool, n *node) {
 	p.facts = nil
 	common := p.commonCheckFailure()
 	if common != "" && common != p.loggedFailure {

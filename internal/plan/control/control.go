@@ -80,8 +80,8 @@ type LeaseChanged struct {
 // ProposalFailed reports that the store has rejected a proposal.
 type ProposalFailed struct{ core.Epoch }
 
-// ProposalInDoubt reports that the store has failed during a proposal, which it may have committed.
-type ProposalInDoubt struct{ core.Epoch }
+// ProposalUnconfirmed reports that the store has failed during a proposal, which it may have committed.
+type ProposalUnconfirmed struct{ core.Epoch }
 
 // MemberForgotten reports that an operator has removed a balancer permanently. The balancer loses
 // its vote.
@@ -116,25 +116,25 @@ type Condition struct {
 	StoreFails bool `json:"StoreFails,omitempty"` // cannot read or write the shared store
 }
 
-func (Configured) event()        {}
-func (Edited) event()            {}
-func (Listed) event()            {}
-func (Probed) event()            {}
-func (Tick) event()              {}
-func (MembersChanged) event()    {}
-func (PeerMessage) event()       {}
-func (LoadReported) event()      {}
-func (ManifestReceived) event()  {}
-func (AddressesReceived) event() {}
-func (HistoriesReceived) event() {}
-func (LeaseChanged) event()      {}
-func (ProposalFailed) event()    {}
-func (ProposalInDoubt) event()   {}
-func (MemberForgotten) event()   {}
-func (Counted) event()           {}
-func (RebalanceAsked) event()    {}
-func (ClockSet) event()          {}
-func (Leaving) event()           {}
+func (Configured) event()          {}
+func (Edited) event()              {}
+func (Listed) event()              {}
+func (Probed) event()              {}
+func (Tick) event()                {}
+func (MembersChanged) event()      {}
+func (PeerMessage) event()         {}
+func (LoadReported) event()        {}
+func (ManifestReceived) event()    {}
+func (AddressesReceived) event()   {}
+func (HistoriesReceived) event()   {}
+func (LeaseChanged) event()        {}
+func (ProposalFailed) event()      {}
+func (ProposalUnconfirmed) event() {}
+func (MemberForgotten) event()     {}
+func (Counted) event()             {}
+func (RebalanceAsked) event()      {}
+func (ClockSet) event()            {}
+func (Leaving) event()             {}
 
 // Action is an output of World.Step. It is one of the types below. Actions must be performed in
 // order.

@@ -142,12 +142,12 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		return
 	}
 	if p.joinsFailedPool(n) {
-		n.dead = true
+		n.setDead(true)
 		return
 	}
 	since, reported := c.reported[key]
 	if !reported && len(c.balancers) > 1 {
-		n.recover(p)
+		n.recover(p.healthSettings(n))
 		return
 	}
 	var all outage.Findings
@@ -166,7 +166,7 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		all.Counts = all.Counts || found.Reach.unreachable() && !found.InDoubt
 		switch found.Reach {
 		case Reached:
-			n.recover(p)
+			n.recover(p.healthSettings(n))
 			return
 		case Silent:
 			silent++
@@ -180,12 +180,12 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	case pending && now.Sub(since) < reportTimeout:
 		c.setTimer(since.Add(reportTimeout)) // n keeps its state until then
 	case !all.Responds && silent < min(2, observers):
-		n.recover(p)
+		n.recover(p.healthSettings(n))
 	case n.dead:
-		n.outage.Agree(now, all)
+		n.agreeOnFailure(now, all)
 	default:
-		n.outage.Agree(now, all)
-		n.dead = !c.isRejoining(now) && !w.frozen(now, p, n) && !w.keepsGroups(now, p, n)
+		n.agreeOnFailure(now, all)
+		n.setDead(!c.isRejoining(now) && !w.frozen(now, p, n) && !w.keepsGroups(now, p, n))
 	}
 }
 
@@ -208,7 +208,8 @@ func (p *pool) joinsFailedPool(n *node) bool {
 }
 
 func (n *node) report(p *pool) NodeReport {
-	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving, InDoubt: n.inDoubt, Connects: n.connects}
+	r := &n.reported
+	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: r.serving, InDoubt: r.inDoubt, Connects: r.connects}
 }
 
 // knowsPool reports whether a balancer's reports on a pool's nodes count. A balancer with a
@@ -270,7 +271,7 @@ func (w *World) recheckNodes(now mono.Time, chosen func(nodeKey) bool) {
 			before := w.cluster.isReported(key)
 			w.noteReported(now, key, mine)
 			w.agreeOnDeath(now, p, n)
-			n.via = w.findRelay(p, n)
+			n.setRelay(w.findRelay(p, n))
 			p.checkView(now, n)
 			if !before && w.cluster.isReported(key) && !mine.unreachable() && p.healthSettings(n).Kind != core.HealthNone {
 				w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID})

@@ -134,8 +134,8 @@ func TestFiveBalancersShareTheChecksSoThatEachNodeGetsThree(t *testing.T) {
 	}
 }
 
-func TestEveryBalancerChecksANodeThatIsInDoubt(t *testing.T) {
-	for name, doubt := range map[string]func(*stage, core.NodeID){
+func TestEveryBalancerChecksANodeThatOneFindsFailing(t *testing.T) {
+	for name, fail := range map[string]func(*stage, core.NodeID){
 		"reported":  func(s *stage, id core.NodeID) { s.from("p", []NodeReport{{Pool: "fn", Node: id, Reach: Silent}}) },
 		"undrained": func(s *stage, id core.NodeID) { s.do(editsWithDrain(id, 1, 0), Edited{}) },
 		"degraded": func(s *stage, id core.NodeID) {
@@ -154,7 +154,7 @@ func TestEveryBalancerChecksANodeThatIsInDoubt(t *testing.T) {
 			return !slices.ContainsFunc(s.targets, func(target core.Target) bool { return target.Node == n.ID })
 		}
 		n := s.pool().Nodes[slices.IndexFunc(s.pool().Nodes, isLeftToPeers)]
-		doubt(s, n.ID)
+		fail(s, n.ID)
 		s.want("the "+name+" node is left to the peers", isLeftToPeers(n), false)
 	}
 }

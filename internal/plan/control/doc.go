@@ -22,6 +22,29 @@
 // own addresses from it. voters.go keeps the list of voters, and seat.go decides who casts each
 // vote.
 //
+// # From a check to the snapshot
+//
+// nodeHealth (node_health.go) owns all that is known about a node's health. Every result takes the same way through it:
+//
+//	a check: judgeProbe        the requests of a tick: judgeTraffic
+//	          │                          │
+//	          └────────────┬─────────────┘
+//	                       ▼
+//	1. findings     package health: may the node get new requests?
+//	                package outage: how has it failed, and does its silence count?
+//	                       │ applyHealth
+//	                       ▼
+//	2. report       reached, silent or refused ───────────────▶ the peers
+//	                       │ agreeOnDeath ◀──────────────────── their reports
+//	                       ▼
+//	3. agreement    a relay, or a failure for all balancers
+//	                package outage: does the node keep its sessions, rooms and connections?
+//	                       │ checkView
+//	                       ▼
+//	   buildView    the node's core.NodeView, which publishDue puts into the next snapshot
+//
+// Package outlier adds only a share, which buildView reads; see outliers.go.
+//
 // # States of a failed node
 //
 // Several states mean roughly "dead". They differ in who decides, and in their effect. A failure
@@ -39,7 +62,7 @@
 //     unless the node was ejected only for error responses.
 //   - A reported node is one that any balancer reports in that way. All balancers then check it, and
 //     one that reaches it can relay for the others.
-//   - Doubted, in [moves.Node], marks a node that is degraded, unhealthy, reported or no longer
+//   - Impaired, in [moves.Node], marks a node that is degraded, unhealthy, reported or no longer
 //     listed. The planner does not choose it as a destination for groups.
 //   - Unhealthy, in [moves.Node], marks a node whose failure is agreed, but which still serves its
 //     connections or is within the grace time. It keeps its groups, and gets no new ones.

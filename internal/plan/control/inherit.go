@@ -64,10 +64,7 @@ func (w *World) restoreHealth(now mono.Time, p *pool, n *node, addr string) {
 	if !found || u.Addr != addr || now.Sub(w.startedAt) >= settledAfter {
 		return
 	}
-	n.health = u.Health.Restore(now)
-	n.outage = u.Outage.Restore(now)
-	n.deadByResponses = u.ByResponses
-	n.dead = u.Dead
+	n.inherit(now, &u)
 }
 
 // AwaitsFirstChecks reports whether the start should wait for a health check.

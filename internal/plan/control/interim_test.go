@@ -64,7 +64,7 @@ func TestBalancerThatOthersMayNotKnowWaitsForTheStore(t *testing.T) {
 		s.run(time.Minute)
 		s.want(name+": nodes in the outage", s.tableNodes(), "a")
 		s.takeLease()
-		s.do(ProposalInDoubt{s.proposals[0].Epoch})
+		s.do(ProposalUnconfirmed{s.proposals[0].Epoch})
 		s.want(name+": nodes after a failed write", s.tableNodes(), "a")
 		s.run(proposeRetry)
 		s.want(name+": proposals", len(s.proposals), 2)
@@ -73,7 +73,7 @@ func TestBalancerThatOthersMayNotKnowWaitsForTheStore(t *testing.T) {
 
 func TestProposalThatTheStoreMayHaveCommittedTakesEffect(t *testing.T) {
 	for name, fail := range map[string]func(*stage){
-		"its write fails": func(s *stage) { s.do(ProposalInDoubt{s.proposals[0].Epoch}) },
+		"its write fails": func(s *stage) { s.do(ProposalUnconfirmed{s.proposals[0].Epoch}) },
 		"the lease expires": func(s *stage) {
 			s.do(LeaseChanged{})
 			s.setStoreFails(true)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"roost/internal/core"
-	"roost/internal/plan/health"
 )
 
 // A server that stops gracefully closes its listeners, and keeps its connections. Unlike a full one, it will
@@ -47,24 +46,8 @@ func (p *pool) otherAddrs(n *node) (addrs []string) {
 	return addrs
 }
 
-// noteListenersByCheck updates n.closed from a health check.
-func (p *pool) noteListenersByCheck(n *node, r *core.ProbeResult) {
-	switch {
-	case r.OK:
-		n.closed = false
-	case p.checksTraffic(n):
-		n.closed = r.NotListening && !r.OtherPortOpen
-	}
-}
-
-// noteListenersByRequests updates n.closed from requests, if no check can. They do not show which of several ports
+// requestsShowListeners reports whether only requests can find out if n listens. They do not show which of several ports
 // has refused them.
-func (p *pool) noteListenersByRequests(n *node, passive *health.Passive) {
-	switch {
-	case p.checksTraffic(n) || len(p.conf.RoutedPorts) > 1:
-	case passive.ConnectFail > 0:
-		n.closed = n.closed || passive.NotListening
-	case passive.Good > 0:
-		n.closed = false
-	}
+func (p *pool) requestsShowListeners(n *node) bool {
+	return !p.checksTraffic(n) && len(p.conf.RoutedPorts) <= 1
 }

@@ -152,9 +152,9 @@ func (w *World) proposalFailed(now mono.Time, e core.Epoch) {
 	}
 }
 
-// proposalInDoubt puts a proposal into effect without the store's confirmation. A balancer that must wait for the store
+// proposalUnconfirmed puts a proposal into effect without the store's confirmation. A balancer that must wait for the store
 // drops it instead.
-func (w *World) proposalInDoubt(now mono.Time, e core.Epoch) {
+func (w *World) proposalUnconfirmed(now mono.Time, e core.Epoch) {
 	c := &w.cluster
 	if c.unconfirmed != nil && c.unconfirmed.manifest.Epoch == e {
 		c.condition.StoreFails = true // the next Tick would report that too late to prevent another proposal

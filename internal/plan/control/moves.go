@@ -118,13 +118,13 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 	for i, r := range t.Roster {
 		n := p.allNodes[r.ID]
 		if n == nil || !n.isPresent() {
-			in.Nodes[i].Doubted = true
+			in.Nodes[i].Impaired = true
 			continue
 		}
 		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: statusOfRooms(n.rooms),
-			Outlier: n.outlier.Suspect(),
-			Absent:  n.outage.HasFailedForAll() && n.outage.AgreedFitness() == outage.Down,
-			Doubted: !n.listed || n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
+			Outlier:  n.outlier.Suspect(),
+			Absent:   n.outage.HasFailedForAll() && n.outage.AgreedFitness() == outage.Down,
+			Impaired: !n.listed || n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)
 		}

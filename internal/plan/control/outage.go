@@ -19,7 +19,11 @@ const servingFor = 2 * time.Minute
 
 // keeps returns what n keeps if it is failing.
 func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
-	return outage.Decide(&n.outage, &outage.Facts{
+	return outage.Decide(&n.outage, new(p.outageFacts(now, n)))
+}
+
+func (p *pool) outageFacts(now mono.Time, n *node) outage.Facts {
+	return outage.Facts{
 		Now:         now,
 		Others:      p.othersOf(n),
 		HasSessions: p.conf.Settings.Keeps == core.KeepsSessions && !p.hasOwners(),
@@ -31,7 +35,7 @@ func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
 		Dead:        n.dead,
 		FailsAlone:  n.outlier.FailsAlone(),
 		LastData:    n.live.LastData.Load(),
-	})
+	}
 }
 
 func (p *pool) hasOwners() bool { return p.conf.Intent.Policy.Owner != core.Shared }
@@ -39,7 +43,7 @@ func (p *pool) hasOwners() bool { return p.conf.Intent.Policy.Owner != core.Shar
 // inGrace returns core.NodeView.InGrace for n.
 func (p *pool) inGrace(now mono.Time, n *node) bool {
 	if p.hasOwners() {
-		return n.inDoubt
+		return n.reported.inDoubt
 	}
 	return (n.health.State == core.Unhealthy || n.dead) && p.keeps(now, n).Sessions
 }
@@ -71,13 +75,6 @@ func (p *pool) isDead(n *node) bool {
 	return n.dead || p.stranded && n.rooms == outage.RoomsStranded
 }
 
-// recover ends the agreement on a node's failure.
-func (n *node) recover(p *pool) {
-	n.dead = false
-	n.rooms = outage.RoomsUndisputed
-	n.outage.Disagree(n.health.State == core.Checking && p.healthSettings(n).Kind == core.HealthNone)
-}
-
 // isServing reports whether a node that fails its health checks still has live long connections
 // from this balancer, as a broker at its connection limit does. If the node's machine responds, open connections
 // count as alive, because it would have closed those of an exited program. Otherwise they must carry traffic.
@@ -99,8 +96,7 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 // keepsGroups reports whether a node that has failed for all balancers remains the owner of its groups.
 func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 	was := n.rooms
-	n.hasGroups = w.mayHaveGroups(now, p, n, p.table)
-	n.rooms = p.keeps(now, n).Rooms
+	n.judgeRooms(p.outageFacts(now, n), w.mayHaveGroups(now, p, n, p.table))
 	if n.rooms != was && n.rooms == outage.RoomsStranded {
 		p.stale = true // it may be the last one
 	}

@@ -12,25 +12,21 @@ import (
 // witnesses is the number of other nodes that are checked at once when a node falls silent.
 const witnesses = 3
 
-// recordCheck adds a check to the record of n's outage. before is the node's health before that check.
-func (w *World) recordCheck(now mono.Time, p *pool, n *node, r *core.ProbeResult, before core.Health) {
-	o := outage.Observation{At: now, Timeout: p.conf.Health.Timeout, Unhealthy: before == core.Unhealthy}
+func symptomOf(r *core.ProbeResult) (none outage.Symptom) {
 	switch {
 	case r.OK:
+		return none
 	case r.Refused && r.Connected:
-		o.Symptom = outage.Errors
+		return outage.Errors
 	case r.Refused:
-		o.Symptom = outage.Refusal
+		return outage.Refusal
 	case r.Connected:
-		o.Symptom = outage.Hang
-	default:
-		o.Symptom = outage.Silence
+		return outage.Hang
 	}
-	n.outage.NoteCheck(o, p.checksTraffic(n))
-	w.hurryChecks(now, p, n)
+	return outage.Silence
 }
 
-// recordRequests is like recordCheck, for the requests of one tick.
+// recordRequests adds the requests of one tick to the record of n's outage.
 func (w *World) recordRequests(now mono.Time, p *pool, n *node, passive *health.Passive) {
 	// The engine waits a second for the acknowledgment of a request.
 	o := outage.Observation{At: now, Timeout: max(p.conf.Settings.ConnectTimeout, time.Second), Unhealthy: n.health.State == core.Unhealthy}
@@ -45,7 +41,7 @@ func (w *World) recordRequests(now mono.Time, p *pool, n *node, passive *health.
 	default:
 		return // clients also leave the streams of a dead node
 	}
-	n.outage.NoteRequests(o)
+	n.noteRequests(o)
 	w.hurryChecks(now, p, n)
 }
 
@@ -70,15 +66,6 @@ func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
 			w.do(ProbeNow{Pool: p.conf.ID, Node: o.conf.ID, Awaited: awaited})
 			asked++
 		}
-	}
-}
-
-// weighSilence compares n with the other nodes.
-func (p *pool) weighSilence(now mono.Time, n *node) {
-	if n.via != nil {
-		n.outage.NoteRelayed(now)
-	} else {
-		n.outage.Compare(now, new(p.othersOf(n)), n.health.State == core.Unhealthy)
 	}
 }
 

@@ -50,11 +50,10 @@ func (p *pool) start(now mono.Time, n *node) {
 	if p.healthSettings(n).Kind == core.HealthNone {
 		return
 	}
-	n.health.Recheck(now)
-	n.startedAt = now
-	n.unproven = true
-	n.dead = n.dead || p.joinsFailedPool(n)
-	n.withheld = p.upUntil == never && p.table.Policy.Owner == core.Shared
+	n.requireCheck(now, p.upUntil == never && p.table.Policy.Owner == core.Shared)
+	if p.joinsFailedPool(n) {
+		n.setDead(true)
+	}
 }
 
 // awaitsCheck reports whether the check that start asked for has no result yet.
@@ -67,7 +66,7 @@ func (p *pool) awaitsCheck(n *node) bool {
 func (p *pool) admitIfAlone(now mono.Time) {
 	if !p.takesTraffic(now) {
 		for _, n := range p.nodes {
-			n.withheld = false
+			n.admit()
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/choices"
 	"roost/internal/core/mono"
-	"roost/internal/plan/health"
 	"roost/internal/plan/outage"
 	"roost/internal/plan/outlier"
 	"roost/internal/plan/rollout"
@@ -17,26 +16,26 @@ import (
 
 // pool holds the control state of one pool.
 type pool struct {
-	conf           core.Pool
-	unprobedHealth core.HealthSettings // conf.Health for nodes that are not probed
-	table          *core.Table
-	tableAt        mono.Time // when table was adopted
-	doubtUntil     mono.Time // end of PoolView.MajorityInDoubt
-	upUntil        mono.Time // end of PoolView.RecentlyUp; never while a node works, and 0 before the first one does
-	mover          *mover    // nil if moves are disabled
-	homeSlots      []int     // number of slots with each node as first home, by NodeRef
-	pins           int
-	loggedFailure  core.CheckFailure          // the last result of commonCheckFailure
-	notes          []string                   // problems with edits and listings
-	nodes          []*node                    // by NodeRef
-	allNodes       map[core.NodeID]*node      // nodes, plus removed nodes that are still in use
-	borrowed       map[core.NodeID]*core.Node // nodes of the table that only a peer lists; see addresses.go
-	live           *core.PoolLive
-	outliers       outlier.Pool
-	rollout        rollout.State
-	gains          rollout.Gains // of table, until updateNodes has applied them
-	createdAt      mono.Time
-	fitter         []outage.Others // by outage.Fitness, the nodes with a higher one; nil unless the pool holds state
+	conf            core.Pool
+	unprobedHealth  core.HealthSettings // conf.Health for nodes that are not probed
+	table           *core.Table
+	tableAt         mono.Time // when table was adopted
+	majorityWaitEnd mono.Time // end of PoolView.AwaitsMajority
+	upUntil         mono.Time // end of PoolView.RecentlyUp; never while a node works, and 0 before the first one does
+	mover           *mover    // nil if moves are disabled
+	homeSlots       []int     // number of slots with each node as first home, by NodeRef
+	pins            int
+	loggedFailure   core.CheckFailure          // the last result of commonCheckFailure
+	notes           []string                   // problems with edits and listings
+	nodes           []*node                    // by NodeRef
+	allNodes        map[core.NodeID]*node      // nodes, plus removed nodes that are still in use
+	borrowed        map[core.NodeID]*core.Node // nodes of the table that only a peer lists; see addresses.go
+	live            *core.PoolLive
+	outliers        outlier.Pool
+	rollout         rollout.State
+	gains           rollout.Gains // of table, until updateNodes has applied them
+	createdAt       mono.Time
+	fitter          []outage.Others // by outage.Fitness, the nodes with a higher one; nil unless the pool holds state
 
 	view         core.PoolView // as last published
 	viewedAt     mono.Time     // when view was built
@@ -53,39 +52,23 @@ type pool struct {
 
 // node holds the control state of one node in a pool.
 type node struct {
-	conf         core.Node
-	sources      []string   // kinds of conf.Sources
-	hold         *core.Held // the hold that determines the admin state
-	placedAt     mono.Time  // time of the last table in which the node had a weight
-	live         *core.Live
-	counters     counters // last values read from live
-	health       health.Node
-	startedAt    mono.Time     // see core.Target
-	trouble      *core.Trouble // of a local service, as last applied to health
-	outlier      outlier.Node
-	verdict      verdict
-	checkFailure core.CheckFailure // of the last probe
-	outage       outage.Record
-	ports        *core.NodePorts
-	memory       float64         // memory use reported by the last probe
-	via          *core.RelayPath // relay through a peer; nil if there is none
+	conf     core.Node
+	sources  []string   // kinds of conf.Sources
+	hold     *core.Held // the hold that determines the admin state
+	placedAt mono.Time  // time of the last table in which the node had a weight
+	live     *core.Live
+	counters counters     // last values read from live
+	outlier  outlier.Node // outliers.go owns it, and verdict
+	verdict  verdict
+	ports    *core.NodePorts
+	memory   float64 // memory use reported by the last probe
+	nodeHealth
 
 	// Small fields are kept together, so that the struct fits into 1 KiB.
-	ref             core.NodeRef
-	listed          bool // false if no source lists the node any more
-	wait            waitState
-	inFirstTable    bool         // had a weight in the first table that this process used
-	unproven        bool         // has not been healthy since startedAt
-	withheld        bool         // gets no traffic while it awaits a check
-	deadByResponses bool         // unhealthy because of bad responses, not silence
-	closed          bool         // it listens on none of the ports for traffic; see leaving.go
-	lastReach       Reach        // last Reach seen by applyHealth
-	serving         bool         // see NodeReport.Serving
-	inDoubt         bool         // see NodeReport.InDoubt
-	connects        bool         // see NodeReport.Connects
-	hasGroups       bool         // see outage.Facts
-	rooms           outage.Rooms // the last verdict
-	dead            bool         // dead for all balancers, so its keys have moved
+	ref          core.NodeRef
+	listed       bool // false if no source lists the node any more
+	wait         waitState
+	inFirstTable bool // had a weight in the first table that this process used
 }
 
 // maxTableLogs is the number of new tables that one rebuild logs at level Info. Further ones are
@@ -322,14 +305,8 @@ func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (start
 
 // reset clears n's health state, because the node is now a different process.
 func (n *node) reset(now mono.Time) {
-	n.health = health.Node{Since: now}
+	n.forget(now)
 	n.outlier = outlier.Node{}
-	n.deadByResponses, n.serving, n.inDoubt = false, false, false
-	n.closed = false
-	n.connects = false
-	n.outage = outage.Record{}
-	n.rooms = outage.RoomsUndisputed
-	n.trouble = nil
 	n.live.Lost.Store(0)
 	n.counters = readCounters(n.live)
 }

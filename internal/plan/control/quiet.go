@@ -144,6 +144,11 @@ func (p *pool) needsUpdate() bool { return p.stale || p.facts == nil || p.urgent
 
 // isQuietNode reports whether n is in full service, with nothing left over from a failure.
 func (w *World) isQuietNode(p *pool, n *node) bool {
-	return n.health.Steady() && n.trouble == nil && n.outlier.Steady() && !n.dead && !n.serving && n.via == nil && !n.outage.HasFailedForAll() && n.live.Lost.Load() == 0 &&
-		p.view.Nodes[n.ref].Dismissed == nil && n.lastReach == n.reach(p) && !w.cluster.isReported(nodeKey{p.conf.ID, n.conf.ID})
+	isSteady := n.health.Steady() && n.trouble == nil && n.outlier.Steady()
+	isAgreedAlive := !n.dead && !n.reported.serving && n.via == nil && !n.outage.HasFailedForAll()
+	keepsAll := n.live.Lost.Load() == 0 && p.view.Nodes[n.ref].Dismissed == nil
+	if !isSteady || !isAgreedAlive || !keepsAll {
+		return false
+	}
+	return n.reported.reach == n.reach(p) && !w.cluster.isReported(nodeKey{p.conf.ID, n.conf.ID})
 }

@@ -45,9 +45,9 @@ func (n *node) hasServed() bool { return n.live.Requests.Load() > 0 || n.live.Pe
 func (p *pool) warmUp(now mono.Time, n *node, joins, inUse bool) {
 	switch isHeir, gains := p.gains[n.conf.ID]; {
 	case isHeir && !p.conf.SlowStartWritten:
-		n.health.StartSlowly(0)
+		n.startSlowly(0)
 	case inUse && (joins || gains):
-		n.health.StartSlowly(now)
+		n.startSlowly(now)
 	}
 }
 

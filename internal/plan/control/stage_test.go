@@ -269,7 +269,7 @@ func (s *stage) dead() (ids []core.NodeID) {
 func (s *stage) isIdle() bool { return s.World().QuietUntil() > s.now.Add(idle.Period) }
 
 // try previews a change.
-func (s *stage) try(change core.Change) *preview.Trial {
+func (s *stage) try(change core.Change) *preview.Draft {
 	s.t.Helper()
 	trial, err := s.World().fork(s.now, change).try()
 	if err != nil {

@@ -147,8 +147,8 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.leaseChanged(now, e)
 	case ProposalFailed:
 		w.proposalFailed(now, e.Epoch)
-	case ProposalInDoubt:
-		w.proposalInDoubt(now, e.Epoch)
+	case ProposalUnconfirmed:
+		w.proposalUnconfirmed(now, e.Epoch)
 	case MemberForgotten:
 		w.forgetMember(now, e.Member)
 	case Counted:
@@ -271,7 +271,7 @@ func (w *World) isWorking(p *pool, n *node) bool {
 func (w *World) isPublished() bool {
 	return w.lastSnapshot != nil && slices.EqualFunc(w.pools, w.lastSnapshot.Pools, func(p *pool, v core.PoolView) bool {
 		return p.table == v.Table && p.view.Liveness == v.Liveness && p.view.Pace == v.Pace && p.view.Minority == v.Minority &&
-			p.view.MajorityInDoubt == v.MajorityInDoubt && p.view.RecentlyUp == v.RecentlyUp && slices.Equal(p.view.Nodes, v.Nodes)
+			p.view.AwaitsMajority == v.AwaitsMajority && p.view.RecentlyUp == v.RecentlyUp && slices.Equal(p.view.Nodes, v.Nodes)
 	})
 }
 

@@ -114,10 +114,10 @@ func TestNewNodeThatLosesItsGroupsGetsAnotherRebalance(t *testing.T) {
 		f.moveTo(0, f.added[0])
 		want(t, "Arrived when emptied after "+after.String(), f.arrives(), starts)
 		want(t, "Arrived again", f.arrives(), false)
-		f.Nodes[1].Doubted = true
+		f.Nodes[1].Impaired = true
 		f.count()
-		f.Nodes[1].Doubted = false
-		want(t, "Arrived after a doubt", f.arrives(), starts)
+		f.Nodes[1].Impaired = false
+		want(t, "Arrived after an impairment", f.arrives(), starts)
 	}
 }
 

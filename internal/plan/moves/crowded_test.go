@@ -27,7 +27,7 @@ func TestNewNodeTakesSleepersOnlyIfNoSlotIsFree(t *testing.T) {
 }
 
 func TestFullNodeGetsFewNewGroupsAmongThousands(t *testing.T) {
-	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "suspect": {Outlier: true}, "connections": {Unhealthy: core.UnhealthyServing, Doubted: true}} {
+	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "suspect": {Outlier: true}, "connections": {Unhealthy: core.UnhealthyServing, Impaired: true}} {
 		f := newFleet(t, 1, 3, times(5000, 2)...)
 		f.Nodes[0] = fill
 		f.run(2 * time.Second)
@@ -176,9 +176,9 @@ func TestSaturatedPoolGivesItsOldestSleepersToASteadyNode(t *testing.T) {
 		}
 		return older, newer
 	}
-	f.Nodes[2].Doubted = true
-	want(t, "ended while the node is doubted", f.rebalance(), true)
-	f.Nodes[2].Doubted = false
+	f.Nodes[2].Impaired = true
+	want(t, "ended while the node is impaired", f.rebalance(), true)
+	f.Nodes[2].Impaired = false
 	want(t, "ended before the node is steady", f.rebalance(), false)
 	older, newer := taken()
 	want(t, "slots taken before the node is steady", older+newer, 0)

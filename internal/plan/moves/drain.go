@@ -11,7 +11,7 @@ import (
 //
 //  1. Its home, if the group is displaced and can return (returns.go).
 //  2. The least loaded node that receives groups, and has the memory for this one.
-//  3. The least loaded node that no balancer doubts, and that does not have to shed groups itself.
+//  3. The least loaded node that is not impaired, and that does not have to shed groups itself.
 //  4. The least loaded node that is staying.
 //
 // The drain waits if that node has no credit. Sleeping and pinned groups leave when the draining node is closed.
@@ -35,7 +35,7 @@ func (p *Planner) drainTarget(u *unit, from *node) *node {
 	if to := p.leastLoaded(func(n *node) bool { return n.receives() && p.fits(u, from, n) }); to != nil {
 		return to
 	}
-	if to := p.leastLoaded(func(n *node) bool { return !n.Doubted && n.Memory <= relieveAbove }); to != nil {
+	if to := p.leastLoaded(func(n *node) bool { return !n.Impaired && n.Memory <= relieveAbove }); to != nil {
 		return to
 	}
 	return p.leastLoaded(func(*node) bool { return true })

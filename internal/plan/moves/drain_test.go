@@ -30,13 +30,13 @@ func TestDrainChoosesTheSafestNode(t *testing.T) {
 		to           int
 	}{
 		"least loaded":              {Node{}, Node{}, 2},
-		"not doubted":               {Node{Doubted: true}, Node{}, 1},
+		"not impaired":              {Node{Impaired: true}, Node{}, 1},
 		"not an outlier":            {Node{Outlier: true}, Node{}, 1},
 		"not in its grace time":     {Node{Unhealthy: core.UnhealthyInGrace}, Node{}, 1},
 		"with memory for the group": {Node{Memory: 0.7}, Node{Memory: 0.1}, 1},
-		"full rather than doubted":  {Node{Doubted: true}, Node{Memory: 0.8}, 1},
+		"full rather than impaired": {Node{Impaired: true}, Node{Memory: 0.8}, 1},
 		"full rather than shedding": {Node{Memory: 0.9}, Node{Memory: 0.8}, 1},
-		"doubted rather than none":  {Node{Draining: true}, Node{Doubted: true}, 1},
+		"impaired rather than none": {Node{Draining: true}, Node{Impaired: true}, 1},
 		"never draining":            {Node{Draining: true}, Node{Draining: true}, 0},
 	} {
 		f := fleetWith(t, layout{{10}, {50}, {10}})

@@ -22,7 +22,7 @@ func TestFullNodeOfAnEmptyTCPPoolGetsNoGroups(t *testing.T) {
 func TestEmptySlotsReturnAfterAShortFailure(t *testing.T) {
 	f := newFleet(t, 1, 3, times(30, 2)...)
 	before := f.Table
-	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Doubted: true}
+	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Impaired: true}
 	if f.run(3 * time.Second); f.shareOfNewKeys(0) > 0.01 || len(f.moves) > 0 {
 		t.Errorf("the failed node gets %.2f of new keys, and %d groups moved; want at most 0.01 and 0", f.shareOfNewKeys(0), len(f.moves))
 	}
@@ -39,7 +39,7 @@ func TestFullNodeKeepsGroupsThatTheCensusReportsLate(t *testing.T) {
 	counted, f := newFleet(t, 1, 2, times(20, 1)...), newFleet(t, 1, 2)
 	late, began := counted.groups, counted.owners()
 	f.Raw = true
-	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Doubted: true}
+	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Impaired: true}
 	f.run(time.Second)
 	f.groups, f.Nodes[0].Unhealthy = late, core.UnhealthyServing
 	f.run(2 * time.Second)
@@ -64,10 +64,10 @@ func (f *fleet) slotsOf(node core.NodeRef) int {
 func TestNewGroupsOfAFullNodeSpreadOverTheHealthyOnes(t *testing.T) {
 	f := newFleet(t, 1, 4)
 	f.Settings.WhenIdle = true
-	doubted := f.slotsOf(1)
-	f.Nodes[0].Outlier, f.Nodes[1].Doubted = true, true
+	impaired := f.slotsOf(1)
+	f.Nodes[0].Outlier, f.Nodes[1].Impaired = true, true
 	f.oneStep()
-	want(t, "slots of the doubted node", f.slotsOf(1), doubted)
+	want(t, "slots of the impaired node", f.slotsOf(1), impaired)
 	if a, b := f.slotsOf(2), f.slotsOf(3); min(a, b) < 1400 {
 		t.Errorf("the healthy nodes have %d and %d slots, want at least 1400 each", a, b)
 	}

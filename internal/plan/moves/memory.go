@@ -89,7 +89,7 @@ func (p *Planner) updateDebt(from *node) {
 func (p *Planner) reliefTarget(u *unit, from *node, urgent bool) *node {
 	to := p.leastLoaded(func(n *node) bool { return n.open() && p.steady(n) && p.fits(u, from, n) })
 	if to == nil && urgent {
-		return p.leastLoaded(func(n *node) bool { return !n.Doubted && p.fits(u, from, n) })
+		return p.leastLoaded(func(n *node) bool { return !n.Impaired && p.fits(u, from, n) })
 	}
 	return to
 }

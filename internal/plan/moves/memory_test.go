@@ -56,10 +56,10 @@ func TestShedGroupsGoOnlyToANodeThatCanHoldThem(t *testing.T) {
 		"least loaded":                {0.9, Node{}, Node{}, 1},
 		"with memory for the group":   {0.9, Node{Memory: 0.74}, Node{Memory: 0.1}, 2},
 		"none has the memory":         {0.9, Node{Memory: 0.74}, Node{Memory: 0.74}, 0},
-		"not doubted":                 {0.9, Node{Doubted: true}, Node{}, 2},
+		"not impaired":                {0.9, Node{Impaired: true}, Node{}, 2},
 		"no outlier":                  {0.9, Node{Outlier: true}, Node{Outlier: true}, 0},
 		"urgent, open first":          {0.96, Node{Outlier: true}, Node{}, 2},
-		"urgent, not doubted":         {0.96, Node{Doubted: true}, Node{Outlier: true}, 2},
+		"urgent, not impaired":        {0.96, Node{Impaired: true}, Node{Outlier: true}, 2},
 		"urgent, none has the memory": {0.96, Node{Memory: 0.74}, Node{Memory: 0.8}, 0},
 	} {
 		f := fleetWith(t, layout{{20, 80}, {10}, {50}})

@@ -30,7 +30,7 @@ type Pool struct {
 // Node is the state of a node that the table does not contain.
 type Node struct {
 	Draining bool
-	Doubted  bool    // some balancer finds the node degraded or unhealthy
+	Impaired bool    // some balancer finds the node degraded or unhealthy
 	Absent   bool    // no balancer can connect to the node, though it may keep its groups
 	Outlier  bool    // the node serves its keys badly; it keeps its groups, and gets no new ones
 	Memory   float64 // fraction of memory in use; 0 if not reported

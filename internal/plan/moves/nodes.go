@@ -47,8 +47,8 @@ type node struct {
 // staying reports whether the node can keep the groups that it has.
 func (n *node) staying() bool { return n.serves && !n.Draining }
 
-// healthy reports whether the node is staying, and no balancer doubts it.
-func (n *node) healthy() bool { return n.staying() && !n.Doubted }
+// healthy reports whether the node is staying, and not impaired.
+func (n *node) healthy() bool { return n.staying() && !n.Impaired }
 
 // open reports whether the node gets new groups.
 func (n *node) open() bool {
@@ -56,7 +56,7 @@ func (n *node) open() bool {
 }
 
 // receives reports whether groups and empty slots may be moved to the node.
-func (n *node) receives() bool { return n.open() && !n.Doubted }
+func (n *node) receives() bool { return n.open() && !n.Impaired }
 
 // full reports whether the node works, but has no room for more groups.
 func (n *node) full() bool { return n.short || n.Outlier || n.Unhealthy == core.UnhealthyServing }

@@ -41,7 +41,7 @@ func (p *Planner) Uneven() bool {
 // nothing to move.
 func (p *Planner) evenOut() (even bool) {
 	even = true
-	if to := p.needsSleepers(); to != nil && !to.Doubted {
+	if to := p.needsSleepers(); to != nil && !to.Impaired {
 		even = false
 		if p.steady(to) {
 			p.shareSleepers(to)

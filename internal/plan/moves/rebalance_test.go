@@ -76,11 +76,11 @@ func TestRebalanceMovesOnlyGroupsThatHelp(t *testing.T) {
 	}
 }
 
-func TestRebalanceEndsWithoutADoubtedNodeButWaitsForARecoveredOne(t *testing.T) {
+func TestRebalanceEndsWithoutAnImpairedNodeButWaitsForARecoveredOne(t *testing.T) {
 	f := fleetWith(t, layout{times(4, 10), {20}, {}})
-	f.Nodes[2].Doubted = true
-	want(t, "ended while the node is doubted", f.rebalance(), true)
-	f.Nodes[2].Doubted = false
+	f.Nodes[2].Impaired = true
+	want(t, "ended while the node is impaired", f.rebalance(), true)
+	f.Nodes[2].Impaired = false
 	want(t, "ended before the node is steady", f.rebalance(), false)
 	f.wantLoads("before the node is steady", 40, 20, 0)
 }

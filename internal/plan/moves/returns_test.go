@@ -83,7 +83,7 @@ func TestGroupsReturnOnlyToANodeThatCanTakeThem(t *testing.T) {
 		returning, connectedAt, sleeperAt int
 	}{
 		"healthy":       {Node{}, 2, 0, 0},
-		"doubted":       {Node{Doubted: true}, 0, 1, 1},
+		"impaired":      {Node{Impaired: true}, 0, 1, 1},
 		"outlier":       {Node{Outlier: true}, 0, 1, 1},
 		"little memory": {Node{Memory: 0.7}, 1, 1, 0},
 	} {
@@ -101,9 +101,9 @@ func TestGroupsReturnOnlyToANodeThatCanTakeThem(t *testing.T) {
 func TestSleepingGroupAndRebalanceWaitForASteadyHome(t *testing.T) {
 	f := fleetWith(t, layout{{10, 10}, times(8, 10), {}})
 	f.displaceTo(1, f.added[:2]...)
-	f.Nodes[0].Doubted = true
+	f.Nodes[0].Impaired = true
 	f.disconnect(f.added[0])
-	f.Nodes[0].Doubted = false
+	f.Nodes[0].Impaired = false
 	want(t, "the rebalance has ended", f.rebalance(), false)
 	want(t, "groups moved", len(f.moves), 0)
 }

@@ -63,7 +63,7 @@ func TestPoolIsObservedWhileTimeAloneMayCauseAMove(t *testing.T) {
 		skips  bool
 	}{
 		"unchanged":       {func(*fleet) {}, true},
-		"doubted":         {func(f *fleet) { f.Nodes[0].Doubted = true }, true},
+		"impaired":        {func(f *fleet) { f.Nodes[0].Impaired = true }, true},
 		"drained":         {func(f *fleet) { f.Nodes[2].Draining = true }, true},
 		"draining":        {func(f *fleet) { f.Nodes[0].Draining = true }, false},
 		"short of memory": {func(f *fleet) { f.Nodes[0].Memory = 0.9 }, false},

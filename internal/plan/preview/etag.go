@@ -12,7 +12,7 @@ import (
 //
 // In a pool with moves, the digest omits the parts of the table that steps change. Steps occur
 // twice a second, so an operator could otherwise never cancel a drain in progress.
-func (t *Trial) ETag() string {
+func (t *Draft) ETag() string {
 	h := sha256.New()
 	for _, p := range []*core.PoolView{&t.Before, &t.After} {
 		if p.Settings.Moves.Rate == 0 {

@@ -14,9 +14,9 @@ import (
 	"roost/internal/core"
 )
 
-// Trial is the result of applying a change to a copy of its pool. A node has the same NodeRef
+// Draft is the result of applying a change to a copy of its pool. A node has the same NodeRef
 // before and after.
-type Trial struct {
+type Draft struct {
 	Change        core.Change
 	Edits, Next   *core.Edits // identical if the change is already in effect
 	Before, After core.PoolView
@@ -41,7 +41,7 @@ type tally struct {
 }
 
 type comparison struct {
-	*Trial
+	*Draft
 	core.Preview
 	node core.NodeRef // the subject of the change, or NoNode
 	key  string       // the subject of the change, or ""
@@ -52,8 +52,8 @@ type comparison struct {
 
 // Compare returns a preview of the change's effects. inUse yields a sample of the keys in use, each
 // with the number of keys that it represents.
-func (t *Trial) Compare(inUse iter.Seq2[core.KeyHash, float64]) *core.Preview {
-	c := comparison{Trial: t}
+func (t *Draft) Compare(inUse iter.Seq2[core.KeyHash, float64]) *core.Preview {
+	c := comparison{Draft: t}
 	c.findSubject()
 	c.compareSlots()
 	c.compareExceptions()

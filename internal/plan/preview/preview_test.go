@@ -72,7 +72,7 @@ func TestPreviewTextMatchesGoldenFile(t *testing.T) {
 		{"pin to a draining node", "dhh", "dhh", pin, 100, 1},
 		{"unpin what is pinned", "hhhhhh", "hhhhhh", core.RemovePin{Key: "key0"}, 100, 1},
 	} {
-		trial, owner := Trial{Change: c.change, Edits: &core.Edits{}}, core.Shared
+		trial, owner := Draft{Change: c.change, Edits: &core.Edits{}}, core.Shared
 		var pins []core.PinIntent
 		if strings.HasSuffix(c.name, "pinned") {
 			pins = append(pins, pin.Pin)
@@ -109,7 +109,7 @@ func TestPreviewTextMatchesGoldenFile(t *testing.T) {
 func TestTheETagChangesWhenANodeFails(t *testing.T) {
 	etag := func(other string) string {
 		before := pool(t, nil, core.Shared, "hh"+other, nil)
-		return (&Trial{Edits: &core.Edits{Rev: 42}, Before: before, After: pool(t, before.Table, core.Shared, "dh"+other, nil)}).ETag()
+		return (&Draft{Edits: &core.Edits{Rev: 42}, Before: before, After: pool(t, before.Table, core.Shared, "dh"+other, nil)}).ETag()
 	}
 	if first := etag("h"); !strings.HasPrefix(first, `"42-`) || first != etag("h") || first == etag("u") {
 		t.Errorf("ETag = %s, and %s with a failed node; want a stable tag that starts with revision 42 and changes with the failure", first, etag("u"))

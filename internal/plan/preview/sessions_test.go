@@ -27,7 +27,7 @@ func TestPreviewTextDescribesSessions(t *testing.T) {
 		{"dh", hold(core.Draining, time.Hour), 0, 0, "No session moves. a gets no new sessions. Its sessions stay until unused for 30m, and for at most 1h. Long connections that are still there after 1h0m0s are closed."},
 		{"dh", hold(core.Down, 0), 100, 50, "50 sessions (50.0 %) lose their node. No other key moves. Open requests finish where they are; long connections there are closed."},
 	} {
-		trial := Trial{Change: c.change, Edits: &core.Edits{}, Before: pool(t, nil, core.Shared, "hh", nil)}
+		trial := Draft{Change: c.change, Edits: &core.Edits{}, Before: pool(t, nil, core.Shared, "hh", nil)}
 		trial.After = pool(t, trial.Before.Table, core.Shared, c.after, nil)
 		if h, ok := c.change.(core.SetHold); ok {
 			trial.After.Nodes[0].AdminState = core.AdminStateOf([]core.Hold{h.Hold})

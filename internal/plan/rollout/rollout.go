@@ -194,7 +194,7 @@ func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now 
 }
 
 // isUnderWay reports whether the joins so far look like a rollout, rather than like the restart or the addition of one
-// node. In doubt they do: an uneven pool recovers, but a session that moves twice is lost twice.
+// node. If that is unclear, they do: an uneven pool recovers, but a session that moves twice is lost twice.
 func (s *State) isUnderWay(now mono.Time) bool {
 	sinceJoin := now.Sub(s.lastJoin)
 	moreMayJoin := sinceJoin < maxGap

@@ -62,7 +62,7 @@ func (t *target) isLoaded(ctx context.Context, p *program) bool {
 	return t.file.isGood(t.wanted.Text) && t.file.hasTLSVersion(t.machine.TLSVersion) // trust the state left by the previous process
 }
 
-// reload makes the program load the file that is on trial, and reports whether it is now serving
+// reload makes the program load the file that is unverified, and reports whether it is now serving
 // with it.
 func (t *target) reload(ctx context.Context, p *program) bool {
 	defer func() { t.pace.last = time.Now() }()
@@ -74,7 +74,7 @@ func (t *target) reload(ctx context.Context, p *program) bool {
 	t.applied = nil
 	if err := p.run(ctx, p.Reload); err != nil {
 		if errors.Is(err, errPermission) || p.isDown(ctx, t.wanted, before) {
-			t.fail(core.RenderWaiting, errors.Join(fmt.Errorf("the tested file waits until %s is reloaded or started: %w", t.name, err), t.file.endTrial()))
+			t.fail(core.RenderWaiting, errors.Join(fmt.Errorf("the tested file waits until %s is reloaded or started: %w", t.name, err), t.file.removeMarker()))
 		} else {
 			t.rollBack(err)
 		}

@@ -18,17 +18,17 @@ var errLocked = errors.New("the file is locked by another Roost process")
 // file manages a program's configuration file, and Roost's bookkeeping files next to it. Their
 // names start with a dot, so that "include *" does not match them.
 type file struct {
-	path     string
-	good     string // copy of the last good text; absent if there was no file
-	trial    string // marker that exists while path is unverified
-	unread   string // marker that exists while the program may not have loaded path
-	tls      string // render.Machine.TLSVersion of the last good text; absent if that is ""
-	inPlace  bool   // directory is unwritable; bookkeeping is in the state directory
-	restored bool   // openFile rolled back an unfinished trial
-	lock     *os.File
+	path       string
+	good       string // copy of the last good text; absent if there was no file
+	unverified string // marker that exists while path is unverified
+	unread     string // marker that exists while the program may not have loaded path
+	tls        string // render.Machine.TLSVersion of the last good text; absent if that is ""
+	inPlace    bool   // directory is unwritable; bookkeeping is in the state directory
+	restored   bool   // openFile rolled back an unverified text
+	lock       *os.File
 }
 
-// openFile locks a file, and rolls it back if it was left on trial.
+// openFile locks a file, and rolls it back if it was left unverified.
 func openFile(path, state string) (*file, error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -40,14 +40,14 @@ func openFile(path, state string) (*file, error) {
 		}
 		f.inPlace, own = true, filepath.Join(state, "render"+url.PathEscape(path))
 	}
-	f.good, f.trial, f.unread, f.tls = own+".good", own+".trial", own+".unread", own+".tls"
+	f.good, f.unverified, f.unread, f.tls = own+".good", own+".trial", own+".unread", own+".tls"
 	var err error
 	f.lock, err = os.OpenFile(own+".lock", os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	if err = unix.Flock(int(f.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
-		f.restored = exists(f.trial)
+		f.restored = exists(f.unverified)
 		err = f.restore()
 	} else if errors.Is(err, unix.EWOULDBLOCK) {
 		err = errLocked
@@ -68,7 +68,7 @@ func (f *file) isGood(text []byte) bool {
 	return fileEquals(f.path, text) && fileEquals(f.good, text) && !exists(f.unread)
 }
 
-// try writes text to the file. The file is on trial until commit, endTrial or restore is called.
+// try writes text to the file. The file is unverified until commit, removeMarker or restore is called.
 func (f *file) try(text []byte) error {
 	// If the last rollback failed, the current contents must not be saved as the good text.
 	if err := f.restore(); err != nil {
@@ -87,7 +87,7 @@ func (f *file) try(text []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := f.write(f.trial, nil); err != nil {
+	if err := f.write(f.unverified, nil); err != nil {
 		return err
 	}
 	return f.write(f.path, text)
@@ -96,7 +96,7 @@ func (f *file) try(text []byte) error {
 // beginReload records that, until commit, it is unknown which text the program has loaded.
 func (f *file) beginReload() error { return f.write(f.unread, nil) }
 
-// commit makes the text on trial the last good text, and records the certificates that the program
+// commit makes the unverified text the last good text, and records the certificates that the program
 // has loaded with it.
 func (f *file) commit(text []byte, tlsVersion string) error {
 	var err error
@@ -105,7 +105,7 @@ func (f *file) commit(text []byte, tlsVersion string) error {
 	} else {
 		err = f.write(f.tls, []byte(tlsVersion))
 	}
-	return errors.Join(err, f.write(f.good, text), f.endTrial(), remove(f.unread))
+	return errors.Join(err, f.write(f.good, text), f.removeMarker(), remove(f.unread))
 }
 
 // hasTLSVersion reports whether the last commit was for the given certificates.
@@ -113,11 +113,11 @@ func (f *file) hasTLSVersion(version string) bool {
 	return version == "" || fileEquals(f.tls, []byte(version))
 }
 
-func (f *file) endTrial() error { return remove(f.trial) }
+func (f *file) removeMarker() error { return remove(f.unverified) }
 
-// restore rolls back the text on trial, if there is one.
+// restore rolls back the unverified text, if there is one.
 func (f *file) restore() error {
-	if !exists(f.trial) {
+	if !exists(f.unverified) {
 		return nil
 	}
 	text, err := os.ReadFile(f.good)
@@ -129,7 +129,7 @@ func (f *file) restore() error {
 	if err != nil {
 		return fmt.Errorf("restore %s: %w", f.good, err)
 	}
-	return f.endTrial()
+	return f.removeMarker()
 }
 
 // write writes text to path and syncs it to disk. The file gets the mode and, if permitted, the

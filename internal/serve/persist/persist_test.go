@@ -284,8 +284,8 @@ func TestFailedWriteIsAFaultUntilItsTablesAreStored(t *testing.T) {
 		f.fail(errors.New("full"))
 		s.Propose(m, tables)
 		synctest.Wait()
-		if len(*events) != 1 || (*events)[0] != (control.ProposalInDoubt{Epoch: m.Epoch}) {
-			t.Fatalf("events after a failed write = %v, want one ProposalInDoubt", *events)
+		if len(*events) != 1 || (*events)[0] != (control.ProposalUnconfirmed{Epoch: m.Epoch}) {
+			t.Fatalf("events after a failed write = %v, want one ProposalUnconfirmed", *events)
 		}
 		interim, tables := newManifest(t, 2, "fn", "ws")
 		s.Keep(interim, tables)

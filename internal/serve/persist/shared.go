@@ -147,7 +147,7 @@ func (s *Shared) write() {
 	switch {
 	case m == nil:
 	case err != nil && !declined(err):
-		s.o.Handle(control.ProposalInDoubt{Epoch: m.Epoch})
+		s.o.Handle(control.ProposalUnconfirmed{Epoch: m.Epoch})
 	case err != nil:
 		s.o.Log.Debug("failed to store the proposed tables; retrying", "error", err)
 		s.o.Handle(control.ProposalFailed{Epoch: m.Epoch})

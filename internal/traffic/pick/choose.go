@@ -21,7 +21,7 @@ func (s *search) choose(conv *conversation) choice {
 	if s.ending == nil && history.MustRest(p, s.request.Kind) {
 		return refuse(core.RefusedEmpty)
 	}
-	if history.DoubtsOwnNetwork() && !p.HasOwners() && !p.KeepsSessions() {
+	if history.BlamesOwnNetwork() && !p.HasOwners() && !p.KeepsSessions() {
 		if c, ok := s.chooseRelayed(); ok {
 			return c
 		}

@@ -63,7 +63,7 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 		inBackoff := n.Via == nil && n.Live.BackoffUntil.Load() > now
 		switch {
 		case (again || inBackoff) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
-			return core.NoNode, 0, core.RefusedOwnerInDoubt
+			return core.NoNode, 0, core.RefusedUndecided
 		case again:
 			return core.NoNode, 0, core.RefusedOwner
 		case hard(owners[0], p.Table.Roster[owners[0]].Weight):

@@ -252,8 +252,8 @@ func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
 	p, k := pool(t, owned, 1), key("room")
 	p.Minority = true
 	refused(t, p, k, &pick.Request{}, core.RefusedOwner)
-	p.MajorityInDoubt = true
-	refused(t, p, k, &pick.Request{}, core.RefusedOwnerInDoubt)
+	p.AwaitsMajority = true
+	refused(t, p, k, &pick.Request{}, core.RefusedUndecided)
 	p.Minority = false
 	p.Settings.RefuseUnhealthy = true
 	turn(t, p, k, 0, core.WhyHome)
@@ -263,14 +263,14 @@ func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
 	refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
 }
 
-func TestOwnerInBackoffIsInDoubtUnlessRelayed(t *testing.T) {
+func TestOwnerInBackoffIsUndecidedUnlessRelayed(t *testing.T) {
 	p, k := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: time.Second}, 1, 1), key("room")
 	owner := order(p, k)[0]
 	p.Settings.MaxInFlight = 1
 	load(p, owner, 1)
 	waitsFor(t, p, k, &pick.Request{}, owner)
 	setState(p, owner, "in backoff")
-	refused(t, p, k, &pick.Request{}, core.RefusedOwnerInDoubt)
+	refused(t, p, k, &pick.Request{}, core.RefusedUndecided)
 	setState(p, owner, "relayed")
 	waitsFor(t, p, k, &pick.Request{}, owner)
 }

@@ -645,7 +645,7 @@ func TestOwnerWithoutAnAddressIsAwaited(t *testing.T) {
 	owner := order(p, k)[0]
 	p.Nodes[owner].Addr = ""
 	var tried pick.Request
-	refused(t, p, k, &tried, core.RefusedOwnerInDoubt)
+	refused(t, p, k, &tried, core.RefusedUndecided)
 	p.Nodes[owner].Addr = "10.0.0.1:80"
 	begin(t, p, k, &tried, owner, core.WhyHome)
 }

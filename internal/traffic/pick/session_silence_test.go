@@ -22,9 +22,9 @@ func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
 			if step := pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: fault}, replay, r, now); step != core.StepRetry {
 				t.Fatalf("%v: Finish() = %v, want a retry", fault, step)
 			}
-			refused(t, p, k, r, core.RefusedOwnerInDoubt)
+			refused(t, p, k, r, core.RefusedUndecided)
 			a.Live.BackoffUntil.Store(now + 1)
-			refused(t, p, k, r, core.RefusedOwnerInDoubt)
+			refused(t, p, k, r, core.RefusedUndecided)
 			a.Live.BackoffUntil.Store(0)
 		}
 		a := begin(t, p, k, r, own, core.WhyCookie)

@@ -299,7 +299,7 @@ func refusalReply(r core.Refusal) LocalReply {
 		return LocalReply{503, "pool_full", "the requests of this key fail, and its nodes are at their limit"}
 	case core.RefusedService:
 		return LocalReply{503, "service_unavailable", "the service behind this address can't start now"}
-	case core.RefusedOwner, core.RefusedOwnerInDoubt:
+	case core.RefusedOwner, core.RefusedUndecided:
 		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is unreachable"}
 	}
 	return LocalReply{503, "pool_empty", "no node can take this request"}

@@ -104,7 +104,7 @@ func (x *DryRun) Choose(now mono.Time) (r core.Refusal) {
 		r = x.Exchange.Choose(0, now)
 	}
 	queues := x.head != nil && x.MayQueue(r) && x.Pool.Live.Waiting.Load() < int64(x.Pool.Settings.QueueLen)
-	parks := r == core.RefusedOwnerInDoubt || x.head == nil && x.awaitsNodes(r)
+	parks := r == core.RefusedUndecided || x.head == nil && x.awaitsNodes(r)
 	if r != core.NotRefused && !queues && !parks {
 		x.Reply = refusalReply(r)
 	}

@@ -108,7 +108,7 @@ func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Refusal {
 
 // MayPark reports whether the connection should wait after a refusal. The queue holds only requests.
 func (x *TCPSession) MayPark(r core.Refusal) bool {
-	return r == core.RefusedOwnerInDoubt || x.awaitsNodes(r)
+	return r == core.RefusedUndecided || x.awaitsNodes(r)
 }
 
 // Refused returns the reason to record when Choose starts no attempt. If an earlier attempt failed,

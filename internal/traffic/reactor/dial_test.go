@@ -273,27 +273,27 @@ func TestAHandshakeWithANodeDoesNotWaitForThoseOfClients(t *testing.T) {
 	}
 }
 
-func TestRequestsWaitWhileTheMajorityIsInDoubt(t *testing.T) {
+func TestRequestsWaitWhileAMajorityIsAwaited(t *testing.T) {
 	for name, change := range map[string]func(*setup){"HTTP": nil, "TCP": serveTCP} {
 		s := newTestLoop(t, change, oneNode)
-		setDoubt := func(inDoubt bool) {
+		setAwaits := func(awaits bool) {
 			s.changePool(func(p *core.PoolView) {
 				p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Strict, 0
-				p.Minority, p.MajorityInDoubt = inDoubt, inDoubt
+				p.Minority, p.AwaitsMajority = awaits, awaits
 			})
 		}
-		setDoubt(true)
+		setAwaits(true)
 		s.client(1<<20, getRequest)
 		s.run(core.MajorityWait/2, nil)
 		s.client(1<<20, getRequest)
 		if s.loop.parked != 2 {
-			t.Fatalf("%s: %d requests are parked while the majority is in doubt, want 2", name, s.loop.parked)
+			t.Fatalf("%s: %d requests are parked while a majority is awaited, want 2", name, s.loop.parked)
 		}
 		s.run(core.MajorityWait*2/3, nil)
 		if s.loop.parked != 1 || len(s.records) != 1 {
 			t.Fatalf("%s, after the first request's limit: %d requests are parked and %d have ended, want 1 and 1", name, s.loop.parked, len(s.records))
 		}
-		setDoubt(false)
+		setAwaits(false)
 		s.run(2*queueCheckEvery, nil)
 		if !bytes.HasPrefix(s.node(0).out, []byte("GET /k")) {
 			t.Errorf("%s: after the majority was confirmed, the node received %q, want GET /k", name, s.node(0).out)

@@ -300,7 +300,7 @@ func (l *loop) tryOffer(e *queued) {
 func (l *loop) admitted(ex *exchange, refusal core.Refusal) {
 	defer l.recoverPanic(ex.client)
 	switch {
-	case refusal == core.RefusedOwnerInDoubt && l.park(ex.ownDial(), ex.Pool, refusal):
+	case refusal == core.RefusedUndecided && l.park(ex.ownDial(), ex.Pool, refusal):
 	case refusal != core.NotRefused:
 		l.sendLocalReply(ex, ex.Refused(refusal))
 	default:

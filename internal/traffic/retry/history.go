@@ -86,9 +86,9 @@ func (h *History) TriedPath(node core.NodeRef, via *core.RelayPath) bool {
 	return via == nil || h.via != nil
 }
 
-// DoubtsOwnNetwork reports whether this balancer's own network is the likely cause of the failures so far,
+// BlamesOwnNetwork reports whether this balancer's own network is the likely cause of the failures so far,
 // because two hosts have not acknowledged direct attempts. Each further node would cost a second.
-func (h *History) DoubtsOwnNetwork() bool { return h.unacked >= 2 && h.via == nil }
+func (h *History) BlamesOwnNetwork() bool { return h.unacked >= 2 && h.via == nil }
 
 // Translate rewrites the node references from one view of the pool to another.
 func (h *History) Translate(from, to *core.PoolView) {

@@ -70,7 +70,7 @@ func TestNodeMayBeTriedAgainByAnotherPath(t *testing.T) {
 	}
 }
 
-func TestOwnNetworkIsDoubtedAfterTwoSilentHosts(t *testing.T) {
+func TestOwnNetworkIsBlamedAfterTwoSilentHosts(t *testing.T) {
 	r := newRequest(t, "")
 	for i, step := range []struct {
 		outcome       string
@@ -78,13 +78,13 @@ func TestOwnNetworkIsDoubtedAfterTwoSilentHosts(t *testing.T) {
 	}{{"silent", false, false}, {"refused", false, false}, {"silent", true, false}, {"silent", false, true}} {
 		r.Excused = step.excused
 		r.attempt(core.NodeRef(i), step.outcome)
-		if got := r.DoubtsOwnNetwork(); got != step.want {
-			t.Errorf("after attempt %d: DoubtsOwnNetwork = %t, want %t", i+1, got, step.want)
+		if got := r.BlamesOwnNetwork(); got != step.want {
+			t.Errorf("after attempt %d: BlamesOwnNetwork = %t, want %t", i+1, got, step.want)
 		}
 	}
 	r.Add(0, &core.RelayPath{Member: "lb2"})
-	if r.DoubtsOwnNetwork() {
-		t.Error("DoubtsOwnNetwork after an attempt through a peer, want false")
+	if r.BlamesOwnNetwork() {
+		t.Error("BlamesOwnNetwork after an attempt through a peer, want false")
 	}
 }
 

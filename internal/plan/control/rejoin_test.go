@@ -21,10 +21,10 @@ func (c *testCluster) upgrade(id core.MemberID) {
 	c.gossip()
 }
 
-func (c *testCluster) wantDoubt(id core.MemberID, want bool) {
+func (c *testCluster) wantAwaitsMajority(id core.MemberID, want bool) {
 	c.t.Helper()
-	if v := c.pool(id); !v.Minority || v.MajorityInDoubt != want {
-		c.t.Fatalf("%s: Minority is %v and MajorityInDoubt %v, want true and %v", id, v.Minority, v.MajorityInDoubt, want)
+	if v := c.pool(id); !v.Minority || v.AwaitsMajority != want {
+		c.t.Fatalf("%s: Minority is %v and AwaitsMajority %v, want true and %v", id, v.Minority, v.AwaitsMajority, want)
 	}
 }
 
@@ -34,7 +34,7 @@ func TestRequestsWaitWhileAnUpgradedBalancerRejoins(t *testing.T) {
 		c.log = nil
 		c.upgrade("a")
 		c.runFor(time.Second)
-		c.wantDoubt(ids[1], true)
+		c.wantAwaitsMajority(ids[1], true)
 		c.split = nil
 		c.settle()
 		c.wantRouting("a", "b")
@@ -47,9 +47,9 @@ func TestRequestsWaitWhileAnUpgradedBalancerRejoins(t *testing.T) {
 func TestUpgradeInAMinorityRoutesNoKeys(t *testing.T) {
 	c := newStrictCluster(t, "a", "b", "c")
 	c.upgrade("a")
-	c.wantDoubt("a", true)
+	c.wantAwaitsMajority("a", true)
 	c.runFor(core.MajorityWait)
-	c.wantDoubt("a", false)
+	c.wantAwaitsMajority("a", false)
 	c.wantRouting("b", "c")
 }
 
@@ -72,7 +72,7 @@ func TestNewProcessDelaysAFailoverOnlyWhileItExpectsPeers(t *testing.T) {
 	cfg := cacheConfig("ab", withStrictOwners)
 	for _, c := range []struct {
 		voters, peers, dead string
-		inDoubt             bool
+		awaits              bool
 	}{{"me p q", "", "[]", true}, {"me p q", "p", "[a]", false}, {"me", "", "[a]", false}} {
 		o := withTable(t, savedBy("me", c.voters), cfg)
 		o.Replacing = true
@@ -81,12 +81,12 @@ func TestNewProcessDelaysAFailoverOnlyWhileItExpectsPeers(t *testing.T) {
 		s.check("a", checkIsRefused)
 		s.run(reportTimeout)
 		s.want(fmt.Sprintf("%+v: dead", c), s.dead(), c.dead)
-		s.want(fmt.Sprintf("%+v: MajorityInDoubt", c), s.pool().MajorityInDoubt, c.inDoubt)
+		s.want(fmt.Sprintf("%+v: AwaitsMajority", c), s.pool().AwaitsMajority, c.awaits)
 		s.check("a", checkPasses)
 		s.run(time.Second)
 		s.want(fmt.Sprintf("%+v: idle", c), s.isIdle(), true)
 		s.do(TookOver{})
 		s.run(core.MajorityWait)
-		s.want(fmt.Sprintf("%+v: MajorityInDoubt after the takeover", c), s.pool().MajorityInDoubt, false)
+		s.want(fmt.Sprintf("%+v: AwaitsMajority after the takeover", c), s.pool().AwaitsMajority, false)
 	}
 }

@@ -33,7 +33,7 @@ func (w *World) takeOver(now mono.Time) {
 		c.reported[key] = c.rejoinBy // the peers' reports may take until then
 	}
 	for _, p := range w.pools {
-		p.doubtUntil = now.Add(core.MajorityWait)
+		p.majorityWaitEnd = now.Add(core.MajorityWait)
 	}
 	w.rebuildWithSameInputs(now)
 }
@@ -50,19 +50,19 @@ func (c *clusterState) isRejoining(now mono.Time) bool {
 	return true
 }
 
-// updateMinority sets Minority and MajorityInDoubt in a pool's new view, and logs changes to whether
+// updateMinority sets Minority and AwaitsMajority in a pool's new view, and logs changes to whether
 // keys are refused.
 func (w *World) updateMinority(now mono.Time, p *pool, before *core.PoolView) {
 	c, v := &w.cluster, &p.view
 	v.Minority = w.inMinority(now, p)
 	if v.Minority && !before.Minority {
-		p.doubtUntil = now.Add(core.MajorityWait)
+		p.majorityWaitEnd = now.Add(core.MajorityWait)
 	}
-	v.MajorityInDoubt = v.Minority && (c.replacing || now < p.doubtUntil)
-	if v.MajorityInDoubt && !c.replacing {
-		c.setTimer(p.doubtUntil)
+	v.AwaitsMajority = v.Minority && (c.replacing || now < p.majorityWaitEnd)
+	if v.AwaitsMajority && !c.replacing {
+		c.setTimer(p.majorityWaitEnd)
 	}
-	switch refuses, refused := v.Minority && !v.MajorityInDoubt, before.Minority && !before.MajorityInDoubt; {
+	switch refuses, refused := v.Minority && !v.AwaitsMajority, before.Minority && !before.AwaitsMajority; {
 	case refuses == refused:
 	case refused:
 		w.log(slog.LevelInfo, "keys with strict owners are served again", slog.String("pool", string(p.conf.ID)))

@@ -18,7 +18,7 @@ import (
 // Try applies a change to a copy of its pool. Only the copying runs in the loop; the table is built
 // on the caller's goroutine. The error is a *core.ChangeError, the error of ctx, or ErrStopped. The
 // loop must already have a configuration.
-func (l *Loop) Try(ctx context.Context, c core.Change) (*preview.Trial, error) {
+func (l *Loop) Try(ctx context.Context, c core.Change) (*preview.Draft, error) {
 	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.opts.Clock.Now(), c) })
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ type fork struct {
 	base       tableBase
 	pool       pool
 	groups     moves.Pool
-	remembered func(core.KeyHash) core.NodeID // see preview.Trial; only reads the pool's memory
+	remembered func(core.KeyHash) core.NodeID // see preview.Draft; only reads the pool's memory
 
 	leads, foreign, awaitsCensus, delayed bool
 }
@@ -82,7 +82,7 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 	return f
 }
 
-func (f *fork) try() (*preview.Trial, error) {
+func (f *fork) try() (*preview.Draft, error) {
 	if f.refusal != nil {
 		return nil, f.refusal
 	}
@@ -93,7 +93,7 @@ func (f *fork) try() (*preview.Trial, error) {
 	if f.base.prev == nil || f.awaitsCensus {
 		return nil, &core.ChangeError{Code: core.CodeShuttingDown, Text: fmt.Sprintf("the table of pool %q is not available yet: try again in a moment", f.change.On())}
 	}
-	t := &preview.Trial{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign, Delayed: f.delayed}
+	t := &preview.Draft{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign, Delayed: f.delayed}
 	if m := f.pool.mover; m != nil && f.base.current != nil {
 		m.Observe(f.now, f.groups)
 		f.base.groups, t.Loads, t.Stopped = m, m.Loads(), m.rebalance.State == Stopped
@@ -160,7 +160,9 @@ func (f *fork) view(conf *core.Pool, t *core.Table) core.PoolView {
 	}
 	new(World).updateNodes(f.now, p) // a throwaway World discards the logs
 	for _, n := range p.nodes {
-		n.dead = n.dead && was[n] == n.conf.Addr // a new address means a different process
+		if was[n] != n.conf.Addr { // a new address means a different process
+			n.setDead(false)
+		}
 	}
 	p.buildView(f.now)
 	return p.view

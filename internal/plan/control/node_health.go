@@ -1,0 +1,205 @@
+package control
+
+import (
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/plan/health"
+	"roost/internal/plan/outage"
+)
+
+// nodeHealth is all that this balancer knows about a node's health. Any file may read its fields, but only the methods
+// in this file change them. The groups of fields, and of methods, are the stages that doc.go draws.
+type nodeHealth struct {
+	// 1. This balancer's own findings.
+	health          health.Node
+	outage          outage.Record
+	trouble         *core.Trouble     // of a local service, as last applied to health
+	checkFailure    core.CheckFailure // of the last probe
+	startedAt       mono.Time         // see core.Target
+	unproven        bool              // has not been healthy since startedAt
+	withheld        bool              // gets no traffic while it awaits a check
+	deadByResponses bool              // unhealthy because of bad responses, not silence
+	closed          bool              // it listens on none of the ports for traffic; see leaving.go
+
+	// 2. Its report to the peers.
+	reported ownReport
+
+	// 3. The agreement of all balancers.
+	hasGroups bool            // see outage.Facts
+	rooms     outage.Rooms    // the last verdict
+	dead      bool            // dead for all balancers, so its keys have moved
+	via       *core.RelayPath // relay through a peer; nil if there is none
+}
+
+// ownReport is the last result of applyHealth. NodeReport explains the fields.
+type ownReport struct {
+	reach    Reach
+	serving  bool
+	inDoubt  bool
+	connects bool
+}
+
+// The beginning of a node's life.
+
+// forget clears the evidence about a node that is now a different process.
+func (h *nodeHealth) forget(now mono.Time) {
+	h.health = health.Node{Since: now}
+	h.outage = outage.Record{}
+	h.trouble = nil
+	h.deadByResponses = false
+	h.closed = false
+	h.reported = ownReport{reach: h.reported.reach} // the next report must differ from it
+	h.rooms = outage.RoomsUndisputed
+}
+
+// inherit applies the findings of the previous process.
+func (h *nodeHealth) inherit(now mono.Time, u *UnhealthyNode) {
+	h.health = u.Health.Restore(now)
+	h.outage = u.Outage.Restore(now)
+	h.deadByResponses = u.ByResponses
+	h.dead = u.Dead
+}
+
+// requireCheck makes the node pass a new check. If withhold is true, it gets no traffic until then, or until admit.
+func (h *nodeHealth) requireCheck(now mono.Time, withhold bool) {
+	h.health.Recheck(now)
+	h.startedAt = now
+	h.unproven = true
+	h.withheld = withhold
+}
+
+func (h *nodeHealth) admit() { h.withheld = false }
+
+// startSlowly begins a slow start, or ends it if at is 0.
+func (h *nodeHealth) startSlowly(at mono.Time) { h.health.StartSlowly(at) }
+
+// beginWait records that the node's source has stopped offering it; see awaited.go.
+func (h *nodeHealth) beginWait(now mono.Time) {
+	h.reported.inDoubt = false
+	h.health.Since = now
+}
+
+// Stage 1: findings.
+
+// checkRules holds the settings that give a check its meaning.
+type checkRules struct {
+	settings      *core.HealthSettings
+	checksTraffic bool // see pool.checksTraffic
+	hasOwners     bool
+}
+
+// noteCheck applies the result of a health check.
+func (h *nodeHealth) noteCheck(now mono.Time, r *core.ProbeResult, rules checkRules) {
+	seen := outage.Observation{At: now, Symptom: symptomOf(r), Timeout: rules.settings.Timeout, Unhealthy: h.health.State == core.Unhealthy}
+	wasSilent := h.outage.MissesChecksSince() != 0 || (h.reported.inDoubt && rules.checksTraffic)
+	if r.OK && wasSilent && rules.hasOwners && !h.dead {
+		h.health.ExpireEjection(now) // a repeated ejection could outlast the grace of its rooms
+	}
+	h.health.Probed(rules.settings, now, health.Probe{OK: r.OK, Reason: r.Reason})
+	h.outage.NoteCheck(seen, rules.checksTraffic)
+	h.checkFailure = r.Failure
+	h.unproven = h.unproven && h.health.State == core.Unhealthy
+	h.deadByResponses = h.deadByResponses && r.OK
+	switch {
+	case r.OK:
+		h.closed = false
+	case rules.checksTraffic:
+		h.closed = r.NotListening && !r.OtherPortOpen
+	}
+}
+
+// noteRequests adds the requests of one tick to the record of the outage. judgeRequests follows.
+func (h *nodeHealth) noteRequests(seen outage.Observation) { h.outage.NoteRequests(seen) }
+
+// noteListeners finds out from requests whether the node listens.
+func (h *nodeHealth) noteListeners(passive *health.Passive) {
+	switch {
+	case passive.ConnectFail > 0:
+		h.closed = h.closed || passive.NotListening
+	case passive.Good > 0:
+		h.closed = false
+	}
+}
+
+// judgeRequests applies the requests of one tick. silent is the result of pool.adjustPassive.
+func (h *nodeHealth) judgeRequests(now mono.Time, settings *core.HealthSettings, passive health.Passive, silent bool) {
+	wasUnhealthy := h.health.State == core.Unhealthy
+	h.health.RequestsEnded(settings, now, passive)
+	h.deadByResponses = !silent && (h.deadByResponses || !wasUnhealthy)
+}
+
+// adoptTrouble follows forget, and takes the supervisor's verdict on a local service. trouble is nil if the service works again.
+func (h *nodeHealth) adoptTrouble(trouble *core.Trouble, before *health.Node) {
+	h.trouble = trouble
+	if trouble != nil {
+		h.health.State = trouble.Health
+		h.health.Reason = trouble.Reason
+		h.health.OnProbation = trouble.Health == core.Checking
+	}
+	if h.health.State == before.State {
+		h.health.Since = before.Since
+	}
+}
+
+// advance runs the node's timers, and reports whether its health has changed. An ejection for bad responses ends early
+// if the pool needs the node.
+func (h *nodeHealth) advance(now mono.Time, settings *core.HealthSettings, isNeeded, inPanic bool) (changed bool) {
+	if h.isEjectedForResponses() && isNeeded {
+		h.health.Readmit(settings, now)
+	}
+	if h.isEjectedForResponses() && inPanic && now.Sub(h.health.Since) >= settings.Eject {
+		h.health.ExpireEjection(now) // a longer backoff protects nobody while no node is in service
+	}
+	return h.health.Tick(settings, now)
+}
+
+func (h *nodeHealth) isEjectedForResponses() bool {
+	return h.health.State == core.Unhealthy && h.deadByResponses
+}
+
+// weighSilence compares the node with those that could take over from it.
+func (h *nodeHealth) weighSilence(now mono.Time, others outage.Others) {
+	if h.via != nil {
+		h.outage.NoteRelayed(now)
+		return
+	}
+	h.outage.Compare(now, &others, h.health.State == core.Unhealthy)
+}
+
+// Stage 2: the report.
+
+// updateReport reports whether r is news.
+func (h *nodeHealth) updateReport(r ownReport) (changed bool) {
+	changed = r != h.reported
+	h.reported = r
+	return changed
+}
+
+// Stage 3: the agreement.
+
+// agreeOnFailure records that no balancer reaches the node.
+func (h *nodeHealth) agreeOnFailure(now mono.Time, all outage.Findings) { h.outage.Agree(now, all) }
+
+// agreeWithSource takes the place of that agreement for an awaited node.
+func (h *nodeHealth) agreeWithSource(now mono.Time, others outage.Others) {
+	// Its connections do not count as serving, because the rest of their groups cannot join them.
+	h.outage.Agree(now, outage.Findings{Responds: true, Counts: true})
+	h.outage.Compare(now, &others, true)
+}
+
+// recover ends the agreement on a failure.
+func (h *nodeHealth) recover(settings *core.HealthSettings) {
+	h.dead = false
+	h.rooms = outage.RoomsUndisputed
+	h.outage.Disagree(h.health.State == core.Checking && settings.Kind == core.HealthNone)
+}
+
+// judgeRooms decides what becomes of the rooms of a failed node.
+func (h *nodeHealth) judgeRooms(facts outage.Facts, hasGroups bool) {
+	h.hasGroups = hasGroups
+	facts.HasGroups = hasGroups
+	h.rooms = outage.Decide(&h.outage, &facts).Rooms
+}
+
+func (h *nodeHealth) setDead(dead bool)            { h.dead = dead }
+func (h *nodeHealth) setRelay(via *core.RelayPath) { h.via = via }
